@@ -749,7 +749,7 @@ namespace Cfgstore {
         /** How many dead letters are kept. */
         public readonly int $deadLetters;
         /** Why the last attempt failed; null: it did not, or the member that answers does not lead, and so does not know. */
-        public readonly ?string $trouble;
+        public readonly ?string $lastError;
 
         private function __construct() {}
     }
@@ -930,7 +930,7 @@ namespace Cfgstore {
         public readonly int $keys;
         /** Whether it is the last copy from disk, or a seed, which no member has confirmed yet. */
         public readonly bool $restored;
-        /** Whether the agent was heard within the last three seconds. It may live and be unable to renew the copy: see `$trouble`. */
+        /** Whether the agent was heard within the last three seconds. It may live and be unable to renew the copy: see `$lastError`. */
         public readonly bool $agentAlive;
         /** The agent's process id as it states it; 0: unknown. */
         public readonly int $agentPid;
@@ -943,7 +943,7 @@ namespace Cfgstore {
         /** `request` or `latest`. */
         public readonly string $consistency;
         /** Why reads don't see the newest copy, as where its memory is full, or why the agent could not be brought back; null when all is well. */
-        public readonly ?string $trouble;
+        public readonly ?string $lastError;
 
         private function __construct() {}
     }

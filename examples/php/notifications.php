@@ -14,7 +14,7 @@ $config->setNotification('example-mail', ['email' => $mail + ['user' => 'cfgstor
 
 foreach ($config->notifications() as $rule) {
     printf("%s: by %s of %s, done through revision %d%s\n", $rule->name, key($rule->target), $rule->prefix,
-        $rule->doneThroughRevision, $rule->trouble === null ? '' : ", in trouble: $rule->trouble");
+        $rule->doneThroughRevision, $rule->lastError === null ? '' : ", in trouble: $rule->lastError");
 }
 
 // What could not be delivered, and is sent once more when its target is up again.

@@ -13,4 +13,4 @@ $config->unpin();
 
 $status = $config->status();
 echo "value mode {$status->valueMode}, reads see: {$status->consistency}\n";
-echo 'agent alive: ', var_export($status->agentAlive, true), ', trouble: ', $status->trouble ?? 'none', "\n";
+echo 'agent alive: ', var_export($status->agentAlive, true), ', trouble: ', $status->lastError ?? 'none', "\n";

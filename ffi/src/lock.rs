@@ -1,10 +1,11 @@
 //! Locks.
 
 use std::ffi::c_char;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use cfgstore_client::blocking::Lock;
 use cfgstore_client::{LockOptions, MAX_KEY_BYTES};
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 
 use crate::boundary::{bytes, handle, invalid, optional, out, reading, take, unfailing};
@@ -71,7 +72,7 @@ pub unsafe extern "C" fn cfgstore_lock_is_held(
 ) -> cfgstore_status_t {
     reading(error, || {
         let lock = handle(lock, "lock")?;
-        lock.lock.lock().unwrap_or_else(PoisonError::into_inner).check()
+        lock.lock.lock().ignore_poison().check()
     })
 }
 
@@ -85,11 +86,7 @@ pub unsafe extern "C" fn cfgstore_lock_release(
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
     reading(error, || match take(lock) {
-        Some(lock) => lock
-            .lock
-            .into_inner()
-            .unwrap_or_else(PoisonError::into_inner)
-            .release(),
+        Some(lock) => lock.lock.into_inner().ignore_poison().release(),
         None => Ok(()),
     })
 }

@@ -1,9 +1,10 @@
 //! Transactions.
 
 use std::ffi::{c_char, c_void};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use cfgstore_client::{Result, Txn};
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
@@ -20,7 +21,7 @@ pub struct cfgstore_txn_t {
 
 impl cfgstore_txn_t {
     fn add(&self, step: impl FnOnce(Txn) -> Txn) {
-        let mut txn = self.txn.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut txn = self.txn.lock().ignore_poison();
         *txn = step(std::mem::take(&mut *txn));
     }
 }
@@ -109,7 +110,7 @@ pub unsafe extern "C" fn cfgstore_txn_commit(
 ) -> cfgstore_status_t {
     writing(error, || {
         let txn = handle(txn, "txn")?;
-        let committed = txn.txn.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let committed = txn.txn.lock().ignore_poison().clone();
         set(revision, txn.store.client().txn(committed)?.revision);
         Ok(())
     })

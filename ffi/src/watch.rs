@@ -2,10 +2,11 @@
 
 use std::ffi::{c_char, c_int};
 use std::os::fd::AsRawFd;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use cfgstore_client::blocking::Watch;
 use cfgstore_client::{ChangeBatch, ChangeKind, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, WatchOptions};
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 
 use crate::boundary::{bytes, handle, invalid, out, reading, set, take, unfailing};
@@ -124,7 +125,7 @@ pub unsafe extern "C" fn cfgstore_watch_close(watch: *mut cfgstore_watch_t) {
 
 impl cfgstore_watch_t {
     fn locked(&self) -> MutexGuard<'_, Watch> {
-        self.watch.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watch.lock().ignore_poison()
     }
 }
 

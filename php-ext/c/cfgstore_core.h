@@ -397,7 +397,7 @@ typedef struct {
   /**
    * Why the last attempt failed; empty: it did not, or that is not known.
    */
-  CoreBytes trouble;
+  CoreBytes last_error;
 } CoreNotification;
 
 /**
@@ -529,12 +529,12 @@ typedef struct {
   /**
    * Names the store that it is of; 0: whichever is shown.
    */
-  uint64_t store_id;
+  uint64_t cluster_id;
   /**
    * Names the store that was shown when the revision was heard of, if it is another: one whose place is taken, and which the
    * mirror has yet to leave. 0: there is none.
    */
-  uint64_t replaced_store_id;
+  uint64_t replaced_cluster_id;
 } CoreAtLeast;
 
 /**
@@ -560,7 +560,7 @@ typedef struct {
   /**
    * Names the store that the snapshot is of.
    */
-  uint64_t store_id;
+  uint64_t cluster_id;
   /**
    * Take a view again from this time on (milliseconds of the caller's clock), even if the word has not changed.
    */
@@ -602,7 +602,7 @@ typedef struct {
   /**
    * Names the store: revisions of different stores can't be compared.
    */
-  uint64_t store_id;
+  uint64_t cluster_id;
 } CoreRecord;
 
 /**
@@ -652,7 +652,7 @@ typedef struct {
   /**
    * Why reads don't see the newest generation; empty when they do. Valid until the next view.
    */
-  CoreBytes trouble;
+  CoreBytes last_error;
 } CoreStatus;
 
 /**
@@ -1031,7 +1031,7 @@ bool cfgstore_core_view(CoreSource *source,
                         CoreError *error);
 
 /**
- * Names the store that answered the last write through `source`, as `store_id` does elsewhere; 0: none did, or it does not say.
+ * Names the store that answered the last write through `source`, as `cluster_id` does elsewhere; 0: none did, or it does not say.
  *
  * # Safety
  * As the module says.
@@ -1130,7 +1130,7 @@ bool cfgstore_core_transaction_commit(CoreSource *source,
 void cfgstore_core_on_interrupt(CoreGoesOn goes_on);
 
 /**
- * Watches the keys that begin with `prefix` and `below` together, from a revision on. Connects at the first take. `store_id` names the
+ * Watches the keys that begin with `prefix` and `below` together, from a revision on. Connects at the first take. `cluster_id` names the
  * store that the revision is of, 0: none; the watch ends when another answers, or that one has not got so far.
  *
  * # Safety
@@ -1141,7 +1141,7 @@ CoreWatch *cfgstore_core_watch_open(CoreSource *source,
                                     CoreBytes prefix,
                                     CoreBytes below,
                                     int64_t from_revision,
-                                    uint64_t store_id,
+                                    uint64_t cluster_id,
                                     CoreError *error);
 
 /**

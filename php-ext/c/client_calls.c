@@ -136,7 +136,7 @@ static bool find_start(cfg_source *source, bool from_here, zend_long from_revisi
 		if (source->viewed_in != CFG_G(request) && !cfg_source_move(source)) {
 			return false;
 		}
-		*start = (cfg_start) {source->revision + 1, source->newest.store_id};
+		*start = (cfg_start) {source->revision + 1, source->newest.cluster_id};
 		return true;
 	}
 	if (from_revision < 1) {

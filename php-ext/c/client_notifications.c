@@ -14,7 +14,7 @@ void cfg_notifications_register(void)
 	cfg_declare_readonly(notification_ce, "values", CFG_TYPE(MAY_BE_BOOL));
 	cfg_declare_readonly(notification_ce, "doneThroughRevision", CFG_TYPE(MAY_BE_LONG));
 	cfg_declare_readonly(notification_ce, "deadLetters", CFG_TYPE(MAY_BE_LONG));
-	cfg_declare_readonly(notification_ce, "trouble", CFG_TYPE(MAY_BE_STRING | MAY_BE_NULL));
+	cfg_declare_readonly(notification_ce, "lastError", CFG_TYPE(MAY_BE_STRING | MAY_BE_NULL));
 
 	dead_letter_ce = cfg_register_carrier("DeadLetter");
 	cfg_declare_readonly(dead_letter_ce, "id", CFG_TYPE(MAY_BE_LONG));
@@ -55,8 +55,8 @@ static void new_notification(zval *result, const CoreNotification *rule)
 	ZVAL_BOOL(property++, rule->values);
 	ZVAL_LONG(property++, (zend_long) rule->done_through_revision);
 	ZVAL_LONG(property++, (zend_long) rule->dead_letters);
-	if (rule->trouble.len > 0) {
-		ZVAL_STRINGL(property, (const char *) rule->trouble.data, rule->trouble.len);
+	if (rule->last_error.len > 0) {
+		ZVAL_STRINGL(property, (const char *) rule->last_error.data, rule->last_error.len);
 	} else {
 		ZVAL_NULL(property);
 	}

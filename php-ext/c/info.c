@@ -36,7 +36,7 @@ static void print_state(cfg_source *source)
 		php_info_print_table_row(2, "Mirror state", "nothing to read yet");
 	}
 	row("Keyring", keyring, "none");
-	row("Trouble", status.trouble, "none");
+	row("Trouble", status.last_error, "none");
 }
 
 void cfg_info(zend_module_entry *zend_module)

@@ -125,7 +125,7 @@ void cfg_objects_register(void)
 	cfg_declare_readonly(status_ce, "mirrorDir", CFG_TYPE(MAY_BE_STRING | MAY_BE_NULL));
 	cfg_declare_readonly(status_ce, "valueMode", CFG_TYPE(MAY_BE_STRING));
 	cfg_declare_readonly(status_ce, "consistency", CFG_TYPE(MAY_BE_STRING));
-	cfg_declare_readonly(status_ce, "trouble", CFG_TYPE(MAY_BE_STRING | MAY_BE_NULL));
+	cfg_declare_readonly(status_ce, "lastError", CFG_TYPE(MAY_BE_STRING | MAY_BE_NULL));
 }
 
 void cfg_new_entry(zval *result, zend_string *key, const cfg_slot *slot, const CoreRecord *record)
@@ -217,5 +217,5 @@ void cfg_new_status(zval *result, const cfg_source *source)
 	set_text(property++, status.mirror_dir);
 	ZVAL_STRING(property++, cfg_value_mode_name(cfg_effective_value_mode()));
 	ZVAL_STRING(property++, cfg_consistency_name(cfg_effective_consistency()));
-	set_text(property++, status.trouble);
+	set_text(property++, status.last_error);
 }

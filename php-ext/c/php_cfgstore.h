@@ -88,8 +88,8 @@ bool cfg_keyring_open(const cfg_scope *scope, const zend_string *key, CoreBytes 
 typedef struct {
 	zval value;           /* IS_UNDEF: the key is absent */
 	uint64_t view;        /* the last view of the source in which the value was found current */
-	int64_t mod_revision; /* 0: absent; with store_id it names the value */
-	uint64_t store_id;
+	int64_t mod_revision; /* 0: absent; with cluster_id it names the value */
+	uint64_t cluster_id;
 	cfg_block *block;     /* what `value` lies in, if it is immutable and lies in anything */
 	bool is_dotted;       /* the key has a dot: where it is absent, it may be a path */
 } cfg_slot;
@@ -330,7 +330,7 @@ void cfg_watch_register(void);
 /* Where a watch begins. */
 typedef struct {
 	int64_t revision;
-	uint64_t store_id; /* names the store that the revision is of; 0: whichever answers */
+	uint64_t cluster_id; /* names the store that the revision is of; 0: whichever answers */
 } cfg_start;
 
 void cfg_new_watch(zval *result, cfg_owner owner, zend_string *prefix, bool ends, double timeout, cfg_start start);

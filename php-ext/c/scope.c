@@ -90,8 +90,8 @@ static bool take_view(cfg_source *source)
 		}
 	}
 	source->viewed_in = CFG_G(request);
-	if (!source->must_hold.store_id) {
-		source->must_hold.store_id = source->newest.store_id;
+	if (!source->must_hold.cluster_id) {
+		source->must_hold.cluster_id = source->newest.cluster_id;
 	}
 	if (source->view != source->newest.number) {
 		source->view = source->newest.number;
@@ -147,22 +147,22 @@ void cfg_sources_unpin(void)
 }
 
 /* From now on the request's reads hold this revision of that store. 0: of the one shown, by the first view if there was none. */
-static void hold(cfg_source *source, int64_t revision, uint64_t store_id)
+static void hold(cfg_source *source, int64_t revision, uint64_t cluster_id)
 {
-	uint64_t shown = source->newest.store_id;
-	if (!store_id) {
-		store_id = shown;
+	uint64_t shown = source->newest.cluster_id;
+	if (!cluster_id) {
+		cluster_id = shown;
 	}
 	CoreAtLeast *held = &source->must_hold;
-	if (source->must_hold_request != CFG_G(request) || held->store_id != store_id || held->revision < revision) {
+	if (source->must_hold_request != CFG_G(request) || held->cluster_id != cluster_id || held->revision < revision) {
 		*held = (CoreAtLeast) {
 			.revision = revision,
-			.store_id = store_id,
-			.replaced_store_id = shown != store_id ? shown : 0,
+			.cluster_id = cluster_id,
+			.replaced_cluster_id = shown != cluster_id ? shown : 0,
 		};
 		source->must_hold_request = CFG_G(request);
 	}
-	if (shown != store_id || source->revision < revision) {
+	if (shown != cluster_id || source->revision < revision) {
 		source->newest.word = NULL; /* so that the core is asked, even if the mirror has not moved since */
 		unsettle(source);
 	}
@@ -176,21 +176,21 @@ void cfg_source_wrote(cfg_source *source, int64_t revision)
 /* Whether a write of this request has found that another store has taken the place of the one shown. */
 static bool is_replaced(const cfg_source *source)
 {
-	return source->must_hold_request == CFG_G(request) && source->newest.store_id
-		&& source->must_hold.replaced_store_id == source->newest.store_id;
+	return source->must_hold_request == CFG_G(request) && source->newest.cluster_id
+		&& source->must_hold.replaced_cluster_id == source->newest.cluster_id;
 }
 
 void cfg_source_saw(cfg_source *source, int64_t revision)
 {
 	if (!source->pinned && cfg_effective_consistency() == CFG_READS_LATEST) {
 		/* A watch does not say which store it is of: the one shown, unless that is replaced. */
-		hold(source, revision, is_replaced(source) ? source->must_hold.store_id : 0);
+		hold(source, revision, is_replaced(source) ? source->must_hold.cluster_id : 0);
 	}
 }
 
 uint64_t cfg_source_store(const cfg_source *source)
 {
-	return source->viewed_in == CFG_G(request) && !is_replaced(source) ? source->newest.store_id : 0;
+	return source->viewed_in == CFG_G(request) && !is_replaced(source) ? source->newest.cluster_id : 0;
 }
 
 /* ---- slots ---- */
@@ -252,7 +252,7 @@ static cfg_slot *add_slot(cfg_scope *scope, zend_string *key)
 cfg_slot *cfg_scope_load_record(cfg_scope *scope, zend_string *key, const CoreRecord *record)
 {
 	cfg_slot *slot = zend_hash_find_ptr(&scope->slots, key);
-	if (slot && slot->mod_revision == record->mod_revision && slot->store_id == record->store_id) {
+	if (slot && slot->mod_revision == record->mod_revision && slot->cluster_id == record->cluster_id) {
 		slot->view = scope->source->view;
 		return slot;
 	}
@@ -280,7 +280,7 @@ cfg_slot *cfg_scope_load_record(cfg_scope *scope, zend_string *key, const CoreRe
 	ZVAL_COPY_VALUE(&slot->value, &value);
 	slot->block = block;
 	slot->mod_revision = record->mod_revision;
-	slot->store_id = record->store_id;
+	slot->cluster_id = record->cluster_id;
 	slot->view = scope->source->view;
 	return slot;
 }

@@ -54,7 +54,7 @@ static watch_object *new_object(zval *result, zend_class_entry *ce, cfg_owner ow
 	cfg_owner_hold(&watch->owner, owner);
 	CoreError error;
 	watch->core = cfgstore_core_watch_open(owner.scope->source->core, owner.timeout, cfg_bytes(owner.scope->prefix),
-		cfg_bytes(prefix), start.revision, start.store_id, &error);
+		cfg_bytes(prefix), start.revision, start.cluster_id, &error);
 	if (!watch->core) {
 		zval_ptr_dtor(result);
 		ZVAL_UNDEF(result);

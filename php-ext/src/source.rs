@@ -57,7 +57,7 @@ pub struct Source {
     stale_ms: u64,
     revive_not_before: Option<Instant>,
     /// Why the newest generation could not be read.
-    trouble: Option<String>,
+    last_error: Option<String>,
     /// What the agent last said that hinders it, if anything does, or why it could not be brought back.
     agent_trouble: Option<String>,
     data_dir: PathBuf,
@@ -76,7 +76,7 @@ pub struct View {
     /// Revision of the snapshot.
     pub revision: i64,
     /// Names the store that it is of; 0: there is no snapshot.
-    pub store_id: u64,
+    pub cluster_id: u64,
     /// Call again from this time on, in milliseconds of the caller's clock.
     pub check_at_ms: u64,
     /// Milliseconds since the snapshot was last known to be current, at the last check; `u64::MAX`: never.
@@ -141,7 +141,7 @@ impl Source {
             next_check_ms: 0,
             stale_ms: 0,
             revive_not_before: None,
-            trouble: None,
+            last_error: None,
             agent_trouble: None,
             key: Vec::new(),
         })
@@ -195,7 +195,7 @@ impl Source {
         if self.reader.is_none() {
             match open(&self.place) {
                 Ok(reader) => self.reader = Some(reader),
-                Err(error) => self.trouble = Some(error.message),
+                Err(error) => self.last_error = Some(error.message),
             }
         }
         if self.snapshot.is_none() && self.reader.as_ref().is_some_and(|reader| reader.generation() > 0) {
@@ -223,8 +223,8 @@ impl Source {
     }
 
     /// Why the newest generation is not what reads see, or why the agent does not make it, if so.
-    pub fn trouble(&self) -> Option<&str> {
-        self.trouble.as_deref().or(self.agent_trouble.as_deref())
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref().or(self.agent_trouble.as_deref())
     }
 
     /// Asks the agent whether it can publish, which the mirror does not say. Starts nothing: one that is silent, and would be started, is
@@ -242,7 +242,7 @@ impl Source {
     }
 
     fn note_trouble_of(&mut self, agent: AgentStatus) {
-        self.agent_trouble = (!agent.trouble.is_empty()).then_some(agent.trouble);
+        self.agent_trouble = (!agent.last_error.is_empty()).then_some(agent.last_error);
     }
 
     /// The entry of `prefix` and `key` together in the present snapshot.
@@ -266,8 +266,8 @@ impl Source {
     }
 
     /// 0: there is no snapshot.
-    fn store_id(&self) -> u64 {
-        self.snapshot.as_ref().map_or(0, |snapshot| snapshot.source_id())
+    fn cluster_id(&self) -> u64 {
+        self.snapshot.as_ref().map_or(0, |snapshot| snapshot.cluster_id())
     }
 }
 

@@ -18,7 +18,7 @@ $client = client();
 $client->put('a', ['text' => str_repeat('1', 100_000)]);
 $first = fn ($client) => $client->get('a')['text'][0];
 $lock = $client->lock('l', ttl: 4.0);
-check('there is room', $first($client) === '1' && $client->status()->trouble === null);
+check('there is room', $first($client) === '1' && $client->status()->lastError === null);
 $filler = fopen("$memory/filler", 'w');
 stream_set_write_buffer($filler, 0);
 while (@fwrite($filler, str_repeat('x', 4096)) === 4096);
@@ -38,8 +38,8 @@ PHP;
 // It does not wait for what its agent says can't be.
 echo php($writer, $other + ['cfgstore.timeout' => 600]);
 check('reads go on', $first($client) === '1' && $client->refresh() === $refused && $first($client) === '1');
-check('the status tells why it is old', $client->status()->trouble !== null);
-$reader = '$client = new Cfgstore\Client(prefix: "/mirror_full/"); var_dump($client->get("a")["text"][0], $client->status()->trouble);';
+check('the status tells why it is old', $client->status()->lastError !== null);
+$reader = '$client = new Cfgstore\Client(prefix: "/mirror_full/"); var_dump($client->get("a")["text"][0], $client->status()->lastError);';
 echo php($reader, $other);
 // Nobody is told that the last copy is the newest.
 $refuses = '$c = new Cfgstore\Client; try { $c->get("a", null); } catch (Cfgstore\Exception\UnavailableException) { echo "refused"; }';
@@ -52,7 +52,7 @@ echo php($reader, $other + ['cfgstore.autostart' => 0]);
 echo php('try { (new Cfgstore\Client)->get("a"); } catch (Cfgstore\Exception\UnavailableException $e) { echo "refused\n"; }',
     $other + ['cfgstore.stale_after' => 1, 'cfgstore.on_stale' => 'throw']);
 ftruncate($filler, 0);
-check('there is room again, and no trouble', await('its end', fn () => $client->status()->trouble === null));
+check('there is room again, and no trouble', await('its end', fn () => $client->status()->lastError === null));
 check('the new value is there', await('the new value', fn () => $first($client) === '2'));
 echo php($reader, $other);
 ?>

@@ -45,7 +45,7 @@ check('targets', $chat->target === ['slack' => ['url' => 'env:CFGSTORE_SECRET_CH
 check('no query of a URL', $site->target === ['webhook' => ['url' => "$url?…", 'secret' => '']]);
 check('prefixes are whole', [$chat->prefix, $mails->prefix, $site->prefix] === ['', '/n/other/', '/n/app/']);
 check('kinds', [$chat->kinds, $mails->kinds, $site->kinds] === [[ChangeType::Put, ChangeType::Delete], [], [ChangeType::Put]]);
-check('the rest', $site->values && !$mails->values && $site->deadLetters === 0 && $site->trouble === null);
+check('the rest', $site->values && !$mails->values && $site->deadLetters === 0 && $site->lastError === null);
 
 // Only the webhook can be reached.
 $client->removeNotification('chat');

@@ -37,7 +37,7 @@ fn readers_of_both_kinds_see_whole_generations() {
         .map(|key| entry(key, "\"some text\"", 1))
         .chain(first.iter().map(|(key, value)| entry(key, value, 1)));
     let origin = Origin {
-        source_id: 1,
+        cluster_id: 1,
         revision: 1,
         restored: false,
     };

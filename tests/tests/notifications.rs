@@ -211,12 +211,12 @@ fn whoever_writes_everybody_is_told_and_no_secret_shows() {
     assert!(!mail.auth.is_empty());
 
     let list = || host.cfgctl(&["--json", "notify", "list"]);
-    wait_until("trouble", || {
-        rule(&list(), "absent")["trouble"]
+    wait_until("last_error", || {
+        rule(&list(), "absent")["last_error"]
             .as_str()
             .is_some_and(|text| text.contains("file:absent"))
     });
-    assert_eq!(rule(&list(), "hook")["trouble"], "");
+    assert_eq!(rule(&list(), "hook")["last_error"], "");
     host.cfgctl(&["notify", "remove", "absent"]);
     server.signal(15);
     server.wait();
@@ -279,9 +279,9 @@ fn a_target_that_is_down_is_told_later_and_others_meanwhile() {
     for expected in &written {
         assert_eq!(revision(&up.next()), *expected);
     }
-    wait_until("trouble", || {
+    wait_until("last_error", || {
         let listed = host.cfgctl(&["--json", "notify", "list"]);
-        rule(&listed, "down")["trouble"]
+        rule(&listed, "down")["last_error"]
             .as_str()
             .is_some_and(|text| text.contains("127.0.0.1"))
     });
@@ -397,11 +397,11 @@ fn tls_is_spoken_with_those_whom_a_known_authority_vouches_for() {
     for name in ["hook", "mail", "more"] {
         wait_until("trouble with a certificate of an unknown authority", || {
             let listed = host.cfgctl(&["--json", "notify", "list"]);
-            let trouble = rule(&listed, name)["trouble"]
+            let last_error = rule(&listed, name)["last_error"]
                 .as_str()
                 .unwrap_or_default()
                 .to_owned();
-            trouble.contains("127.0.0.1") && trouble.contains("invalid peer certificate: UnknownIssuer")
+            last_error.contains("127.0.0.1") && last_error.contains("invalid peer certificate: UnknownIssuer")
         });
     }
     assert!(sink.try_next().is_none() && mails.try_next().is_none() && more_mails.try_next().is_none());

@@ -77,7 +77,7 @@ fn after_a_reboot_the_last_copy_is_served_until_a_member_answers() {
 
     assert_eq!(read(&remote, None), "[1,true,true]");
     let code = "$c = new Cfgstore\\Client(timeout: 1); echo json_encode([$c->has('b'), $c->get('b', 7), $c->all(), $c->entry('a')->version, \
-         isset($c['a']), $c->status()->synced, is_string($c->status()->trouble)]); \
+         isset($c['a']), $c->status()->synced, is_string($c->status()->last_error)]); \
          try { $c->put('a', 2); } catch (Cfgstore\\Exception\\UnavailableException $e) { echo $e->mayHaveHappened() ? '?' : ' not written'; }";
     assert_eq!(
         php(&remote, code, None),

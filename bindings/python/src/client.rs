@@ -1,10 +1,11 @@
 //! A client, and what reads hand out.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use cfgstore_client::{
     DeleteOptions, Error, ErrorKind, KeyValue, LockOptions, PutOptions, Range, WatchOptions,
 };
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
@@ -35,12 +36,12 @@ impl Client {
     }
 
     fn taken(&self) -> Option<Held<Store>> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.store.lock().ignore_poison().take()
     }
 
     fn store(&self, py: Python<'_>) -> PyResult<Store> {
         let store = {
-            let store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+            let store = self.store.lock().ignore_poison();
             store.as_ref().map(|store| Store::clone(store))
         };
         store.ok_or_else(|| invalid(py, "the client is closed"))

@@ -1,8 +1,9 @@
 //! Locks.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use cfgstore_client::{Error, ErrorKind, LockOptions, blocking};
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 use pyo3::prelude::*;
 
@@ -51,14 +52,14 @@ impl Lock {
 
     /// Whether it is still held, as far as this side can know without asking the server.
     fn is_held(&self) -> bool {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock().ignore_poison();
         held.as_mut().is_some_and(|taken| taken.lock.is_held())
     }
 
     /// Raises LockLost, with the reason, unless it is still held.
     fn check(&self, py: Python<'_>) -> PyResult<()> {
         let checked = {
-            let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut held = self.held.lock().ignore_poison();
             held.as_mut().map(|taken| taken.lock.check())
         };
         checked
@@ -69,7 +70,7 @@ impl Lock {
     /// Frees it, and waits until it is free; releasing it twice is fine. LockLost if it was lost before, so that
     /// another may have had it meanwhile.
     fn release(&self, py: Python<'_>) -> PyResult<()> {
-        let taken = self.held.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let taken = self.held.lock().ignore_poison().take();
         match taken {
             Some(mut taken) => waiting(py, || taken.lock.release())?.into_python(py),
             None => Ok(()),

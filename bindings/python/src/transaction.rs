@@ -1,9 +1,10 @@
 //! Transactions.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use cfgstore_client::Txn;
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
@@ -32,7 +33,7 @@ impl Transaction {
 
     fn add(slf: Py<Self>, step: impl FnOnce(Txn) -> Txn) -> Py<Self> {
         {
-            let mut txn = slf.get().txn.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut txn = slf.get().txn.lock().ignore_poison();
             *txn = step(std::mem::take(&mut *txn));
         }
         slf
@@ -74,7 +75,7 @@ impl Transaction {
 
     /// Commits, and returns the revision of the writes. Conflict if a condition does not hold: nothing was written then.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
-        let txn = self.txn.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let txn = self.txn.lock().ignore_poison().clone();
         let outcome = waiting(py, || self.store.client().txn(txn))?;
         Ok(outcome.into_python(py)?.revision)
     }

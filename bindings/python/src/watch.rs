@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::{Change as ClientChange, ChangeKind, blocking};
+use cfgstore_common::IgnorePoison;
 use cfgstore_server::embedded::Store;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
@@ -70,7 +71,7 @@ impl Watch {
         step: impl FnOnce(&mut Open) -> cfgstore_client::Result<T>,
     ) -> PyResult<T> {
         let done = {
-            let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut open = self.open.lock().ignore_poison();
             open.as_mut().map(|open| step(open))
         };
         done.ok_or_else(|| invalid(py, "the watch is closed"))?
@@ -124,7 +125,7 @@ impl Watch {
 
     /// Ends the watch; closing it twice is fine. Not while another thread waits in it.
     fn close(&self) {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let open = self.open.lock().ignore_poison().take();
         drop(open);
     }
 

@@ -3,9 +3,9 @@
 use std::io;
 use std::process::ExitCode;
 
-use cfgstore_backup::SnapshotError;
 use cfgstore_client::seal::KeyringError;
 use cfgstore_client::{Error, ErrorKind};
+use cfgstore_etcd_snapshot::SnapshotError;
 use serde::Serialize;
 
 use crate::output::Output;

@@ -76,9 +76,9 @@ async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
             Err(error) => return Err(Failure::new(&error.to_string())),
         };
         if Instant::now() >= deadline {
-            let said = match &agent.trouble[..] {
+            let said = match &agent.last_error[..] {
                 "" => String::new(),
-                trouble => format!("; its agent says: {trouble}"),
+                last_error => format!("; its agent says: {last_error}"),
             };
             return Err(Failure::unreachable(format!("this host's copy: {why}{said}")));
         }

@@ -118,8 +118,8 @@ fn rule_line(status: &NotificationStatus) -> String {
         "{}: {what}; done through revision {}, {} dead letters",
         status.name, status.done_through_revision, status.dead_letters
     );
-    if !status.trouble.is_empty() {
-        line += &format!("; in trouble: {}", status.trouble);
+    if !status.last_error.is_empty() {
+        line += &format!("; in trouble: {}", status.last_error);
     }
     line
 }
@@ -129,7 +129,7 @@ fn rule_json(status: &NotificationStatus) -> Value {
         "name": status.name,
         "done_through_revision": status.done_through_revision,
         "dead_letters": status.dead_letters,
-        "trouble": status.trouble,
+        "last_error": status.last_error,
     });
     if let Some(rule) = &status.rule {
         json["prefix"] = to_line(&rule.prefix).into();

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_backup::SnapshotFile;
 use cfgstore_client::Client;
+use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_replica::{Bootstrap, InitialMember, MemberConfig};
 use serde_json::json;
 
@@ -152,7 +152,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         state.key_count(),
         state.revision(),
         member.member_id,
-        member.cluster_id
+        member.group_id
     );
     let json = json!({
         "data_dir": data_dir.display().to_string(),
@@ -160,7 +160,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         "leases": state.leases().count(),
         "revision": state.revision(),
         "member_id": format!("{:x}", member.member_id),
-        "cluster_id": format!("{:x}", member.cluster_id),
+        "cluster_id": format!("{:x}", member.group_id),
     });
     say(output, text, json)
 }

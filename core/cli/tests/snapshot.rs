@@ -173,10 +173,7 @@ async fn a_restored_member_has_what_etcd_had() {
 
     let member = Member::open(config(&data_dir, "a", &[("a", url)])).await.unwrap();
     let state = member.state();
-    assert_eq!(
-        format!("{:x}", member.status().cluster_id),
-        restored["cluster_id"]
-    );
+    assert_eq!(format!("{:x}", member.status().group_id), restored["cluster_id"]);
     assert_eq!(
         (state.revision(), state.get(b"k").unwrap().value()),
         (4, &b"2"[..])

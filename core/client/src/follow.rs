@@ -30,7 +30,7 @@ pub struct ChangeFollower {
     /// A server has taken the request. Until then, to reach none is an error; from then on it is waited out.
     was_open: bool,
     /// Names the store whose changes these are; 0: none was reached yet.
-    store_id: u64,
+    cluster_id: u64,
     /// The highest revision that this store is known to have reached. The first that is asked for may be beyond it.
     reached: i64,
 }
@@ -58,7 +58,7 @@ impl Client {
             open: None,
             backoff: BACKOFF_FIRST,
             was_open: false,
-            store_id: 0,
+            cluster_id: 0,
             reached: 0,
         })
     }
@@ -143,18 +143,18 @@ impl ChangeFollower {
         stream: Streaming<pb::ChangesResponse>,
         now: StoreNow,
     ) -> Result<()> {
-        let is_known = self.store_id != 0;
-        if is_known && (now.store_id != self.store_id || now.revision < self.reached) {
+        let is_known = self.cluster_id != 0;
+        if is_known && (now.cluster_id != self.cluster_id || now.revision < self.reached) {
             let what = "the change log";
             return Err(replaced::error(
                 what,
                 self.request.from_revision,
-                self.store_id,
+                self.cluster_id,
                 &connection,
                 now,
             ));
         }
-        self.store_id = now.store_id;
+        self.cluster_id = now.cluster_id;
         self.reached = now.revision;
         self.was_open = true;
         self.open = Some((connection, stream));

@@ -193,6 +193,6 @@ pub struct RangeResult {
     pub more: bool,
     /// Revision of the store when it was read.
     pub revision: i64,
-    /// Names the store that the revision is of; see [`WatchOptions::of_store`](crate::WatchOptions::of_store).
+    /// Names the store that the revision is of; see [`WatchOptions::of_cluster`](crate::WatchOptions::of_cluster).
     pub cluster_id: u64,
 }

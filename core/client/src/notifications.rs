@@ -38,7 +38,7 @@ pub struct NotificationStatus {
     /// How many dead letters there are.
     pub dead_letters: u64,
     /// Why the last attempt failed; empty: it did not, or the member that answers does not lead and so does not know.
-    pub trouble: String,
+    pub last_error: String,
 }
 
 /// What could not be delivered.
@@ -96,7 +96,7 @@ impl Client {
                 rule: from_wire(wire),
                 done_through_revision: status.done_through_revision,
                 dead_letters: status.dead_letters,
-                trouble: status.trouble,
+                last_error: status.last_error,
             }
         };
         Ok(answer.notifications.into_iter().map(status).collect())

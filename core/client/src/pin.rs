@@ -1,8 +1,9 @@
 //! Which cluster a client talks to, so that it never mixes two.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::metadata::MetadataMap;
@@ -53,7 +54,7 @@ impl ClusterPin {
 
     fn pinned(&self) -> MutexGuard<'_, Pinned> {
         // Nothing panics while it is held.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// An error unless the server is a member of this cluster, or of one that was restored from a backup of it.

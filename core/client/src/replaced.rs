@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind};
 /// The store behind a connection, and its revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StoreNow {
-    pub store_id: u64,
+    pub cluster_id: u64,
     pub revision: i64,
 }
 
@@ -33,7 +33,7 @@ impl StoreNow {
             .map_err(|_| Status::unavailable("no answer to the question for the present revision"))??;
         let header = answer.into_inner().header.unwrap_or_default();
         Ok(StoreNow {
-            store_id: header.cluster_id,
+            cluster_id: header.cluster_id,
             revision: header.revision,
         })
     }
@@ -48,7 +48,7 @@ pub(crate) fn error(
     now: StoreNow,
 ) -> Error {
     let at = connection.endpoint();
-    let why = if now.store_id == before {
+    let why = if now.cluster_id == before {
         format!(
             "the store at {at} has gone back to revision {}: its data folder was replaced by an older copy",
             now.revision
@@ -56,7 +56,7 @@ pub(crate) fn error(
     } else {
         format!(
             "at {at} another store has taken the place of the one that was followed (cluster {:x}, before {before:x})",
-            now.store_id
+            now.cluster_id
         )
     };
     let message = format!(

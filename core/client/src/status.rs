@@ -48,7 +48,7 @@ pub struct AgentStatus {
     /// Revision the mirror holds; 0: none yet.
     pub mirror_revision: i64,
     /// Why the mirror does not follow the members at present; empty: it does.
-    pub trouble: String,
+    pub last_error: String,
     /// The last try to publish the mirror failed: it shows no later revision before another succeeds. A failure that the next full
     /// copy mends, as when the mirror's folder was removed, does not count.
     pub publish_failed: bool,
@@ -99,7 +99,7 @@ impl Client {
                 mirror_dir: answer.mirror_dir.into(),
                 mirror_generation: answer.mirror_generation,
                 mirror_revision: answer.mirror_revision,
-                trouble: answer.trouble,
+                last_error: answer.last_error,
                 publish_failed: answer.publish_failed,
             })),
             Err(error) if error.kind == ErrorKind::Unsupported => Ok(None),

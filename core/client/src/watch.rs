@@ -42,7 +42,7 @@ pub struct Watch {
     /// Changes from this revision on are still to come; 0: not known before the server's first answer.
     next_revision: i64,
     /// Names the store whose revisions these are; 0: not known before the server's first answer.
-    store_id: u64,
+    cluster_id: u64,
     /// The highest revision that this store is known to have reached. A watch may begin beyond it.
     reached: i64,
     state: State,
@@ -51,7 +51,7 @@ pub struct Watch {
     give_up_at: Option<Instant>,
     has_been_open: bool,
     /// Why it is not open, since it was last.
-    trouble: Option<String>,
+    last_error: Option<String>,
     queue: Backlog,
     failed: Option<Error>,
     /// The failure was reported; it is reported again on demand, but announces itself no longer.
@@ -105,9 +105,9 @@ impl Watch {
             with_previous: options.with_previous,
             what: format!("watch of {}", printable(&options.start)),
             next_revision: options.from_revision,
-            store_id: options.store_id,
+            cluster_id: options.cluster_id,
             // Who names the store has read it up to there.
-            reached: match options.store_id {
+            reached: match options.cluster_id {
                 0 => 0,
                 _ => options.from_revision - 1,
             },
@@ -115,7 +115,7 @@ impl Watch {
             backoff: Duration::ZERO,
             give_up_at: None,
             has_been_open: false,
-            trouble: None,
+            last_error: None,
             queue: Backlog::default(),
             failed: None,
             failure_reported: false,
@@ -176,7 +176,7 @@ impl Watch {
     /// Names the store that [`Watch::position`] is of; 0 unless that store is known to have got so far, as a watch may begin beyond it.
     pub(crate) fn store_of_position(&self) -> u64 {
         if self.position() <= self.reached + 1 {
-            self.store_id
+            self.cluster_id
         } else {
             0
         }
@@ -188,8 +188,8 @@ impl Watch {
     }
 
     /// Names the store whose changes it tells of, as the `cluster_id` of an answer's header does; 0: no server was reached yet.
-    pub fn store_id(&self) -> u64 {
-        self.store_id
+    pub fn cluster_id(&self) -> u64 {
+        self.cluster_id
     }
 
     /// Whether it is connected and the server has confirmed it.
@@ -198,8 +198,8 @@ impl Watch {
     }
 
     /// What last kept it from being open, while it is not.
-    pub fn trouble(&self) -> Option<&str> {
-        self.trouble.as_deref()
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
     }
 
     /// A change or a failure that is there already.
@@ -331,7 +331,7 @@ impl Watch {
     }
 
     fn connect_failed(&mut self, mut error: Error) {
-        self.trouble = Some(error.message.clone());
+        self.last_error = Some(error.message.clone());
         // A store that starts slowly, for one. It may be there at the next call, and a timeout would be the caller's.
         if error.kind == ErrorKind::Timeout {
             error.kind = ErrorKind::Unavailable;
@@ -386,18 +386,18 @@ impl Watch {
         let current = header.revision;
         if response.created {
             let now = StoreNow {
-                store_id: header.cluster_id,
+                cluster_id: header.cluster_id,
                 revision: current,
             };
-            if self.store_id != 0 && self.store_id != now.store_id {
+            if self.cluster_id != 0 && self.cluster_id != now.cluster_id {
                 return self.replaced(connection, now);
             }
-            if self.store_id != 0 && current < self.reached {
+            if self.cluster_id != 0 && current < self.reached {
                 self.compare(connection);
             }
-            self.store_id = now.store_id;
+            self.cluster_id = now.cluster_id;
             self.has_been_open = true;
-            self.trouble = None;
+            self.last_error = None;
             self.backoff = Duration::ZERO;
             if self.next_revision == 0 {
                 self.next_revision = current + 1;
@@ -437,7 +437,7 @@ impl Watch {
     fn compared(&mut self, connection: &Connection, now: std::result::Result<StoreNow, Status>) {
         match now {
             Err(status) => self.broke(connection, &Failure::of(&status)),
-            Ok(now) if now.store_id != self.store_id || now.revision < self.reached => {
+            Ok(now) if now.cluster_id != self.cluster_id || now.revision < self.reached => {
                 self.replaced(connection, now);
             }
             Ok(_) => {
@@ -452,7 +452,7 @@ impl Watch {
         self.fail(replaced::error(
             &self.what,
             self.next_revision,
-            self.store_id,
+            self.cluster_id,
             connection,
             now,
         ));
@@ -480,7 +480,7 @@ impl Watch {
 
     fn broke(&mut self, connection: &Connection, failure: &Failure) {
         self.client.connections().abandon(connection);
-        self.trouble = Some(format!("{}: {}", connection.endpoint(), failure.text));
+        self.last_error = Some(format!("{}: {}", connection.endpoint(), failure.text));
         if failure.effect == Effect::Refused {
             let call = Call {
                 name: &self.what,

@@ -45,7 +45,7 @@ fn bench(title: &str, keys: usize, value_size: usize, publishes: usize) {
         version: 1,
     };
     let origin = Origin {
-        source_id: 1,
+        cluster_id: 1,
         revision: 2,
         restored: false,
     };

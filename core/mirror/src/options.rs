@@ -92,7 +92,7 @@ impl PublisherOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// Names the store whose revisions these are (the cluster id).
-    pub source_id: u64,
+    pub cluster_id: u64,
     /// The revision the entries show.
     pub revision: i64,
     /// Whether the entries come from the last copy on disk, unconfirmed by a member.

@@ -95,7 +95,7 @@ impl Publisher {
     }
 
     /// The published generation's content: `None` before the first, and while the one found at open is unreadable. Its
-    /// [`Snapshot::source_id`] and [`Snapshot::revision`] tell whether changes can be published on it or a full copy is due.
+    /// [`Snapshot::cluster_id`] and [`Snapshot::revision`] tell whether changes can be published on it or a full copy is due.
     pub fn current(&self) -> Option<&Arc<Snapshot>> {
         self.current.as_ref()
     }
@@ -118,7 +118,7 @@ impl Publisher {
     ) -> Result<Published, PublishError> {
         let items = sort(entries.into_iter().map(Item::put).collect());
         let flags = if origin.restored { FLAG_RESTORED } else { 0 };
-        self.publish_base(origin.source_id, origin.revision, flags, &items)
+        self.publish_base(origin.cluster_id, origin.revision, flags, &items)
     }
 
     /// Publishes what changed since the current generation; of several changes to one key the last counts. The current
@@ -150,7 +150,7 @@ impl Publisher {
             return self.publish_delta(&current, revision, live_count, &delta_items);
         }
         let base_items = base_items(&current, &delta_items)?;
-        match self.publish_base(current.source_id(), revision, 0, &base_items) {
+        match self.publish_base(current.cluster_id(), revision, 0, &base_items) {
             Err(PublishError::NoSpace { .. }) if delta_size < current.base().header().file_size => {
                 let delta = self.publish_delta(&current, revision, live_count, &delta_items)?;
                 Ok(Published {
@@ -173,7 +173,7 @@ impl Publisher {
 
     fn publish_base(
         &mut self,
-        source_id: u64,
+        cluster_id: u64,
         revision: i64,
         flags: u32,
         items: &[Item<'_>],
@@ -183,7 +183,7 @@ impl Publisher {
             flags,
             live_count: u32::try_from(items.len()).unwrap_or(u32::MAX),
             mirror_id: self.claimed.control.fixed.mirror_id,
-            source_id,
+            cluster_id,
             generation,
             base_generation: generation,
             base_check: 0,
@@ -213,7 +213,7 @@ impl Publisher {
             flags: FLAG_DELTA,
             live_count,
             mirror_id: base.mirror_id,
-            source_id: base.source_id,
+            cluster_id: base.cluster_id,
             generation,
             base_generation: base.generation,
             base_check: base.check(),

@@ -208,7 +208,7 @@ mod tests {
             publisher
                 .publish_full(
                     Origin {
-                        source_id: 1,
+                        cluster_id: 1,
                         revision,
                         restored: false,
                     },

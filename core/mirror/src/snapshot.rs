@@ -25,7 +25,7 @@ pub struct Entry<'a> {
     pub value: &'a [u8],
     /// The revision at which the key came into being.
     pub create_revision: i64,
-    /// The revision of the key's last change. Within one [`Snapshot::source_id`], an equal `mod_revision` means an equal value.
+    /// The revision of the key's last change. Within one [`Snapshot::cluster_id`], an equal `mod_revision` means an equal value.
     pub mod_revision: i64,
     /// How many times the key was written since it came into being, from 1.
     pub version: i64,
@@ -185,8 +185,8 @@ impl Snapshot {
 
     /// Names the store whose revisions these are (the cluster id). When it changes, whatever was cached by `mod_revision`
     /// is void.
-    pub fn source_id(&self) -> u64 {
-        self.newest().header().source_id
+    pub fn cluster_id(&self) -> u64 {
+        self.newest().header().cluster_id
     }
 
     /// When the publisher wrote this generation, in milliseconds since the Unix epoch.
@@ -289,7 +289,7 @@ impl Snapshot {
             flags: newest.flags & FLAG_RESTORED,
             live_count: newest.live_count,
             mirror_id: newest.mirror_id,
-            source_id: newest.source_id,
+            cluster_id: newest.cluster_id,
             generation: newest.generation,
             base_generation: newest.generation,
             base_check: 0,

@@ -34,7 +34,7 @@ fn a_generation_is_read_as_it_was_published() {
     let snapshot = reader.snapshot().unwrap();
     assert_eq!(snapshot.generation(), 1);
     assert_eq!(snapshot.revision(), 7);
-    assert_eq!(snapshot.source_id(), SOURCE);
+    assert_eq!(snapshot.cluster_id(), SOURCE);
     assert_eq!(snapshot.len(), 3);
     assert!(!snapshot.is_restored() && snapshot.published_unix_ms() > 0);
     assert_eq!(snapshot.get(b"a").unwrap(), Some(entry(b"a", b"1", 2)));
@@ -307,7 +307,7 @@ fn changes_need_a_base_and_do_not_go_back() {
     publisher
         .publish_full(
             Origin {
-                source_id: 1,
+                cluster_id: 1,
                 revision: 3,
                 restored: false,
             },
@@ -456,7 +456,7 @@ fn the_last_copy_is_complete_without_the_mirror() {
     drop(dir);
 
     let copy = Snapshot::open_file(&path).unwrap();
-    assert_eq!((copy.revision(), copy.source_id(), copy.len()), (4, SOURCE, 2));
+    assert_eq!((copy.revision(), copy.cluster_id(), copy.len()), (4, SOURCE, 2));
     assert_eq!(value_of(&copy, "a"), Some(&*long));
     assert_eq!(value_of(&copy, "b"), None);
     // And it can be published again, marked as what it is.
@@ -464,7 +464,7 @@ fn the_last_copy_is_complete_without_the_mirror() {
     let mut publisher = open(dir.path());
     let entries: Vec<_> = copy.iter().collect::<Result<_, _>>().unwrap();
     let origin = Origin {
-        source_id: copy.source_id(),
+        cluster_id: copy.cluster_id(),
         revision: copy.revision(),
         restored: true,
     };

@@ -12,7 +12,7 @@
 struct header {
     char magic[8];
     uint32_t format_version, header_size, flags, entry_count, live_count, slot_count;
-    uint64_t mirror_id, source_id, generation, base_generation;
+    uint64_t mirror_id, cluster_id, generation, base_generation;
     int64_t revision;
     uint64_t published_unix_ms, index_offset, records_offset, values_offset, file_size;
     uint32_t base_check, tables_crc, zero, header_crc;

@@ -126,7 +126,7 @@ pub struct Course {
     /// Everything there was has been looked at.
     is_at_newest: bool,
     pending: Option<Pending>,
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 /// A message that is to be sent.
@@ -158,13 +158,13 @@ impl Course {
             record_not_before: now,
             is_at_newest: false,
             pending: None,
-            trouble: None,
+            last_error: None,
         }
     }
 
     /// Why the last attempt failed; `None` if it did not.
-    pub fn trouble(&self) -> Option<&str> {
-        self.trouble.as_deref()
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
     }
 
     /// Up to here, everything has been delivered, has become a dead letter, or was not the rule's.
@@ -252,7 +252,7 @@ impl Course {
                 self.done_through = pending.revision;
                 self.is_unrecorded = true;
                 self.pending = None;
-                self.trouble = None;
+                self.last_error = None;
                 return;
             }
             Err(failure) => failure,
@@ -260,7 +260,7 @@ impl Course {
         pending.attempts += 1;
         pending.refusals += u32::from(failure.permanent);
         let failing_for = now.saturating_sub(*pending.first_failed_at.get_or_insert(now));
-        self.trouble = Some(failure.reason.clone());
+        self.last_error = Some(failure.reason.clone());
         if pending.refusals >= self.policy.max_refusals || failing_for >= self.policy.give_up_after {
             let (revision, attempts) = (pending.revision, pending.attempts);
             let reason = format!("given up after {attempts} attempts: {}", failure.reason);

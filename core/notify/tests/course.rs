@@ -83,7 +83,7 @@ fn pauses_double_up_to_a_bound_and_spread() {
     let mut pauses = Vec::new();
     for _ in 0..12 {
         course.sent(failure(false, None), now, 1.0);
-        assert_eq!(course.trouble(), Some("target answered 500"));
+        assert_eq!(course.last_error(), Some("target answered 500"));
         let Step::Wait {
             until: Some(until), ..
         } = course.step(now)
@@ -100,7 +100,7 @@ fn pauses_double_up_to_a_bound_and_spread() {
     course.sent(failure(false, None), SEC, 0.0);
     assert_eq!(course.step(SEC), wait(Some(SEC + SEC / 2), false));
     course.sent(Ok(()), 2 * SEC, 0.0);
-    assert_eq!(course.trouble(), None);
+    assert_eq!(course.last_error(), None);
 }
 
 #[test]

@@ -5,8 +5,9 @@
 //! makes a write cheap when the clients are spread over the members.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use cfgstore_common::IgnorePoison;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::Notify;
@@ -64,7 +65,7 @@ impl Appender {
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
         // Nothing panics halfway through a change of it.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock().ignore_poison()
     }
 
     /// Has a batch appended if this member is the leader of this term by then; `told` hears what became of it, unless Raft

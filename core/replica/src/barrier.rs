@@ -2,9 +2,10 @@
 //! those of this member's clients and those that other members ask for.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -63,7 +64,7 @@ pub(crate) struct Confirm {
 impl Barrier {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         // Nothing panics halfway through a change of it.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().ignore_poison()
     }
 
     /// Queues a read; the receiver is told once the state holds every write acknowledged before this call. Without a

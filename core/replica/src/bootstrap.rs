@@ -28,7 +28,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The members of a cluster that does not exist yet, by their ids. Every one of them computes the same.
 pub(crate) struct InitialCluster {
-    pub(crate) cluster_id: u64,
+    pub(crate) group_id: u64,
     pub(crate) members: BTreeMap<u64, MemberNode>,
     /// Which of them this one is.
     pub(crate) member_id: u64,
@@ -52,7 +52,7 @@ fn member_id(peer_urls: &[String], token: &str) -> u64 {
 }
 
 /// The id etcd gives to a cluster with these first members.
-fn cluster_id(members: impl Iterator<Item = u64>) -> u64 {
+fn group_id(members: impl Iterator<Item = u64>) -> u64 {
     let sorted: BTreeSet<u64> = members.collect();
     id_of(sorted.into_iter().map(u64::to_be_bytes))
 }
@@ -81,7 +81,7 @@ impl InitialCluster {
             ..MemberNode::default()
         };
         Ok(InitialCluster {
-            cluster_id: cluster_id(ids.iter().copied()),
+            group_id: group_id(ids.iter().copied()),
             member_id,
             members: ids.into_iter().zip(members.iter().map(node)).collect(),
         })
@@ -166,7 +166,7 @@ pub(crate) async fn identity(config: &MemberConfig) -> Result<Identity, OpenErro
     match &config.bootstrap {
         Bootstrap::Alone => draw(0, || {
             Ok(Owner {
-                cluster_id: random_u64()?,
+                group_id: random_u64()?,
                 member_id: random_u64()?,
             })
         }),
@@ -194,7 +194,7 @@ async fn first_identity(
     check_not_running(config, &cluster, None, &asked)?;
     draw(0, || {
         Ok(Owner {
-            cluster_id: cluster.cluster_id,
+            group_id: cluster.group_id,
             member_id: cluster.member_id,
         })
     })
@@ -208,13 +208,11 @@ fn check_not_running(
     asked: &[Asked],
 ) -> Result<(), BootstrapError> {
     let answers = asked.iter().filter_map(|asked| asked.answer.as_ref().ok());
-    for answer in
-        answers.filter(|answer| answer.cluster_id == cluster.cluster_id && !answer.members.is_empty())
-    {
+    for answer in answers.filter(|answer| answer.group_id == cluster.group_id && !answer.members.is_empty()) {
         match answer.members.get(&cluster.member_id) {
             None => {
                 return Err(BootstrapError::NotAdded {
-                    cluster_id: cluster.cluster_id,
+                    group_id: cluster.group_id,
                     name: config.name.clone(),
                     peer_urls: config.peer_urls.clone(),
                 });
@@ -267,7 +265,7 @@ fn find_in(config: &MemberConfig, answer: &Answer) -> Result<Owner, BootstrapErr
         .find(|(_, node)| node.peer_urls.iter().collect::<BTreeSet<_>>() == own);
     match found {
         None => Err(BootstrapError::NotAdded {
-            cluster_id: answer.cluster_id,
+            group_id: answer.group_id,
             name: config.name.clone(),
             peer_urls: config.peer_urls.clone(),
         }),
@@ -276,7 +274,7 @@ fn find_in(config: &MemberConfig, answer: &Answer) -> Result<Owner, BootstrapErr
             name: config.name.clone(),
         }),
         Some((id, _)) => Ok(Owner {
-            cluster_id: answer.cluster_id,
+            group_id: answer.group_id,
             member_id: *id,
         }),
     }
@@ -323,14 +321,14 @@ async fn listed(
 ) -> Result<BTreeMap<u64, MemberNode>, OpenError> {
     let cluster = InitialCluster::new(config, members, token)?;
     let computed = Owner {
-        cluster_id: cluster.cluster_id,
+        group_id: cluster.group_id,
         member_id: cluster.member_id,
     };
     if computed != identity.owner {
         let error = BootstrapError::OtherFolder {
-            folder_cluster: identity.owner.cluster_id,
+            folder_cluster: identity.owner.group_id,
             folder_member: identity.owner.member_id,
-            cluster_id: computed.cluster_id,
+            group_id: computed.group_id,
             member_id: computed.member_id,
         };
         return Err(error.into());
@@ -384,10 +382,10 @@ mod tests {
         let reversed = [list[1].clone(), list[0].clone()];
         let b_config = config("b", &["http://b2:2380", "http://b:2380"]);
         let b = InitialCluster::new(&b_config, &reversed, "t").unwrap();
-        assert_eq!((a.cluster_id, &a.members), (b.cluster_id, &b.members));
+        assert_eq!((a.group_id, &a.members), (b.group_id, &b.members));
         assert_ne!(a.member_id, b.member_id);
         let other = InitialCluster::new(&config("a", &["http://a:2380"]), &list, "u").unwrap();
-        assert_ne!(other.cluster_id, a.cluster_id);
+        assert_ne!(other.group_id, a.group_id);
     }
 
     #[test]
@@ -409,9 +407,9 @@ mod tests {
         assert!(refused(&config("a", &["http://a:1"]), &nowhere).contains("no peer URL"));
     }
 
-    fn answer(cluster_id: u64, members: impl IntoIterator<Item = (u64, MemberNode)>) -> Answer {
+    fn answer(group_id: u64, members: impl IntoIterator<Item = (u64, MemberNode)>) -> Answer {
         Answer {
-            cluster_id,
+            group_id,
             members: members.into_iter().collect(),
             applied_index: 7,
         }
@@ -434,7 +432,7 @@ mod tests {
                 life,
                 ..MemberNode::default()
             };
-            asked(answer(cluster.cluster_id, [(cluster.member_id, node)]))
+            asked(answer(cluster.group_id, [(cluster.member_id, node)]))
         };
         let check = |life, asked: &[Asked]| check_not_running(&config, &cluster, life, asked);
         assert_eq!(check(None, &known(0)), Ok(()));
@@ -445,14 +443,14 @@ mod tests {
                 Err(BootstrapError::AlreadyBootstrapped { .. })
             ));
         }
-        let removed = asked(answer(cluster.cluster_id, [(1, MemberNode::default())]));
+        let removed = asked(answer(cluster.group_id, [(1, MemberNode::default())]));
         assert!(matches!(
             check(None, &removed),
             Err(BootstrapError::NotAdded { .. })
         ));
         let other_cluster = asked(answer(1, [(1, MemberNode::default())]));
         assert_eq!(check(None, &other_cluster), Ok(()));
-        assert_eq!(check(None, &asked(answer(cluster.cluster_id, []))), Ok(()));
+        assert_eq!(check(None, &asked(answer(cluster.group_id, []))), Ok(()));
     }
 
     #[test]
@@ -467,7 +465,7 @@ mod tests {
         assert_eq!(
             found([(9, node(&["http://c:2", "http://c:1"], 0))]),
             Ok(Owner {
-                cluster_id: 3,
+                group_id: 3,
                 member_id: 9
             })
         );

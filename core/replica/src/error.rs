@@ -83,7 +83,7 @@ pub enum BootstrapError {
     /// The folder was set up for another cluster, or as another member, but holds no data yet.
     #[error(
         "the data folder was set up for member {folder_member:016x} of cluster {folder_cluster:016x}, but the settings make \
-         this member {member_id:016x} of cluster {cluster_id:016x}. The folder holds no data yet: remove it, or put the \
+         this member {member_id:016x} of cluster {group_id:016x}. The folder holds no data yet: remove it, or put the \
          settings back"
     )]
     OtherFolder {
@@ -92,7 +92,7 @@ pub enum BootstrapError {
         /// Member id in the folder.
         folder_member: u64,
         /// Cluster id by the settings.
-        cluster_id: u64,
+        group_id: u64,
         /// Member id by the settings.
         member_id: u64,
     },
@@ -110,13 +110,13 @@ pub enum BootstrapError {
     },
     /// The cluster does not know a member with these peer URLs.
     #[error(
-        "cluster {cluster_id:016x} has no member with the peer URLs {}: add it first, with `cfgctl member add {name} \
+        "cluster {group_id:016x} has no member with the peer URLs {}: add it first, with `cfgctl member add {name} \
          --peer-urls={}`",
         .peer_urls.join(","), .peer_urls.join(",")
     )]
     NotAdded {
         /// The cluster that was asked.
-        cluster_id: u64,
+        group_id: u64,
         /// This member's name.
         name: String,
         /// Its peer URLs.

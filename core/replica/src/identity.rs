@@ -105,7 +105,7 @@ fn encode(identity: Identity) -> Vec<u8> {
     out.put_slice(&MAGIC);
     out.put_u32_le(FORMAT_VERSION);
     out.put_u32_le(0); // checksum, set below
-    out.put_u64_le(identity.owner.cluster_id);
+    out.put_u64_le(identity.owner.group_id);
     out.put_u64_le(identity.owner.member_id);
     out.put_u64_le(identity.life);
     out.put_u64_le(identity.since.unwrap_or(UNKNOWN));
@@ -149,11 +149,11 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Identity, OpenError> {
         return Err(damaged("expected a valid checksum"));
     }
     let owner = Owner {
-        cluster_id: rest.get_u64_le(),
+        group_id: rest.get_u64_le(),
         member_id: rest.get_u64_le(),
     };
     let life = rest.get_u64_le();
-    if owner.cluster_id == 0 || owner.member_id == 0 || (version > 1 && life == 0) {
+    if owner.group_id == 0 || owner.member_id == 0 || (version > 1 && life == 0) {
         return Err(damaged("expected ids that are not 0"));
     }
     let since = if version > 2 { rest.get_u64_le() } else { UNKNOWN };
@@ -171,7 +171,7 @@ mod tests {
 
     const IDENTITY: Identity = Identity {
         owner: Owner {
-            cluster_id: 1,
+            group_id: 1,
             member_id: 2,
         },
         life: 3,

@@ -7,9 +7,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_store::State;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -86,7 +87,7 @@ impl Lessor {
 
     fn lock(&self) -> MutexGuard<'_, Deadlines> {
         // Nothing panics halfway through a change of it.
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deadlines.lock().ignore_poison()
     }
 
     /// An entry of this leader is being applied. With the first one of a term that this member leads, every lease gets its full

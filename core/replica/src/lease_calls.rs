@@ -1,9 +1,10 @@
 //! What is asked about leases: the leader alone knows their deadlines, so questions go there, all that queued at once.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use tokio::sync::{Notify, oneshot};
 use tonic::Status;
@@ -139,7 +140,7 @@ pub(crate) struct Asking {
 impl LeaseCalls {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         // Nothing panics halfway through a change of it.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock().ignore_poison()
     }
 
     /// Queues a question. Without a leader it waits.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_store::{AlarmKind, Caller, Command, CommandError, Outcome, State};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -193,8 +194,8 @@ impl Member {
 
     /// Names the store whose revisions this member serves: revisions under two names can't be compared. It is the id of the
     /// cluster, unless the cluster was restored from a backup. Cheap enough for the header of every response.
-    pub fn store_id(&self) -> u64 {
-        self.state().store_id(self.0.owner.cluster_id)
+    pub fn cluster_id(&self) -> u64 {
+        self.state().cluster_id(self.0.owner.group_id)
     }
 
     /// Told of each new revision, after [`Member::state`] holds it. Intermediate revisions may be skipped.
@@ -240,7 +241,7 @@ impl Member {
             |log_id: &Option<crate::raft::types::LogId>| log_id.as_ref().map_or(0, |log_id| log_id.index);
         let wal = inner.log.writer().stats();
         MemberStatus {
-            cluster_id: inner.owner.cluster_id,
+            group_id: inner.owner.group_id,
             member_id: inner.owner.member_id,
             name: inner.config.name.clone(),
             leader_id,
@@ -400,12 +401,7 @@ impl Inner {
         {
             tracing::warn!("some writes were still under way when the member ended");
         }
-        for task in self
-            .tasks
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-            .drain(..)
-        {
+        for task in self.tasks.lock().ignore_poison().drain(..) {
             task.abort();
         }
         let raft = self.raft.shutdown().await;

@@ -146,8 +146,8 @@ fn recover(
             "cut off an unfinished write at the end of the log; nothing in it was acknowledged"
         );
     }
-    let snapshots = SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.cluster_id)
-        .map_err(snapshot_error)?;
+    let snapshots =
+        SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.group_id).map_err(snapshot_error)?;
     let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log)?;
     // Only a cluster's member may be ahead of its log: it has installed a leader's snapshot. Alone, its log has lost its
     // end. A member that joins may have a snapshot from when the leader was alone.
@@ -261,7 +261,7 @@ async fn start(
         counters: counters.clone(),
         fatal: config.fatal.clone(),
     };
-    let raft_config = raft_config(&config, owner.cluster_id)?;
+    let raft_config = raft_config(&config, owner.group_id)?;
     let (refused, refusals) = mpsc::unbounded_channel();
     let peers = Peers::new(&config, identity, published.clone(), counters.clone(), refused);
     let (keep_from, kept_from) = watch::channel(0);
@@ -474,9 +474,9 @@ impl Timing {
     }
 }
 
-fn raft_config(config: &MemberConfig, cluster_id: u64) -> Result<Arc<Config>, OpenError> {
+fn raft_config(config: &MemberConfig, group_id: u64) -> Result<Arc<Config>, OpenError> {
     let raft = Config {
-        cluster_name: format!("{cluster_id:016x}"),
+        cluster_name: format!("{group_id:016x}"),
         // A follower counts on its leader for openraft's longer time, and campaigns after another that lies between the two: within
         // our longest in all.
         election_timeout_min: config.election_timeout_max_ms * 3 / 10,

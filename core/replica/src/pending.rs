@@ -12,7 +12,9 @@
 //! Only a snapshot hides which entries it holds: what was on its way when one is installed has an unknown fate.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use cfgstore_common::IgnorePoison;
 
 use crate::deliver::Deliver;
 use crate::error::ProposeError;
@@ -60,7 +62,7 @@ impl Pending {
 
     fn lock(&self) -> MutexGuard<'_, Table> {
         // Nothing panics halfway through a change of it.
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().ignore_poison()
     }
 
     /// The name of the next batch.

@@ -10,9 +10,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -72,7 +73,7 @@ impl Worker {
 
     /// Waits until the worker has ended and has closed its files; `false` when it panicked. Only the first call waits.
     pub(crate) async fn ended(&self) -> bool {
-        let ending = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let ending = self.0.lock().ignore_poison().take();
         match ending {
             Some(ending) => ending.await.is_ok(),
             None => true,

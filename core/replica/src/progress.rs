@@ -45,7 +45,7 @@ fn encode(progress: &Progress) -> Vec<u8> {
     out.put_slice(&MAGIC);
     out.put_u32_le(FORMAT_VERSION);
     out.put_u32_le(0); // checksum, set below
-    out.put_u64_le(progress.owner.cluster_id);
+    out.put_u64_le(progress.owner.group_id);
     out.put_u64_le(progress.owner.member_id);
     put_log_id(progress.applied, &mut out);
     put_log_id(progress.checkpoint, &mut out);
@@ -68,7 +68,7 @@ fn decode(bytes: &[u8]) -> Option<Progress> {
     }
     Some(Progress {
         owner: Owner {
-            cluster_id: rest.get_u64_le(),
+            group_id: rest.get_u64_le(),
             member_id: rest.get_u64_le(),
         },
         applied: take_log_id(&mut rest)?,
@@ -87,7 +87,7 @@ mod tests {
     fn a_damaged_file_or_one_of_another_member_is_as_good_as_none() {
         let dir = tempfile::tempdir().unwrap();
         let owner = Owner {
-            cluster_id: 1,
+            group_id: 1,
             member_id: 2,
         };
         let log_id = |index| LogId {

@@ -2,9 +2,10 @@
 //! waits for a timer. `forward` takes from the queue, `pending` holds what is on its way.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_store::{Caller, Command};
 use tokio::sync::{Notify, oneshot};
 
@@ -169,7 +170,7 @@ impl Proposer {
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
         // Nothing panics halfway through a change of it.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock().ignore_poison()
     }
 
     /// Queues a command; its outcome arrives on the receiver. A dropped sender means that the outcome is unknown.

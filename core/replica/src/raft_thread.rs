@@ -1,8 +1,9 @@
 //! The thread on which Raft and the traffic with other members run, so that no load of clients can keep a heartbeat waiting.
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use cfgstore_common::IgnorePoison;
 use tokio::sync::oneshot;
 
 use crate::MemberConfig;
@@ -54,7 +55,7 @@ impl Running {
     /// Ends the member and waits for it.
     pub(crate) async fn end(&self) -> Result<(), ShutdownError> {
         let gone = || Err(ShutdownError::Task("the Raft thread panicked".to_owned()));
-        let end = self.end.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let end = self.end.lock().ignore_poison().take();
         let (ended, ending) = oneshot::channel();
         match end.map(|end| end.send(ended)) {
             Some(Ok(())) => ending.await.unwrap_or_else(|_| gone()),

@@ -167,11 +167,7 @@ impl Finding<'_> {
     }
 
     fn snapshot(&mut self, info: &SnapshotInfo) -> Option<(Store, Position)> {
-        match snapshot::load(
-            self.snapshots.disk(),
-            &info.file.path,
-            self.start.owner.cluster_id,
-        ) {
+        match snapshot::load(self.snapshots.disk(), &info.file.path, self.start.owner.group_id) {
             Ok((store, log_id, membership)) if self.covers(log_id.index + 1) => {
                 let position = position(&store, Some(log_id), membership);
                 Some((store, position))

@@ -37,7 +37,7 @@ const RESTORED: LogId = LogId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredMember {
     /// Id of the new cluster.
-    pub cluster_id: u64,
+    pub group_id: u64,
     /// Id of the member.
     pub member_id: u64,
 }
@@ -94,13 +94,13 @@ pub(crate) fn restore_on(
         membership: Arc::new(StoredMembership::new(Some(from_wal_id(RESTORED)), membership)),
         state: Arc::new(store.state()),
     };
-    SnapshotDir::open(disk.clone(), dir.join("snapshot"), owner.cluster_id)
+    SnapshotDir::open(disk.clone(), dir.join("snapshot"), owner.group_id)
         .and_then(|snapshots| snapshots.write(&position))
         .map_err(snapshot_error)?;
     // Last: without it, a folder that holds a log is refused.
     identity::write(&*disk, dir, identity)?;
     Ok(RestoredMember {
-        cluster_id: owner.cluster_id,
+        group_id: owner.group_id,
         member_id: owner.member_id,
     })
 }
@@ -124,7 +124,7 @@ fn first_members(config: &MemberConfig) -> Result<(Identity, BTreeMap<u64, Membe
     match &config.bootstrap {
         Bootstrap::Alone => {
             let owner = Owner {
-                cluster_id: random()?,
+                group_id: random()?,
                 member_id: random()?,
             };
             let node = MemberNode {
@@ -139,7 +139,7 @@ fn first_members(config: &MemberConfig) -> Result<(Identity, BTreeMap<u64, Membe
         Bootstrap::New { members, token } => {
             let cluster = InitialCluster::new(config, members, token)?;
             let owner = Owner {
-                cluster_id: cluster.cluster_id,
+                group_id: cluster.group_id,
                 member_id: cluster.member_id,
             };
             Ok((identity(owner), cluster.members))

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use cfgstore_common::IgnorePoison;
 
 /// A histogram as Prometheus has it. `counts` has one element more than `bounds_secs`: those above the last bound.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -364,7 +366,7 @@ impl Counters {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<PeerCounters>>> {
         // Nothing panics halfway through a change of it.
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock().ignore_poison()
     }
 
     /// Counts an entry that was applied.

@@ -22,8 +22,8 @@ impl DiskUsage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     /// Identity of the cluster among members, settled when it was created; never 0. Clients are shown
-    /// [`Member::store_id`](crate::Member::store_id).
-    pub cluster_id: u64,
+    /// [`Member::cluster_id`](crate::Member::cluster_id).
+    pub group_id: u64,
     /// Identity of this member, never reused; never 0.
     pub member_id: u64,
     /// The member's name.

@@ -327,8 +327,7 @@ impl Incoming {
         let (file, snapshots, path) = (self.file.clone(), self.snapshots.clone(), self.path.clone());
         let synced = blocking(move || file.sync()).await?;
         synced.map_err(|error| disk_error(&self.path, &error))?;
-        let loaded =
-            blocking(move || snapshot::load(snapshots.disk(), &path, snapshots.cluster_id())).await?;
+        let loaded = blocking(move || snapshot::load(snapshots.disk(), &path, snapshots.group_id())).await?;
         let loaded =
             loaded.map_err(|error| Status::data_loss(format!("the snapshot arrived damaged: {error}")))?;
         if from_wal_id(loaded.1) != last {

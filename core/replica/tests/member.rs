@@ -51,7 +51,7 @@ async fn writes_are_applied_published_and_kept_over_a_restart() {
 
     let again = Member::open(config(&dir)).await.unwrap();
     assert_eq!(again.status().member_id, status.member_id);
-    assert_eq!(again.status().cluster_id, status.cluster_id);
+    assert_eq!(again.status().group_id, status.group_id);
     assert_eq!(again.state().revision(), 3);
     assert_eq!(again.state().get(b"b").unwrap().value(), b"2");
     assert_eq!(apply(&again, put("c", "3")).await, 4);

@@ -48,8 +48,8 @@ async fn assert_starts(config: MemberConfig) {
         let member = Member::open(config.clone()).await.unwrap();
         let status = member.status();
         assert_eq!(
-            (status.cluster_id, status.member_id),
-            (restored.cluster_id, restored.member_id)
+            (status.group_id, status.member_id),
+            (restored.group_id, restored.member_id)
         );
         if round == 0 {
             assert_eq!(dump(&member.state()), dump(&store.state()));
@@ -84,7 +84,7 @@ fn members_of_one_cluster_get_the_ids_of_one_cluster() {
         restored_in(vec![initial(name), initial(other)], &mut config);
         restore(&config, &store()).unwrap()
     });
-    assert_eq!(restored[0].cluster_id, restored[1].cluster_id);
+    assert_eq!(restored[0].group_id, restored[1].group_id);
     assert_ne!(restored[0].member_id, restored[1].member_id);
 }
 

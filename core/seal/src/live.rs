@@ -1,8 +1,10 @@
 //! A keyring that follows its source.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use cfgstore_common::IgnorePoison;
 
 use crate::envelope;
 use crate::error::{KeyringError, SealError};
@@ -117,7 +119,7 @@ impl LiveKeyring {
 
     /// The state, after the source was read if that is due.
     fn up_to_date(&self, need: Need<'_>) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock().ignore_poison();
         if let Some(source) = &self.source
             && is_read_due(source, &state, need)
         {

@@ -2,8 +2,9 @@
 //! whatever one or the other has compacted since.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_store::State;
 use tokio::sync::Notify;
 
@@ -112,6 +113,6 @@ impl CompactionHashes {
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Compaction>> {
         // Nothing panics halfway through a change of it.
-        self.compactions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.compactions.lock().ignore_poison()
     }
 }

@@ -87,9 +87,9 @@ impl Context {
         }
     }
 
-    /// Names the store to clients, in the header of every response and in the mirror: see [`Member::store_id`].
-    pub fn store_id(&self) -> u64 {
-        self.member.store_id()
+    /// Names the store to clients, in the header of every response and in the mirror: see [`Member::cluster_id`].
+    pub fn cluster_id(&self) -> u64 {
+        self.member.cluster_id()
     }
 
     /// The header of a response that shows `revision`.
@@ -99,7 +99,7 @@ impl Context {
 
     fn header_of_term(&self, revision: i64, term: u64) -> ResponseHeader {
         ResponseHeader {
-            cluster_id: self.store_id(),
+            cluster_id: self.cluster_id(),
             member_id: self.member_id,
             revision,
             raft_term: term,

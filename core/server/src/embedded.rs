@@ -1,11 +1,12 @@
 //! What `embedded:/dir` means: a client and the member it talks to, in one process.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
+use cfgstore_common::IgnorePoison;
 use cfgstore_replica::OpenError;
 
 use crate::config::Config;
@@ -198,7 +199,7 @@ extern "C" fn after_fork_in_child() {
 }
 
 fn lock_members() -> MutexGuard<'static, Members> {
-    MEMBERS.lock().unwrap_or_else(PoisonError::into_inner)
+    MEMBERS.lock().ignore_poison()
 }
 
 fn refused(folder: &Path, error: &StartError) -> Error {

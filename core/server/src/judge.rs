@@ -4,10 +4,11 @@
 //! when the command is applied. So no value gets past a schema, though each member judges for itself and only once.
 
 use std::borrow::Cow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use cfgstore_client::RESERVED_PREFIX;
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Refusal, Rule, Schemas, Steps};
 use cfgstore_store::{Command, Judged, KeyRange, Put, PutViolation, Rollback, State, Txn, TxnOp};
@@ -109,7 +110,7 @@ impl Judge {
 
     /// The schemas of `state`. Those that are new are compiled when they are needed.
     fn compiled(&self, state: &State) -> Arc<Compiled> {
-        let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compiled = self.compiled.lock().ignore_poison();
         let schema_revision = state.schema_revision();
         if compiled.schema_revision != schema_revision {
             let rules = state.schemas().map(|(pattern, rule)| Rule {

@@ -296,7 +296,7 @@ fn catching_up(member: &Member, outlet: &Outlet) -> Option<BoxFuture<'static, ()
 /// Whether what is published is of the member's store, and newer than its state.
 fn is_newer(outlet: &Outlet, member: &Member) -> bool {
     outlet.current().is_some_and(|published| {
-        published.source_id() == member.store_id() && published.revision() > member.state().revision()
+        published.cluster_id() == member.cluster_id() && published.revision() > member.state().revision()
     })
 }
 
@@ -308,17 +308,17 @@ impl Feed {
         }
         self.catching_up = None;
         let state = self.member.state();
-        let source_id = self.member.store_id();
+        let cluster_id = self.member.cluster_id();
         let published = self.outlet.progress().borrow().revision;
         self.outlet.publish(state.revision(), |publisher, is_new| {
             let full = full || is_new || published == 0;
-            publish(publisher, source_id, &state, (!full).then_some(published))
+            publish(publisher, cluster_id, &state, (!full).then_some(published))
         });
     }
 
     /// The answer to a process that needs the mirror.
     fn answer(&self) -> Result<(), String> {
-        self.outlet.trouble().map_or(Ok(()), Err)
+        self.outlet.last_error().map_or(Ok(()), Err)
     }
 
     fn heartbeat(&mut self) {
@@ -334,29 +334,33 @@ impl Feed {
 /// published is of another store: a member without data may be sent that of a restored cluster, whose revisions are others.
 fn publish(
     publisher: &mut Publisher,
-    source_id: u64,
+    cluster_id: u64,
     state: &State,
     published: Option<i64>,
 ) -> Result<Option<Published>, PublishError> {
     let is_of_this_store = publisher
         .current()
-        .is_some_and(|current| current.source_id() == source_id);
+        .is_some_and(|current| current.cluster_id() == cluster_id);
     let published = published.filter(|_| is_of_this_store);
     let changes = published.and_then(|published| changed_records(state, published));
     let result = match &changes {
         Some(records) if records.is_empty() && Some(state.revision()) == published => return Ok(None),
         Some(records) => publisher.publish_changes(state.revision(), records.iter().map(change)),
-        None => publish_full(publisher, source_id, state),
+        None => publish_full(publisher, cluster_id, state),
     };
     match result {
         Err(
             PublishError::NoBase { .. } | PublishError::RevisionBackwards { .. } | PublishError::ReadBack(_),
-        ) => publish_full(publisher, source_id, state).map(Some),
+        ) => publish_full(publisher, cluster_id, state).map(Some),
         other => other.map(Some),
     }
 }
 
-fn publish_full(publisher: &mut Publisher, source_id: u64, state: &State) -> Result<Published, PublishError> {
+fn publish_full(
+    publisher: &mut Publisher,
+    cluster_id: u64,
+    state: &State,
+) -> Result<Published, PublishError> {
     let every = bytes::Bytes::from_static(b"\0");
     let range = Range {
         key: every.clone(),
@@ -369,7 +373,7 @@ fn publish_full(publisher: &mut Publisher, source_id: u64, state: &State) -> Res
         .map(|outcome| outcome.records)
         .unwrap_or_default();
     let origin = Origin {
-        source_id,
+        cluster_id,
         revision: state.revision(),
         restored: false,
     };
@@ -466,7 +470,7 @@ mod tests {
             .unwrap()
             .unwrap();
         let current = publisher.current().unwrap();
-        assert_eq!(current.source_id(), 2);
+        assert_eq!(current.cluster_id(), 2);
         let keys: Vec<_> = current.iter().map(|entry| entry.unwrap().key.to_vec()).collect();
         assert_eq!(keys, [b"new".to_vec(), b"newer".to_vec()]);
     }

@@ -29,7 +29,7 @@ pub(crate) struct MirrorProgress {
     /// Revision it holds; 0: none yet.
     pub revision: i64,
     /// Names the store that the revision is of, as headers do.
-    pub store_id: u64,
+    pub cluster_id: u64,
     /// How long the last generation took to publish.
     pub last_publish: Duration,
     /// It does not follow: it could not be published, or an agent's members are away.
@@ -40,7 +40,7 @@ pub(crate) struct MirrorProgress {
 
 impl MirrorProgress {
     /// What readers should know of it.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn last_error(&self) -> Option<String> {
         self.failing.then(|| {
             "the mirror could not be published, and readers keep the last copy; it is tried again, and the agent's log says why"
                 .to_owned()
@@ -57,7 +57,7 @@ pub(crate) async fn wait_until_mirrored(
     const WAIT_MAX: Duration = Duration::from_secs(1);
     let mut progress = progress.clone();
     let mirrored = progress.wait_for(|progress| {
-        let holds = progress.store_id == written.cluster_id && progress.revision >= written.revision;
+        let holds = progress.cluster_id == written.cluster_id && progress.revision >= written.revision;
         holds || progress.failing || progress.generation == 0
     });
     // Late is no failure of the write.
@@ -157,7 +157,7 @@ impl Outlet {
     }
 
     /// Why the last try to publish failed, if it did, and what to do about it.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn last_error(&self) -> Option<String> {
         let failure = self.failure.as_ref()?;
         Some(format!("the mirror cannot be published: {}", failure.error))
     }
@@ -231,7 +231,7 @@ impl Outlet {
         self.progress.send_replace(MirrorProgress {
             generation: done.generation,
             revision,
-            store_id: publisher.current().map_or(0, |published| published.source_id()),
+            cluster_id: publisher.current().map_or(0, |published| published.cluster_id()),
             last_publish: began.elapsed(),
             failing: false,
             publish_failed: false,
@@ -317,7 +317,7 @@ mod tests {
 
     fn publish(outlet: &mut Outlet, value: &[u8]) -> bool {
         let origin = Origin {
-            source_id: 1,
+            cluster_id: 1,
             revision: 1,
             restored: false,
         };

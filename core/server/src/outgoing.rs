@@ -7,9 +7,10 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
 
+use cfgstore_common::IgnorePoison;
 use tokio::io::AsyncWrite;
 
 /// Bytes that may wait on one connection. When that many do, the connection's task waits until there is room.
@@ -183,7 +184,7 @@ async fn write(state: Arc<Mutex<State>>, mut socket: impl AsyncWrite + Unpin) {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock().ignore_poison()
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 //! Monitoring is needed most when clients have taken every place. So whoever comes then is let in all the same, and says what he wants:
 //! metrics and health are answered at once, anything else waits for a place.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Connections beyond the places, of those who have not said what they want and of those who ask for metrics and health.
@@ -77,7 +78,7 @@ impl Places {
 impl Place {
     /// Whether it is none for a client.
     pub fn is_reserve(&self) -> bool {
-        !self.held.lock().unwrap_or_else(PoisonError::into_inner).is_client
+        !self.held.lock().ignore_poison().is_client
     }
 
     /// Makes it a client's if one is free.
@@ -112,7 +113,7 @@ impl Place {
             _permit: permit,
             is_client,
         };
-        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = held;
+        *self.held.lock().ignore_poison() = held;
     }
 }
 

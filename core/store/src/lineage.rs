@@ -2,7 +2,7 @@
 //! the one before, and so on.
 //!
 //! Revisions of two stores can't be compared, though one was restored from a backup of the other: from the backup on, each
-//! has its own. So a restored store has an id of its own ([`State::store_id`]), whatever its cluster is called, and names
+//! has its own. So a restored store has an id of its own ([`State::cluster_id`]), whatever its cluster is called, and names
 //! those that it continues, so that a copy of one of them can be replaced by a copy of this one.
 
 use std::sync::Arc;
@@ -16,8 +16,8 @@ pub const MAX_ANCESTORS: usize = 64;
 /// A store that another one continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ancestor {
-    /// Its id, as [`State::store_id`] gives it; 0: the backup does not say.
-    pub store_id: u64,
+    /// Its id, as [`State::cluster_id`] gives it; 0: the backup does not say.
+    pub cluster_id: u64,
     /// Its revision in the backup: the last one that both have.
     pub revision: i64,
     /// A digest of the backup's content: two backups may have the same revision and differ, in leases for instance. 0: it is not known.
@@ -59,24 +59,24 @@ impl State {
         let ancestors = self.ancestors().iter();
         ancestors.fold(0, |origin, ancestor| {
             let of_ancestor =
-                mixed(ancestor.store_id) ^ mixed(ancestor.backup) ^ ancestor.revision.unsigned_abs();
+                mixed(ancestor.cluster_id) ^ mixed(ancestor.backup) ^ ancestor.revision.unsigned_abs();
             mixed(origin.rotate_left(1) ^ of_ancestor).max(1)
         })
     }
 
     /// Names the store that this state is a version of: revisions can be compared only if this is the same. It is the
     /// cluster's id, unless the store was restored from a backup.
-    pub fn store_id(&self, cluster_id: u64) -> u64 {
+    pub fn cluster_id(&self, group_id: u64) -> u64 {
         match self.origin() {
-            0 => cluster_id,
-            origin => mixed(cluster_id ^ origin).max(1),
+            0 => group_id,
+            origin => mixed(group_id ^ origin).max(1),
         }
     }
 }
 
 impl Store {
     /// Makes this the successor of the store that it was loaded from a backup of. Not for a store that is in use: it
-    /// changes [`State::store_id`].
+    /// changes [`State::cluster_id`].
     pub fn succeed(&mut self, ancestor: Ancestor) {
         self.state.lineage.push(ancestor);
     }
@@ -88,30 +88,30 @@ mod tests {
 
     #[test]
     fn each_restore_makes_another_store() {
-        let cluster_id = 7;
+        let group_id = 7;
         let mut store = Store::new();
         assert_eq!(
-            (store.state().origin(), store.state().store_id(cluster_id)),
-            (0, cluster_id)
+            (store.state().origin(), store.state().cluster_id(group_id)),
+            (0, group_id)
         );
-        let mut ids = vec![cluster_id];
+        let mut ids = vec![group_id];
         for (revision, backup) in [(5, 0), (5, 0), (9, 0)] {
-            let store_id = store.state().store_id(cluster_id);
+            let cluster_id = store.state().cluster_id(group_id);
             store.succeed(Ancestor {
-                store_id,
+                cluster_id,
                 revision,
                 backup,
             });
-            ids.push(store.state().store_id(cluster_id));
+            ids.push(store.state().cluster_id(group_id));
         }
         let named: Vec<u64> = store
             .state()
             .ancestors()
             .iter()
-            .map(|ancestor| ancestor.store_id)
+            .map(|ancestor| ancestor.cluster_id)
             .collect();
         assert_eq!(named, ids[..3]);
-        assert_ne!(store.state().store_id(8), ids[3]);
+        assert_ne!(store.state().cluster_id(8), ids[3]);
         ids.sort_unstable();
         ids.dedup();
         assert_eq!(ids.len(), 4);
@@ -122,7 +122,7 @@ mod tests {
         let restored = |backup| {
             let mut store = Store::new();
             store.succeed(Ancestor {
-                store_id: 7,
+                cluster_id: 7,
                 revision: 5,
                 backup,
             });
@@ -135,9 +135,9 @@ mod tests {
     #[test]
     fn the_oldest_ancestors_are_forgotten() {
         let mut store = Store::new();
-        for store_id in 1..=100 {
+        for cluster_id in 1..=100 {
             store.succeed(Ancestor {
-                store_id,
+                cluster_id,
                 revision: 2,
                 backup: 0,
             });
@@ -148,7 +148,7 @@ mod tests {
             state.ancestors().last().unwrap(),
         );
         assert_eq!(
-            (state.ancestors().len(), first.store_id, last.store_id),
+            (state.ancestors().len(), first.cluster_id, last.cluster_id),
             (MAX_ANCESTORS, 37, 100)
         );
     }

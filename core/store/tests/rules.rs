@@ -277,8 +277,8 @@ fn rules_survive_their_encoding() {
     )
     .unwrap();
 
-    let ancestor = |store_id| Ancestor {
-        store_id,
+    let ancestor = |cluster_id| Ancestor {
+        cluster_id,
         revision: 3,
         backup: 4,
     };

@@ -2,10 +2,11 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use cfgstore_client::seal::{LiveKeyring, Source};
 use cfgstore_client::{Error, ErrorKind};
+use cfgstore_common::IgnorePoison;
 
 use super::source::{CoreSource, whole_key};
 use super::types::{CoreBytes, CoreError, guard, quietly};
@@ -23,8 +24,7 @@ pub unsafe extern "C" fn cfgstore_core_keyring_capture(place: CoreBytes) {
     let place = OsStr::from_bytes(unsafe { place.get() });
     quietly(|| {
         let captured = Source::parse(place).ok().map(Source::captured);
-        *CAPTURED.lock().unwrap_or_else(PoisonError::into_inner) =
-            captured.map(|source| (place.to_owned(), source));
+        *CAPTURED.lock().ignore_poison() = captured.map(|source| (place.to_owned(), source));
     });
 }
 
@@ -34,7 +34,7 @@ pub(super) fn keyring(place: &[u8]) -> Result<Option<Arc<LiveKeyring>>, Error> {
         return Ok(None);
     }
     let place = OsStr::from_bytes(place);
-    let captured = CAPTURED.lock().unwrap_or_else(PoisonError::into_inner);
+    let captured = CAPTURED.lock().ignore_poison();
     let source = match &*captured {
         Some((same, source)) if same == place => source.clone(),
         _ => {

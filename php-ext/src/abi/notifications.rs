@@ -43,7 +43,7 @@ pub struct CoreNotification {
     /// How many dead letters there are.
     pub dead_letters: u64,
     /// Why the last attempt failed; empty: it did not, or that is not known.
-    pub trouble: CoreBytes,
+    pub last_error: CoreBytes,
 }
 
 impl CoreNotification {
@@ -59,7 +59,7 @@ impl CoreNotification {
             values: rule.is_some_and(|rule| rule.values),
             done_through_revision: status.done_through_revision,
             dead_letters: status.dead_letters,
-            trouble: CoreBytes::of(status.trouble.as_bytes()),
+            last_error: CoreBytes::of(status.last_error.as_bytes()),
         }
     }
 }

@@ -86,7 +86,7 @@ pub struct CoreView {
     /// Revision of the snapshot.
     pub revision: i64,
     /// Names the store that the snapshot is of.
-    pub store_id: u64,
+    pub cluster_id: u64,
     /// Take a view again from this time on (milliseconds of the caller's clock), even if the word has not changed.
     pub check_at_ms: u64,
     /// Milliseconds since the snapshot was last known to be current, as of the last look; UINT64_MAX: it never was.
@@ -100,19 +100,19 @@ pub struct CoreAtLeast {
     /// The revision; 0: none.
     pub revision: i64,
     /// Names the store that it is of; 0: whichever is shown.
-    pub store_id: u64,
+    pub cluster_id: u64,
     /// Names the store that was shown when the revision was heard of, if it is another: one whose place is taken, and which the
     /// mirror has yet to leave. 0: there is none.
-    pub replaced_store_id: u64,
+    pub replaced_cluster_id: u64,
 }
 
 impl CoreAtLeast {
     /// Whether a snapshot of this store and revision holds it. A third store came later: what was known of the others is over.
-    pub(crate) fn is_held_by(self, store_id: u64, revision: i64) -> bool {
-        if self.store_id == 0 || store_id == self.store_id {
+    pub(crate) fn is_held_by(self, cluster_id: u64, revision: i64) -> bool {
+        if self.cluster_id == 0 || cluster_id == self.cluster_id {
             revision >= self.revision
         } else {
-            store_id != self.replaced_store_id
+            cluster_id != self.replaced_cluster_id
         }
     }
 }
@@ -134,7 +134,7 @@ pub struct CoreRecord {
     /// Number of writes since it came into being.
     pub version: i64,
     /// Names the store: revisions of different stores can't be compared.
-    pub store_id: u64,
+    pub cluster_id: u64,
 }
 
 /// How the mirror and its agent are.
@@ -161,7 +161,7 @@ pub struct CoreStatus {
     /// The mirror's folder; empty when none was found. Valid until the next view.
     pub mirror_dir: CoreBytes,
     /// Why reads don't see the newest generation; empty when they do. Valid until the next view.
-    pub trouble: CoreBytes,
+    pub last_error: CoreBytes,
 }
 
 /// Opens a store; touches neither disk nor network. Null on failure.
@@ -257,7 +257,7 @@ pub unsafe extern "C" fn cfgstore_core_view(
             seen: newest.seen,
             number: newest.number,
             revision: newest.revision,
-            store_id: newest.store_id,
+            cluster_id: newest.cluster_id,
             check_at_ms: newest.check_at_ms,
             stale_ms: newest.stale_ms,
         };
@@ -267,16 +267,16 @@ pub unsafe extern "C" fn cfgstore_core_view(
     unsafe { guard(error, advance) }.is_some()
 }
 
-/// Names the store that answered the last write through `source`, as `store_id` does elsewhere; 0: none did, or it does not say.
+/// Names the store that answered the last write through `source`, as `cluster_id` does elsewhere; 0: none did, or it does not say.
 ///
 /// # Safety
 /// As the module says.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_core_answered_by(source: *mut CoreSource) -> u64 {
-    let mut store_id = 0;
+    let mut cluster_id = 0;
     // SAFETY: the caller holds the handle.
-    quietly(|| store_id = unsafe { &*source }.reads().answered_by());
-    store_id
+    quietly(|| cluster_id = unsafe { &*source }.reads().answered_by());
+    cluster_id
 }
 
 /// Looks up `prefix` and `key` together in the snapshot of the last view. An absent key is no failure.
@@ -301,13 +301,13 @@ pub unsafe extern "C" fn cfgstore_core_lookup(
             ));
         }
         let mut source = source.reads();
-        let store_id = source.snapshot().map_or(0, |snapshot| snapshot.source_id());
+        let cluster_id = source.snapshot().map_or(0, |snapshot| snapshot.cluster_id());
         *record = match source.entry(prefix, key)? {
             Some(entry) => CoreRecord {
                 key: CoreBytes::empty(),
-                ..found(&entry, store_id)
+                ..found(&entry, cluster_id)
             },
-            None => CoreRecord { store_id, ..ABSENT },
+            None => CoreRecord { cluster_id, ..ABSENT },
         };
         Ok(())
     };
@@ -341,7 +341,7 @@ pub unsafe extern "C" fn cfgstore_core_scan(
             for entry in snapshot.iter_prefix(&start) {
                 scan.push(found(
                     &entry.map_err(|error| from_mirror(&error))?,
-                    snapshot.source_id(),
+                    snapshot.cluster_id(),
                 ));
             }
         }
@@ -379,8 +379,8 @@ pub unsafe extern "C" fn cfgstore_core_status(source: *mut CoreSource, status: *
         data_dir: path_bytes(Some(data_dir)),
         socket: path_bytes(Some(socket)),
         mirror_dir: path_bytes(source.mirror_dir()),
-        trouble: source
-            .trouble()
+        last_error: source
+            .last_error()
             .map_or(CoreBytes::empty(), |text| CoreBytes::of(text.as_bytes())),
     };
 }
@@ -424,10 +424,10 @@ const ABSENT: CoreRecord = CoreRecord {
     create_revision: 0,
     mod_revision: 0,
     version: 0,
-    store_id: 0,
+    cluster_id: 0,
 };
 
-fn found(entry: &Entry<'_>, store_id: u64) -> CoreRecord {
+fn found(entry: &Entry<'_>, cluster_id: u64) -> CoreRecord {
     CoreRecord {
         found: true,
         key: CoreBytes::of(entry.key),
@@ -435,6 +435,6 @@ fn found(entry: &Entry<'_>, store_id: u64) -> CoreRecord {
         create_revision: entry.create_revision,
         mod_revision: entry.mod_revision,
         version: entry.version,
-        store_id,
+        cluster_id,
     }
 }

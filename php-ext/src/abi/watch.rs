@@ -30,7 +30,7 @@ pub struct CoreChange {
     pub unopened: CoreBytes,
 }
 
-/// Watches the keys that begin with `prefix` and `below` together, from a revision on. Connects at the first take. `store_id` names the
+/// Watches the keys that begin with `prefix` and `below` together, from a revision on. Connects at the first take. `cluster_id` names the
 /// store that the revision is of, 0: none; the watch ends when another answers, or that one has not got so far.
 ///
 /// # Safety
@@ -42,7 +42,7 @@ pub unsafe extern "C" fn cfgstore_core_watch_open(
     prefix: CoreBytes,
     below: CoreBytes,
     from_revision: i64,
-    store_id: u64,
+    cluster_id: u64,
     error: *mut CoreError,
 ) -> *mut CoreWatch {
     let open = || {
@@ -50,7 +50,7 @@ pub unsafe extern "C" fn cfgstore_core_watch_open(
         let (source, prefix, below) = unsafe { (&*source, prefix.get(), below.get()) };
         let options = WatchOptions::prefix([prefix, below].concat())
             .from_revision(from_revision)
-            .of_store(store_id)
+            .of_cluster(cluster_id)
             .with_previous();
         let changes = Changes::new(source.client(timeout_secs)?.watch(options)?);
         Ok(Box::into_raw(Box::new(CoreWatch { changes })))

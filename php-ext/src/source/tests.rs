@@ -9,8 +9,8 @@ use crate::abi::source::CoreAtLeast;
 
 const ANY: CoreAtLeast = CoreAtLeast {
     revision: 0,
-    store_id: 0,
-    replaced_store_id: 0,
+    cluster_id: 0,
+    replaced_cluster_id: 0,
 };
 /// Longer than any machine takes; nothing here waits for so long.
 const LONG: Duration = Duration::from_secs(60);
@@ -39,9 +39,9 @@ fn publisher(dir: &TempDir) -> Publisher {
     Publisher::open(PublisherOptions::folder(dir.path().join("mirror"))).unwrap()
 }
 
-fn publish(publisher: &mut Publisher, source_id: u64, revision: i64) {
+fn publish(publisher: &mut Publisher, cluster_id: u64, revision: i64) {
     let origin = Origin {
-        source_id,
+        cluster_id,
         revision,
         restored: false,
     };
@@ -131,15 +131,15 @@ fn a_revision_counts_for_its_own_store() {
     source.advance(0, ANY, LONG).unwrap();
     let of_old = CoreAtLeast {
         revision: 20,
-        store_id: 1,
+        cluster_id: 1,
         ..ANY
     };
     let of_new = CoreAtLeast {
         revision: 2,
-        store_id: 2,
-        replaced_store_id: 1,
+        cluster_id: 2,
+        replaced_cluster_id: 1,
     };
-    assert_eq!(source.advance(0, of_old, Duration::ZERO).unwrap().store_id, 1);
+    assert_eq!(source.advance(0, of_old, Duration::ZERO).unwrap().cluster_id, 1);
     // Written to a new store, while the mirror still shows the old one, whose revision is the higher one.
     let error = source.advance(0, of_new, Duration::ZERO).err().unwrap();
     assert_eq!(error.kind, ErrorKind::Timeout);
@@ -157,7 +157,7 @@ fn a_revision_counts_for_its_own_store() {
     assert_eq!(source.advance(0, of_new, LONG).unwrap().revision, 2);
     // And that one is replaced in its turn.
     publish(&mut new, 3, 1);
-    assert_eq!(source.advance(0, of_new, Duration::ZERO).unwrap().store_id, 3);
+    assert_eq!(source.advance(0, of_new, Duration::ZERO).unwrap().cluster_id, 3);
 }
 
 #[test]

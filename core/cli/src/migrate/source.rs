@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_backup::SnapshotFile;
 use cfgstore_client::{Client, KeyValue, Range, WatchOptions};
+use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::{Record, State, prefix_range_end};
 
 use super::source_client;
@@ -61,7 +61,7 @@ impl Source {
         };
         WatchOptions::prefix(prefix)
             .from_revision(self.revision() + 1)
-            .of_store(cluster_id)
+            .of_cluster(cluster_id)
     }
 
     /// Whether `target` is a member of the source's own cluster. Its id alone does not tell: etcds that were started with the

@@ -18,9 +18,10 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use tokio::time::{Instant, sleep};
 
 pub use binary::find_binary;
@@ -104,7 +105,7 @@ impl Autostart {
     }
 
     fn failure(&self) -> std::sync::MutexGuard<'_, Option<(Instant, Error)>> {
-        self.last_failure.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_failure.lock().ignore_poison()
     }
 
     fn recent_failure(&self) -> Option<Error> {

@@ -84,7 +84,7 @@ impl Watch {
                 if let Some(inherited) = inherited {
                     self.options = (self.options.clone())
                         .from_revision(inherited.position())
-                        .of_store(inherited.store_of_position());
+                        .of_cluster(inherited.store_of_position());
                     std::mem::forget(inherited);
                 }
                 self.owner = current;

@@ -11,7 +11,7 @@ pub struct WatchOptions {
     pub(super) start: Vec<u8>,
     pub(super) single: bool,
     pub(crate) from_revision: i64,
-    pub(super) store_id: u64,
+    pub(super) cluster_id: u64,
     pub(super) with_previous: bool,
     pub(super) with_reserved: bool,
 }
@@ -24,7 +24,7 @@ impl WatchOptions {
             start,
             single: true,
             from_revision: 0,
-            store_id: 0,
+            cluster_id: 0,
             with_previous: false,
             with_reserved: false,
         }
@@ -47,8 +47,8 @@ impl WatchOptions {
 
     /// Says which store the revision is of: the `cluster_id` of an answer's header. Another store, or the same one at an earlier
     /// revision, then ends the watch with [`ErrorKind::Compacted`](crate::ErrorKind::Compacted).
-    pub fn of_store(mut self, cluster_id: u64) -> WatchOptions {
-        self.store_id = cluster_id;
+    pub fn of_cluster(mut self, cluster_id: u64) -> WatchOptions {
+        self.cluster_id = cluster_id;
         self
     }
 

@@ -36,7 +36,7 @@ pub fn open(dir: &Path) -> Publisher {
 
 pub fn origin(revision: i64) -> Origin {
     Origin {
-        source_id: SOURCE,
+        cluster_id: SOURCE,
         revision,
         restored: false,
     }

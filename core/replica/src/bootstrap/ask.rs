@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(1);
 /// What a member says of its cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
-    pub(super) cluster_id: u64,
+    pub(super) group_id: u64,
     /// Empty when it knows of none itself.
     pub(super) members: BTreeMap<u64, MemberNode>,
     /// How much of the log it has seen.
@@ -38,7 +38,7 @@ impl fmt::Display for Asked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.answer {
             Ok(answer) if answer.members.is_empty() => write!(f, "{} knows no members itself", self.url),
-            Ok(answer) => write!(f, "{} belongs to cluster {:016x}", self.url, answer.cluster_id),
+            Ok(answer) => write!(f, "{} belongs to cluster {:016x}", self.url, answer.group_id),
             Err(error) => write!(f, "{}: {error}", self.url),
         }
     }
@@ -93,7 +93,7 @@ async fn ask(url: String) -> Result<Answer, String> {
         (member.id, node)
     };
     Ok(Answer {
-        cluster_id: response.cluster_id,
+        group_id: response.group_id,
         members: response.members.into_iter().map(member).collect(),
         applied_index: response.applied_index,
     })

@@ -70,7 +70,7 @@ impl Manifest {
         let mut out = BytesMut::new();
         out.put_u32_le(FORMAT_VERSION);
         out.put_u32_le(u32::from(self.incomplete));
-        out.put_u64_le(self.owner.cluster_id);
+        out.put_u64_le(self.owner.group_id);
         out.put_u64_le(self.owner.member_id);
         put_log_id(self.log_id, &mut out);
         out.put_i64_le(self.state.revision);
@@ -113,7 +113,7 @@ impl Manifest {
             return None;
         }
         let owner = Owner {
-            cluster_id: bytes.get_u64_le(),
+            group_id: bytes.get_u64_le(),
             member_id: bytes.get_u64_le(),
         };
         let log_id = take_log_id(bytes)?;
@@ -251,7 +251,7 @@ mod tests {
     fn manifest_round_trips_and_every_flipped_bit_is_noticed() {
         let manifest = Manifest {
             owner: Owner {
-                cluster_id: 1,
+                group_id: 1,
                 member_id: 2,
             },
             incomplete: false,

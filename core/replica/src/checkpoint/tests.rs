@@ -14,7 +14,7 @@ use super::*;
 use crate::raft::types::StoredMembership;
 
 const OWNER: Owner = Owner {
-    cluster_id: 1,
+    group_id: 1,
     member_id: 2,
 };
 

@@ -155,8 +155,8 @@ impl Leader {
     /// Sends the state up to this entry, over a connection, as a leader does.
     async fn send(&self, member: &Member, last: LogId) -> Result<(), Status> {
         let disk = Arc::new(SimDisk::default());
-        let cluster_id = member.0.owner.cluster_id;
-        let snapshots = SnapshotDir::open(disk, "/leader".into(), cluster_id).unwrap();
+        let group_id = member.0.owner.group_id;
+        let snapshots = SnapshotDir::open(disk, "/leader".into(), group_id).unwrap();
         let mut position = position(member, last);
         if self.was_alone {
             let stored = &position.membership;
@@ -169,7 +169,7 @@ impl Leader {
         let snapshot = snapshots.open_newest().unwrap().unwrap().file;
         let identity = Identity {
             owner: Owner {
-                cluster_id,
+                group_id,
                 member_id: self.id,
             },
             life: 1,
@@ -283,8 +283,8 @@ impl Follower {
         applied(&member, OLD).await;
         for index in [5, 8] {
             let position = position(&member, former.log_id(index));
-            let cluster_id = member.0.owner.cluster_id;
-            let snapshots = SnapshotDir::open(Arc::new(disk.clone()), data.join("snapshot"), cluster_id);
+            let group_id = member.0.owner.group_id;
+            let snapshots = SnapshotDir::open(Arc::new(disk.clone()), data.join("snapshot"), group_id);
             snapshots.unwrap().write(&position).unwrap();
         }
         member.shutdown().await.unwrap();

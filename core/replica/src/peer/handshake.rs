@@ -1,8 +1,9 @@
 //! Who talks to whom: the metadata that comes with every call between members, and its check.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use cfgstore_common::IgnorePoison;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
@@ -45,7 +46,7 @@ pub(crate) fn request<T>(identity: &Identity, origin: u64, to: u64, message: T) 
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata.insert(PROTOCOL, MetadataValue::from_static(PROTOCOL_VERSION));
-    metadata.insert(CLUSTER, hex(identity.owner.cluster_id));
+    metadata.insert(CLUSTER, hex(identity.owner.group_id));
     metadata.insert(FROM, hex(identity.owner.member_id));
     metadata.insert(LIFE, hex(identity.life));
     metadata.insert(TO, hex(to));
@@ -131,10 +132,10 @@ impl Gate {
                 .ok_or_else(|| refuse("protocol", format!("the call has no valid metadata {key}")))
         };
         let (cluster, from, life, to) = (field(CLUSTER)?, field(FROM)?, field(LIFE)?, field(TO)?);
-        if cluster != own.cluster_id {
+        if cluster != own.group_id {
             let text = format!(
                 "cluster ID mismatch: the caller belongs to cluster {cluster:016x}, this member to {:016x}",
-                own.cluster_id
+                own.group_id
             );
             return Err(refuse("cluster", text));
         }
@@ -198,7 +199,7 @@ pub(crate) struct LoggedOnce(Mutex<HashSet<String>>);
 impl LoggedOnce {
     /// Whether to log the message.
     pub(crate) fn is_new(&self, text: &str) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock().ignore_poison();
         logged.len() < LOGGED_REFUSALS && logged.insert(text.to_owned())
     }
 }
@@ -230,12 +231,9 @@ mod tests {
     use crate::wal::format::LogId;
     use crate::wal::log::Owner;
 
-    fn identity(cluster_id: u64, member_id: u64, life: u64) -> Identity {
+    fn identity(group_id: u64, member_id: u64, life: u64) -> Identity {
         Identity {
-            owner: Owner {
-                cluster_id,
-                member_id,
-            },
+            owner: Owner { group_id, member_id },
             life,
             since: Some(0),
         }
@@ -246,7 +244,7 @@ mod tests {
         let mut store = Store::new();
         if backup_of != 0 {
             store.succeed(Ancestor {
-                store_id: backup_of,
+                cluster_id: backup_of,
                 revision: 1,
                 backup: 0,
             });

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::leader_server;
 use cfgstore_proto::cfgstore::peer::v1::refusal::Reason;
@@ -42,14 +43,14 @@ struct Streams(Arc<Mutex<BTreeMap<u64, u64>>>);
 
 impl Streams {
     fn begin(&self, member: u64) -> u64 {
-        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.0.lock().ignore_poison();
         let newest = streams.entry(member).or_default();
         *newest += 1;
         *newest
     }
 
     fn is_newest(&self, member: u64, stream: u64) -> bool {
-        let streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let streams = self.0.lock().ignore_poison();
         streams.get(&member) == Some(&stream)
     }
 }

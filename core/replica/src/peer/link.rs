@@ -5,9 +5,10 @@
 //! seen by its pings. The receiver lets no more than [`WINDOW_BYTES`] be on the way, so a ping is never far behind.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use tokio::sync::mpsc;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
@@ -93,7 +94,7 @@ impl Link {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // Nothing panics halfway through a change of what these protect.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().ignore_poison()
 }
 
 impl Peers {

@@ -225,7 +225,7 @@ impl Join for JoinService {
             learner: info.is_learner,
         };
         Ok(Response::new(pb::ClusterResponse {
-            cluster_id: self.0.identity.owner.cluster_id,
+            group_id: self.0.identity.owner.group_id,
             member_id: self.0.identity.owner.member_id,
             members: membership::members(&position.membership)
                 .into_iter()

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use cfgstore_common::IgnorePoison;
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
@@ -117,7 +118,7 @@ impl LogStore {
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
         // Nothing panics halfway through a change of it.
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memory.lock().ignore_poison()
     }
 
     /// The thread and the files below.
@@ -347,7 +348,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let memory = self.memory.clone();
         let done = move |result: io::Result<()>| {
             if result.is_ok() {
-                let mut memory = memory.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut memory = memory.lock().ignore_poison();
                 if memory.truncations == truncations {
                     memory.durable_next = memory.durable_next.max(next);
                     let keep_bytes = memory.keep_bytes;
@@ -430,7 +431,7 @@ mod tests {
 
     fn open_keeping(keep_bytes: usize) -> LogStore {
         let owner = Owner {
-            cluster_id: 1,
+            group_id: 1,
             member_id: 2,
         };
         let disk = Arc::new(SimDisk::default());

@@ -1,10 +1,11 @@
 //! openraft's state machine: passes committed entries on to the worker that applies them, and gives out what it has published.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use cfgstore_common::IgnorePoison;
 use cfgstore_store::State;
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
@@ -77,7 +78,7 @@ impl Published {
 
     fn lock(&self) -> MutexGuard<'_, Position> {
         // Nothing panics halfway through a change of it.
-        self.0.position.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.position.lock().ignore_poison()
     }
 
     pub(super) fn publish(&self, position: Position) {
@@ -230,7 +231,7 @@ fn install(snapshots: &SnapshotDir, file: &SnapshotFile) -> io::Result<snapshot:
     }
     // A file that is somebody else's is copied.
     let (store, log_id, membership) =
-        snapshot::load(snapshots.disk(), &file.path, snapshots.cluster_id()).map_err(io::Error::other)?;
+        snapshot::load(snapshots.disk(), &file.path, snapshots.group_id()).map_err(io::Error::other)?;
     let position = Position {
         log_id: Some(log_id),
         membership: Arc::new(membership.clone()),

@@ -47,7 +47,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let disk = Arc::new(self.disk.clone());
         let dir = PathBuf::from(format!("/{}", self.stores.fetch_add(1, Relaxed)));
         let owner = Owner {
-            cluster_id: 1,
+            group_id: 1,
             member_id: 2,
         };
         let place = Place {

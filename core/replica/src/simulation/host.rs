@@ -1,9 +1,10 @@
 //! One machine: a disk, a clock, and the process of a member, which can be paused, killed or lose its power at any moment.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::runtime::{Builder, Runtime};
@@ -33,11 +34,11 @@ pub(super) struct Process(Arc<Mutex<Stage>>);
 
 impl Process {
     pub(super) fn stage(&self) -> Stage {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().ignore_poison().clone()
     }
 
     fn set(&self, stage: Stage) {
-        let before = std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), stage);
+        let before = std::mem::replace(&mut *self.0.lock().ignore_poison(), stage);
         drop(before);
     }
 }

@@ -7,8 +7,9 @@ mod write;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_store::Store;
 use thiserror::Error;
 
@@ -107,7 +108,7 @@ impl SnapshotFile {
 
     fn lock(&self) -> MutexGuard<'_, Option<Loaded>> {
         // Nothing panics halfway through a change of it.
-        self.carried.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.carried.loaded.lock().ignore_poison()
     }
 
     /// What a received file holds; the first caller gets it.
@@ -134,7 +135,7 @@ pub(crate) struct SnapshotInfo {
 pub(crate) struct SnapshotDir {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    cluster_id: u64,
+    group_id: u64,
     /// Oldest first; at most [`KEPT`].
     files: Arc<Mutex<Vec<SnapshotInfo>>>,
     /// Held while a file is written: two who write the same snapshot would do it under the same name.
@@ -153,7 +154,7 @@ impl SnapshotDir {
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
-        cluster_id: u64,
+        group_id: u64,
     ) -> Result<SnapshotDir, SnapshotError> {
         let io_error = |action| {
             let path = dir.clone();
@@ -169,7 +170,7 @@ impl SnapshotDir {
                 disk.remove(&path)
                     .map_err(io_error("remove the unfinished snapshot in"))?;
             } else if name.ends_with(".snap") {
-                match read::read_info(&*disk, &path, cluster_id) {
+                match read::read_info(&*disk, &path, group_id) {
                     Ok(info) => files.push(info),
                     Err(error) => {
                         tracing::error!(%error, "a snapshot cannot be used");
@@ -184,7 +185,7 @@ impl SnapshotDir {
         Ok(SnapshotDir {
             disk,
             dir,
-            cluster_id,
+            group_id,
             files: Arc::new(Mutex::new(files)),
             writing: Arc::default(),
             newer,
@@ -193,7 +194,7 @@ impl SnapshotDir {
 
     fn lock(&self) -> MutexGuard<'_, Vec<SnapshotInfo>> {
         // Nothing panics halfway through a change of it.
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock().ignore_poison()
     }
 
     /// All usable snapshots, oldest first.
@@ -212,8 +213,8 @@ impl SnapshotDir {
     }
 
     /// The cluster whose snapshots these are.
-    pub(crate) fn cluster_id(&self) -> u64 {
-        self.cluster_id
+    pub(crate) fn group_id(&self) -> u64 {
+        self.group_id
     }
 
     /// Where the files are.
@@ -246,7 +247,7 @@ impl SnapshotDir {
             // A newer one has taken its place.
             return;
         }
-        let Err(error) = load(&*self.disk, path, self.cluster_id) else {
+        let Err(error) = load(&*self.disk, path, self.group_id) else {
             return;
         };
         tracing::error!(
@@ -270,16 +271,18 @@ impl SnapshotDir {
         let Some(log_id) = position.log_id else {
             return Ok(None);
         };
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock().ignore_poison();
         if let Some(existing) = self.lock().iter().find(|info| info.log_id == log_id) {
             return Ok(Some(existing.clone()));
         }
         let path = self.dir.join(file_name(log_id));
-        let size_bytes = write::write_file(&*self.disk, &self.dir, &path, self.cluster_id, position)
-            .map_err(|source| SnapshotError::Io {
-                action: "write",
-                path: path.clone(),
-                source,
+        let size_bytes =
+            write::write_file(&*self.disk, &self.dir, &path, self.group_id, position).map_err(|source| {
+                SnapshotError::Io {
+                    action: "write",
+                    path: path.clone(),
+                    source,
+                }
             })?;
         let file = SnapshotFile::new(path, size_bytes);
         let info = SnapshotInfo {
@@ -322,7 +325,7 @@ impl SnapshotDir {
     /// the only one now, so that the log before it can go. It takes little memory, since nothing else helps when the disk is full. Blocks.
     pub(crate) fn keep_newest(&self) -> bool {
         while let Some(newest) = self.newest() {
-            match read::verify(&*self.disk, &newest.file.path, self.cluster_id) {
+            match read::verify(&*self.disk, &newest.file.path, self.group_id) {
                 Ok(()) => {
                     self.remove_surplus(1);
                     return true;

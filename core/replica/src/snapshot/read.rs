@@ -22,7 +22,7 @@ const MAX_HEADER_BYTES: u64 = 16 << 20;
 
 struct Header {
     version: u32,
-    cluster_id: u64,
+    group_id: u64,
     log_id: LogId,
     membership: StoredMembership,
     state: StateHeader,
@@ -32,13 +32,9 @@ struct Header {
 }
 
 /// Reads and checks the header only.
-pub(super) fn read_info(
-    disk: &dyn Disk,
-    path: &Path,
-    cluster_id: u64,
-) -> Result<SnapshotInfo, SnapshotError> {
+pub(super) fn read_info(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<SnapshotInfo, SnapshotError> {
     let reader = Reader::open(disk, path)?;
-    let header = reader.header(cluster_id)?;
+    let header = reader.header(group_id)?;
     let file = SnapshotFile::new(path.to_owned(), reader.size_bytes);
     Ok(SnapshotInfo {
         file,
@@ -51,10 +47,10 @@ pub(super) fn read_info(
 pub(crate) fn load(
     disk: &dyn Disk,
     path: &Path,
-    cluster_id: u64,
+    group_id: u64,
 ) -> Result<(Store, LogId, StoredMembership), SnapshotError> {
     let mut reader = Reader::open(disk, path)?;
-    let header = reader.header(cluster_id)?;
+    let header = reader.header(group_id)?;
     let mut loader = StateLoader::new(header.state).map_err(|error| reader.damaged(&error.to_string()))?;
     reader.items(&header, |kind, item| {
         let undecodable = |error: codec::DecodeError| error.to_string();
@@ -74,9 +70,9 @@ pub(crate) fn load(
 }
 
 /// Reads the whole file and checks that it is as it was written. It takes no more memory than a block does.
-pub(super) fn verify(disk: &dyn Disk, path: &Path, cluster_id: u64) -> Result<(), SnapshotError> {
+pub(super) fn verify(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<(), SnapshotError> {
     let mut reader = Reader::open(disk, path)?;
-    let header = reader.header(cluster_id)?;
+    let header = reader.header(group_id)?;
     reader.items(&header, |_, _| Ok(()))
 }
 
@@ -141,7 +137,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn header(&self, cluster_id: u64) -> Result<Header, SnapshotError> {
+    fn header(&self, group_id: u64) -> Result<Header, SnapshotError> {
         let prefix = self.read(self.size_bytes.min(16) as usize, 0)?;
         if !prefix.starts_with(&MAGIC) {
             return Err(SnapshotError::Foreign(self.path.to_owned()));
@@ -167,19 +163,19 @@ impl<'a> Reader<'a> {
         rest.advance(8);
         let header =
             Self::header_fields(&mut rest, version, len).ok_or_else(|| self.damaged("a valid header"))?;
-        if header.cluster_id != cluster_id {
+        if header.group_id != group_id {
             let path = self.path.to_owned();
             return Err(SnapshotError::OtherCluster {
                 path,
-                found: header.cluster_id,
-                expected: cluster_id,
+                found: header.group_id,
+                expected: group_id,
             });
         }
         Ok(header)
     }
 
     fn header_fields(rest: &mut Bytes, version: u32, len: u64) -> Option<Header> {
-        let cluster_id = rest.get_u64_le();
+        let group_id = rest.get_u64_le();
         let _created_unix_ms = rest.get_u64_le();
         let log_id = take_log_id(rest)??;
         let state = StateHeader {
@@ -192,7 +188,7 @@ impl<'a> Reader<'a> {
         let membership = take_membership(rest)?;
         rest.is_empty().then_some(Header {
             version,
-            cluster_id,
+            group_id,
             log_id,
             membership,
             state,

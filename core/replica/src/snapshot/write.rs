@@ -23,7 +23,7 @@ pub(super) fn write_file(
     disk: &dyn Disk,
     dir: &Path,
     path: &Path,
-    cluster_id: u64,
+    group_id: u64,
     position: &Position,
 ) -> io::Result<u64> {
     let mut tmp = path.as_os_str().to_owned();
@@ -34,7 +34,7 @@ pub(super) fn write_file(
         _ => {}
     }
     let file = disk.create(tmp)?;
-    let written = write_content(&*file, cluster_id, position).and_then(|size_bytes| {
+    let written = write_content(&*file, group_id, position).and_then(|size_bytes| {
         file.sync()?;
         disk.rename(tmp, path)?;
         disk.sync_dir(dir)?;
@@ -47,7 +47,7 @@ pub(super) fn write_file(
     written
 }
 
-fn header(cluster_id: u64, position: &Position) -> BytesMut {
+fn header(group_id: u64, position: &Position) -> BytesMut {
     let state = &position.state;
     let created = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -59,7 +59,7 @@ fn header(cluster_id: u64, position: &Position) -> BytesMut {
     out.put_u32_le(FORMAT_VERSION);
     out.put_u32_le(0); // checksum, set below
     out.put_u64_le((HEADER_BYTES + membership.len()) as u64);
-    out.put_u64_le(cluster_id);
+    out.put_u64_le(group_id);
     out.put_u64_le(created);
     put_log_id(position.log_id, &mut out);
     out.put_i64_le(state.revision());
@@ -131,7 +131,7 @@ impl Blocks<'_> {
     }
 }
 
-fn write_content(file: &dyn DiskFile, cluster_id: u64, position: &Position) -> io::Result<u64> {
+fn write_content(file: &dyn DiskFile, group_id: u64, position: &Position) -> io::Result<u64> {
     let mut blocks = Blocks {
         file,
         offset: 0,
@@ -140,7 +140,7 @@ fn write_content(file: &dyn DiskFile, cluster_id: u64, position: &Position) -> i
         block: vec![0; BLOCK_HEADER_BYTES],
         items: 0,
     };
-    blocks.write(&header(cluster_id, position))?;
+    blocks.write(&header(group_id, position))?;
     for lease in position.state.leases() {
         blocks.item(BLOCK_LEASES, |out| codec::encode_lease(lease, out))?;
     }

@@ -99,7 +99,7 @@ pub(crate) struct SegmentHeader {
     /// a client chose) can therefore not pass as a frame.
     pub(crate) salt: u64,
     /// Cluster the log belongs to.
-    pub(crate) cluster_id: u64,
+    pub(crate) group_id: u64,
     /// Member the log belongs to.
     pub(crate) member_id: u64,
     /// Length of the file.
@@ -186,7 +186,7 @@ impl SegmentHeader {
             self.id,
             self.first_sequence,
             self.salt,
-            self.cluster_id,
+            self.group_id,
             self.member_id,
             self.size_bytes,
         ] {
@@ -233,7 +233,7 @@ impl SegmentHeader {
             id: take.u64()?,
             first_sequence: take.u64()?,
             salt: take.u64()?,
-            cluster_id: take.u64()?,
+            group_id: take.u64()?,
             member_id: take.u64()?,
             size_bytes: take.u64()?,
             base: BaseState::default(),
@@ -437,7 +437,7 @@ mod tests {
             id: 5,
             first_sequence: 99,
             salt: 0x1234,
-            cluster_id: 1,
+            group_id: 1,
             member_id: 2,
             size_bytes: 1 << 20,
             base: BaseState {

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use cfgstore_common::IgnorePoison;
 
 use crate::disk::DiskFile;
 use crate::wal::format::{LogId, RawEntry, Record, decode_record};
@@ -112,7 +114,7 @@ const READ_SPAN_BYTES: u64 = 1 << 20;
 impl SharedIndex {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Index> {
         // Nothing in here panics halfway through a change.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Reads the entries `start..end`; all of them must be durable and not purged.

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -146,7 +147,7 @@ impl Janitor {
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Work> {
         // Nothing panics while it holds this lock halfway through a change.
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+        self.work.lock().ignore_poison()
     }
 
     /// A number that no file prepared before has.

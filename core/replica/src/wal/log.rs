@@ -15,7 +15,7 @@ use crate::wal::index::{Location, SegmentFile, SharedIndex, next_index};
 /// Whose log it is; stamped into every segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
-    pub(crate) cluster_id: u64,
+    pub(crate) group_id: u64,
     pub(crate) member_id: u64,
 }
 
@@ -183,7 +183,7 @@ impl Log {
             id,
             first_sequence,
             salt,
-            cluster_id: place.owner.cluster_id,
+            group_id: place.owner.group_id,
             member_id: place.owner.member_id,
             size_bytes: spare.size_bytes,
             base,

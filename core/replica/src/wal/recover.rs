@@ -215,12 +215,12 @@ impl Replay<'_> {
             }
         };
         let owner = self.place.owner;
-        if (header.cluster_id, header.member_id) != (owner.cluster_id, owner.member_id) {
+        if (header.group_id, header.member_id) != (owner.group_id, owner.member_id) {
             return Err(OpenError::OtherMember {
                 file: path.to_owned(),
-                found_cluster: header.cluster_id,
+                found_cluster: header.group_id,
                 found_member: header.member_id,
-                cluster: owner.cluster_id,
+                cluster: owner.group_id,
                 member: owner.member_id,
             });
         }

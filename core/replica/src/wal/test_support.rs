@@ -17,7 +17,7 @@ use crate::wal::log::{Log, Owner, Place, Spare, SpareSource, prepare_spare, remo
 use crate::wal::recover::{self, TailCut};
 
 pub(super) const OWNER: Owner = Owner {
-    cluster_id: 0xc,
+    group_id: 0xc,
     member_id: 0xa,
 };
 pub(super) const SEGMENT_BYTES: u64 = 8 << 10;

@@ -38,7 +38,7 @@ const MAX_BACKLOG_BYTES: usize = 64 << 20;
 pub(super) struct Feed {
     folder: watch::Receiver<Option<PathBuf>>,
     progress: watch::Receiver<MirrorProgress>,
-    trouble: watch::Receiver<Trouble>,
+    last_error: watch::Receiver<Trouble>,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -71,7 +71,7 @@ impl Feed {
         let client_options = config.options();
         let (progress_sender, progress) = watch::channel(MirrorProgress::default());
         let (folder_sender, folder) = watch::channel(None);
-        let (trouble_sender, trouble) = watch::channel(Trouble::Starting);
+        let (trouble_sender, last_error) = watch::channel(Trouble::Starting);
         let (stop, stopped) = oneshot::channel();
         let (opened_sender, opened) = oneshot::channel();
         let body = move || {
@@ -108,7 +108,7 @@ impl Feed {
                     last_copy,
                     seed,
                     seed_trouble: None,
-                    trouble: trouble_sender,
+                    last_error: trouble_sender,
                     stopped,
                     ticks,
                 };
@@ -127,7 +127,7 @@ impl Feed {
         Ok(Feed {
             folder,
             progress,
-            trouble,
+            last_error,
             stop,
             thread,
         })
@@ -142,8 +142,8 @@ impl Feed {
         self.progress.clone()
     }
 
-    pub fn trouble(&self) -> watch::Receiver<Trouble> {
-        self.trouble.clone()
+    pub fn last_error(&self) -> watch::Receiver<Trouble> {
+        self.last_error.clone()
     }
 
     /// Saves the last copy and ends the mirror in order.
@@ -161,9 +161,11 @@ impl Feed {
 fn known_cluster(outlet: &Outlet, last_copy: &Path) -> Option<u64> {
     let published = outlet.current().filter(|published| !published.is_restored());
     if let Some(published) = published {
-        return Some(published.source_id());
+        return Some(published.cluster_id());
     }
-    Snapshot::open_file(last_copy).ok().map(|saved| saved.source_id())
+    Snapshot::open_file(last_copy)
+        .ok()
+        .map(|saved| saved.cluster_id())
 }
 
 /// A stored copy, all of which can be read.
@@ -192,7 +194,7 @@ struct Follower {
     seed: Option<PathBuf>,
     /// Why the seed can't be served.
     seed_trouble: Option<String>,
-    trouble: watch::Sender<Trouble>,
+    last_error: watch::Sender<Trouble>,
     stopped: oneshot::Receiver<()>,
     ticks: Interval,
 }
@@ -238,11 +240,11 @@ impl Follower {
             .send_modify(|progress| progress.failing = true);
         if let Some(published) = self.outlet.current() {
             let (generation, revision) = (published.generation(), published.revision());
-            let store_id = published.source_id();
+            let cluster_id = published.cluster_id();
             self.outlet.progress().send_modify(|progress| {
                 progress.generation = generation;
                 progress.revision = revision;
-                progress.store_id = store_id;
+                progress.cluster_id = cluster_id;
             });
         }
         let mut pause = PAUSE_FIRST;
@@ -348,7 +350,7 @@ impl Follower {
                         self.keys.deleted(&gone.key, gone.revision);
                     }
                     if !backlog.add(batches) {
-                        return End::Reload(self.outlet.trouble().unwrap_or_default());
+                        return End::Reload(self.outlet.last_error().unwrap_or_default());
                     }
                 }
             }
@@ -373,24 +375,24 @@ impl Follower {
                 return None;
             }
             if self.outlet.needs_full_copy() {
-                return Some(End::Reload(self.outlet.trouble().unwrap_or_default()));
+                return Some(End::Reload(self.outlet.last_error().unwrap_or_default()));
             }
         }
-        self.troubled(self.outlet.trouble().unwrap_or_default());
+        self.troubled(self.outlet.last_error().unwrap_or_default());
         None
     }
 
     fn publish_copy(&mut self, loaded: &Loaded) -> bool {
-        let served = self.outlet.current().map(|served| served.source_id());
-        if served.is_some_and(|source_id| source_id != loaded.store_id) {
+        let served = self.outlet.current().map(|served| served.cluster_id());
+        if served.is_some_and(|cluster_id| cluster_id != loaded.cluster_id) {
             tracing::warn!(
-                cluster = format!("{:016x}", loaded.store_id),
+                cluster = format!("{:016x}", loaded.cluster_id),
                 "the members that answer have another store than the one that was served until now: theirs was restored from a \
                  backup of it, or what was served came from a seed"
             );
         }
         let origin = Origin {
-            source_id: loaded.store_id,
+            cluster_id: loaded.cluster_id,
             revision: loaded.revision,
             restored: false,
         };
@@ -440,19 +442,19 @@ impl Follower {
     fn note_state_of(&mut self, watch: &Watch) {
         if watch.is_open() {
             self.untroubled();
-        } else if let Some(trouble) = watch.trouble() {
-            self.troubled(trouble.to_owned());
+        } else if let Some(last_error) = watch.last_error() {
+            self.troubled(last_error.to_owned());
         }
     }
 
     fn untroubled(&mut self) {
-        if *self.trouble.borrow() == Trouble::None {
+        if *self.last_error.borrow() == Trouble::None {
             return;
         }
-        if matches!(&*self.trouble.borrow(), Trouble::Because(_)) {
+        if matches!(&*self.last_error.borrow(), Trouble::Because(_)) {
             tracing::info!("the mirror follows the members again");
         }
-        self.trouble.send_replace(Trouble::None);
+        self.last_error.send_replace(Trouble::None);
         if !self.outlet.is_failing() {
             self.outlet
                 .progress()
@@ -462,17 +464,17 @@ impl Follower {
 
     fn troubled(&mut self, reason: String) {
         let news = Trouble::Because(reason);
-        if *self.trouble.borrow() == news {
+        if *self.last_error.borrow() == news {
             return;
         }
         if let (Trouble::Because(reason), false) =
-            (&news, matches!(&*self.trouble.borrow(), Trouble::Because(_)))
+            (&news, matches!(&*self.last_error.borrow(), Trouble::Because(_)))
         {
             tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy");
         } else if let Trouble::Because(reason) = &news {
             tracing::debug!(%reason, "the mirror does not follow the members yet");
         }
-        self.trouble.send_replace(news);
+        self.last_error.send_replace(news);
         self.outlet
             .progress()
             .send_modify(|progress| progress.failing = true);
@@ -493,7 +495,7 @@ impl Follower {
             return false;
         };
         let origin = Origin {
-            source_id: stored.source_id(),
+            cluster_id: stored.cluster_id(),
             revision: stored.revision(),
             restored: true,
         };
@@ -533,7 +535,7 @@ impl Follower {
         };
         match (last, seed) {
             (Some(last), Some(seed))
-                if seed.source_id() == last.source_id() && seed.revision() > last.revision() =>
+                if seed.cluster_id() == last.cluster_id() && seed.revision() > last.revision() =>
             {
                 Some(seed)
             }

@@ -26,15 +26,15 @@ pub(super) struct Holds {
     pub data_dir: PathBuf,
     pub folder: watch::Receiver<Option<PathBuf>>,
     pub mirror: watch::Receiver<MirrorProgress>,
-    pub trouble: watch::Receiver<Trouble>,
+    pub last_error: watch::Receiver<Trouble>,
 }
 
 #[tonic::async_trait]
 impl agent_server::Agent for Holds {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let mirror = *self.mirror.borrow();
-        let trouble = match &*self.trouble.borrow() {
-            Trouble::None => mirror.trouble().unwrap_or_default(),
+        let last_error = match &*self.last_error.borrow() {
+            Trouble::None => mirror.last_error().unwrap_or_default(),
             Trouble::Starting => "the first copy of the members' store is being made".to_owned(),
             Trouble::Because(reason) => reason.clone(),
         };
@@ -52,7 +52,7 @@ impl agent_server::Agent for Holds {
             member_id: 0,
             pid: std::process::id(),
             mirror_revision: mirror.revision,
-            trouble,
+            last_error,
             publish_failed: mirror.publish_failed,
         }))
     }

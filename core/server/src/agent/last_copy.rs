@@ -29,7 +29,7 @@ pub(super) struct LastCopy {
 type Version = (u64, i64);
 
 fn version(snapshot: &Snapshot) -> Version {
-    (snapshot.source_id(), snapshot.revision())
+    (snapshot.cluster_id(), snapshot.revision())
 }
 
 /// What became of a save.

@@ -21,7 +21,7 @@ const MAX_PAGE_KEYS: i64 = 10_000;
 /// Every key as of one revision.
 pub(super) struct Loaded {
     /// Names the store, as its members' headers do.
-    pub store_id: u64,
+    pub cluster_id: u64,
     pub revision: i64,
     kvs: BTreeMap<Bytes, KeyValue>,
 }
@@ -64,8 +64,8 @@ pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
                 changes = watch.next() => meanwhile.push(changes?),
             }
         };
-        let store_id = page.header.unwrap_or_default().cluster_id;
-        if store_id != watch.store_id() {
+        let cluster_id = page.header.unwrap_or_default().cluster_id;
+        if cluster_id != watch.cluster_id() {
             return Err(Error::new(
                 ErrorKind::Compacted,
                 "the store that was being copied was replaced by another",
@@ -79,7 +79,7 @@ pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
         pages.change(watch.next().await?);
     }
     let loaded = Loaded {
-        store_id: watch.store_id(),
+        cluster_id: watch.cluster_id(),
         revision: watch.position() - 1,
         kvs: pages.kvs,
     };

@@ -1,9 +1,10 @@
 //! The keys of held locks, and who wants to know when one is gone.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use cfgstore_common::IgnorePoison;
 use tokio::sync::oneshot;
 
 /// Keys of locks that this agent keeps, as the watch behind the mirror sees them. Bounded by the locks held.
@@ -72,7 +73,7 @@ impl LockKeys {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Bytes, Wait>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().ignore_poison()
     }
 }
 

@@ -82,8 +82,8 @@ impl Agent {
         let mut listener = Listener::bind(&ListenAddress::Unix(config.socket_path())).await?;
         let (cluster, keys) = (ClusterPin::default(), Arc::new(LockKeys::default()));
         let feed = Feed::start(&config, cluster.clone(), keys.clone()).await?;
-        let mut trouble = feed.trouble();
-        let known = trouble.wait_for(|trouble| *trouble != Trouble::Starting);
+        let mut last_error = feed.last_error();
+        let known = last_error.wait_for(|last_error| *last_error != Trouble::Starting);
         // Neither in time nor at all: it goes on trying, and says what the trouble is.
         let _ = tokio::time::timeout(config.first_copy_timeout, known).await;
 
@@ -140,7 +140,7 @@ impl Agent {
             data_dir: config.data_dir.clone(),
             folder: feed.folder(),
             mirror: feed.progress(),
-            trouble: feed.trouble(),
+            last_error: feed.last_error(),
         };
         let proxy = Proxy {
             forwarder: Forwarder::new(&options, cluster),

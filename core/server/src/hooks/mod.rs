@@ -127,7 +127,7 @@ impl Follower {
         loop {
             let options = WatchOptions::prefix(&self.hook.prefix)
                 .from_revision(at.revision + 1)
-                .of_store(at.cluster_id)
+                .of_cluster(at.cluster_id)
                 .with_previous();
             let mut watch = self.client.watch(options)?;
             loop {

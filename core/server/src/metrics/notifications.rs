@@ -12,7 +12,7 @@ pub(super) fn write(page: &mut Page, ctx: &Context) {
         .map(|(name, known)| {
             let mut stats = ctx.notifier.stats.of(name);
             // What a former leader met is the present leader's concern.
-            stats.trouble = stats.trouble.filter(|_| is_leader);
+            stats.last_error = stats.last_error.filter(|_| is_leader);
             (name, known, stats)
         })
         .collect();
@@ -38,10 +38,10 @@ pub(super) fn write(page: &mut Page, ctx: &Context) {
         |stats| stats.failures,
     );
     of_stats(
-        "cfgstore_notifications_in_trouble",
+        "cfgstore_notifications_failing",
         "gauge",
         "Whether the last attempt has failed.",
-        |stats| u64::from(stats.trouble.is_some()),
+        |stats| u64::from(stats.last_error.is_some()),
     );
     let name = "cfgstore_notifications_dead_letters";
     page.family(name, "gauge", "Notifications that were given up, and are kept.");

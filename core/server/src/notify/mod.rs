@@ -108,7 +108,7 @@ fn serve(ctx: &Arc<Context>, mandate: Mandate, name: &str, rule: &Bytes) -> Join
             // Written by a newer version: the rule waits for a member that understands it.
             ctx.notifier
                 .stats
-                .update(name, |stats| stats.trouble = Some(reason));
+                .update(name, |stats| stats.last_error = Some(reason));
             tokio::spawn(std::future::pending())
         }
     }

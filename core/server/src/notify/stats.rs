@@ -1,7 +1,9 @@
 //! What is known of the rules that this member serves.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use cfgstore_common::IgnorePoison;
 
 /// By rule. There are none while this member does not lead.
 #[derive(Debug, Default)]
@@ -15,12 +17,12 @@ pub(crate) struct RuleStats {
     /// Attempts that failed.
     pub failures: u64,
     /// Why the last attempt failed; `None` if it did not.
-    pub trouble: Option<String>,
+    pub last_error: Option<String>,
 }
 
 impl Stats {
     pub fn update(&self, name: &str, change: impl FnOnce(&mut RuleStats)) {
-        let mut rules = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rules = self.0.lock().ignore_poison();
         if let Some(stats) = rules.get_mut(name) {
             return change(stats);
         }
@@ -28,12 +30,12 @@ impl Stats {
     }
 
     pub fn of(&self, name: &str) -> RuleStats {
-        let rules = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let rules = self.0.lock().ignore_poison();
         rules.get(name).cloned().unwrap_or_default()
     }
 
     pub fn forget_except(&self, keep: impl Fn(&str) -> bool) {
-        let mut rules = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rules = self.0.lock().ignore_poison();
         rules.retain(|name, _| keep(name));
     }
 }

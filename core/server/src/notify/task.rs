@@ -119,7 +119,7 @@ impl Task {
                 .is_some_and(|since| since.elapsed() >= MAY_HAVE_MISSED);
             let search_keys = behind || !self.was_at_newest;
             let looking = Looking {
-                cluster_id: self.ctx.store_id(),
+                cluster_id: self.ctx.cluster_id(),
                 rule: self.rule.clone(),
                 after,
                 search_keys,
@@ -162,7 +162,7 @@ impl Task {
         let notifier = &self.ctx.notifier;
         let outcome = notifier.sender.send(&self.rule, message, now_unix_ms()).await;
         let name = self.rule.name.as_str();
-        match (&outcome, self.course.trouble()) {
+        match (&outcome, self.course.last_error()) {
             (Ok(()), Some(_)) => tracing::info!(rule = name, revision, "notifications are delivered again"),
             (Err(failure), None) => {
                 tracing::warn!(rule = name, revision, %failure, "a notification could not be delivered; it is tried again");
@@ -176,11 +176,11 @@ impl Task {
             self.started.elapsed(),
             rand::rng().random_range(0.0..1.0),
         );
-        let trouble = self.course.trouble().map(str::to_owned);
+        let last_error = self.course.last_error().map(str::to_owned);
         notifier.stats.update(name, |stats| {
             stats.deliveries += u64::from(!failed);
             stats.failures += u64::from(failed);
-            stats.trouble = trouble;
+            stats.last_error = last_error;
         });
     }
 

@@ -47,7 +47,7 @@ impl agent_server::Agent for AgentService {
             pid: std::process::id(),
             mirror_revision: mirror.revision,
             publish_failed: asked.is_err() || mirror.publish_failed,
-            trouble: asked.err().or(mirror.trouble()).unwrap_or_default(),
+            last_error: asked.err().or(mirror.last_error()).unwrap_or_default(),
         }))
     }
 
@@ -159,7 +159,7 @@ async fn keep_alive<F>(ttl: Duration, mut alive_until: Instant, renew: impl Fn()
 where
     F: Future<Output = Result<i64, ReadError>>,
 {
-    let mut trouble = "no answer".to_owned();
+    let mut last_error = "no answer".to_owned();
     loop {
         let renewal = async {
             tokio::time::sleep(ttl / 3).await;
@@ -168,8 +168,8 @@ where
         match tokio::time::timeout_at(alive_until, renewal).await {
             Ok((_, Ok(0))) => return "the lease has expired or was revoked".to_owned(),
             Ok((asked_at, Ok(_))) => alive_until = asked_at + ttl,
-            Ok((_, Err(error))) => trouble = error.to_string(),
-            Err(_) => return format!("the lease could not be renewed in time: {trouble}"),
+            Ok((_, Err(error))) => last_error = error.to_string(),
+            Err(_) => return format!("the lease could not be renewed in time: {last_error}"),
         }
     }
 }

@@ -46,7 +46,7 @@ impl Cluster {
         let ids = state
             .ancestors()
             .iter()
-            .map(|ancestor| format!("{:x}", ancestor.store_id));
+            .map(|ancestor| format!("{:x}", ancestor.cluster_id));
         ids.collect::<Vec<_>>().join(",")
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_backup::STORAGE_VERSION;
+use cfgstore_etcd_snapshot::STORAGE_VERSION;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::maintenance_server;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};

@@ -76,7 +76,7 @@ impl notifications_server::Notifications for Notifications {
                 notification: Some(notification),
                 done_through_revision: known.done_through_revision,
                 dead_letters: known.dead_letters.len() as u64,
-                trouble: unreadable.or(stats.trouble).unwrap_or_default(),
+                last_error: unreadable.or(stats.last_error).unwrap_or_default(),
             }
         });
         let notifications = notifications.collect();
@@ -178,9 +178,9 @@ impl Notifications {
             return Ok(false);
         }
         let revisions = (letter.from_revision, letter.to_revision);
-        let (state, store_id, told) = (self.0.member.state(), self.0.store_id(), rule.clone());
+        let (state, cluster_id, told) = (self.0.member.state(), self.0.cluster_id(), rule.clone());
         let search =
-            move || notify::messages_between(&state, store_id, &told, revisions, MAX_MESSAGES_PER_LETTER);
+            move || notify::messages_between(&state, cluster_id, &told, revisions, MAX_MESSAGES_PER_LETTER);
         let messages = self.0.short_work.run(search).await;
         let messages = messages.map_err(|status| Failure::transient(status.message()))?;
         if messages.is_empty() {

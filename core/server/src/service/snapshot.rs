@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_backup::{EtcdSnapshot, MemberEntry, STORAGE_VERSION, SnapshotSource};
+use cfgstore_etcd_snapshot::{EtcdSnapshot, MemberEntry, STORAGE_VERSION, SnapshotSource};
 use cfgstore_proto::etcdserverpb::SnapshotResponse;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -47,7 +47,7 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
         is_learner: member.is_learner,
     });
     let source = SnapshotSource {
-        store_id: ctx.store_id(),
+        cluster_id: ctx.cluster_id(),
         applied_index: status.applied_index,
         term: status.term,
         members: members.collect(),

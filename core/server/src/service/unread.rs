@@ -5,11 +5,12 @@
 //! [`Room`]: a read is refused when there is none for its answer, and an answer that is taken too slowly is dropped.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_common::IgnorePoison;
 use http_body::{Body, Frame, SizeHint};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -164,7 +165,7 @@ async fn untaken<B>(source: &Weak<Mutex<Source<B>>>, patience: Duration) {
 }
 
 fn lock<T>(source: &Mutex<T>) -> MutexGuard<'_, T> {
-    source.lock().unwrap_or_else(PoisonError::into_inner)
+    source.lock().ignore_poison()
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Source<B> {

@@ -31,7 +31,9 @@ pub(crate) use hub::Hub;
 pub(crate) use interest::Interest;
 pub(crate) use service::WatchService;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use cfgstore_common::IgnorePoison;
 
 use crate::context::Context;
 
@@ -50,5 +52,5 @@ pub(crate) async fn run(ctx: Arc<Context>) {
 
 /// Locks; a panic elsewhere while it was held is not made worse by another one here.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().ignore_poison()
 }

@@ -307,8 +307,8 @@ impl Host {
     }
 
     /// Why the mirror does not follow.
-    pub async fn trouble(&self) -> String {
-        self.client().agent_status().await.unwrap().unwrap().trouble
+    pub async fn last_error(&self) -> String {
+        self.client().agent_status().await.unwrap().unwrap().last_error
     }
 }
 

@@ -72,7 +72,7 @@ async fn follows_every_change() {
         (entry.create_revision, entry.mod_revision, entry.version),
         (2, 4, 2)
     );
-    assert_ne!(snapshot.source_id(), 0);
+    assert_ne!(snapshot.cluster_id(), 0);
 }
 
 #[tokio::test]
@@ -233,7 +233,10 @@ async fn on_demand_it_is_kept_from_the_first_question_on() {
 
     let told = status(local.clone()).await;
     assert_eq!(Path::new(&told.mirror_dir), std::fs::canonicalize(&link).unwrap());
-    assert_eq!((told.mirror_revision, told.trouble.as_str()), (told.revision, ""));
+    assert_eq!(
+        (told.mirror_revision, told.last_error.as_str()),
+        (told.revision, "")
+    );
     let mut reader = Reader::open(&link).unwrap();
     assert_eq!(value(&reader.snapshot().unwrap(), "k").as_deref(), Some("1"));
     KvClient::new(local).put(put("2")).await.unwrap();
@@ -259,11 +262,11 @@ async fn on_demand_it_says_why_it_cannot_be_opened_and_tries_again() {
     std::fs::write(link.join("file"), "mine").unwrap();
     let mut agent = AgentClient::new(over_socket(server.socket()).await);
     let told = agent.status(StatusRequest {}).await.unwrap().into_inner();
-    assert!(told.trouble.contains("mirror"), "{}", told.trouble);
+    assert!(told.last_error.contains("mirror"), "{}", told.last_error);
     assert_eq!(told.mirror_dir, "");
     std::fs::remove_dir_all(&link).unwrap();
     let told = agent.status(StatusRequest {}).await.unwrap().into_inner();
-    assert_eq!(told.trouble, "");
+    assert_eq!(told.last_error, "");
     server.shutdown().await;
     std::fs::remove_dir_all(told.mirror_dir).unwrap();
 }

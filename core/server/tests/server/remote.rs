@@ -54,7 +54,7 @@ async fn copies_whatever_there_is(member: Member) {
     assert!(same(&snapshot, &there.kvs));
     assert_eq!((snapshot.len(), snapshot.revision()), (1_005, there.revision));
     assert!(!snapshot.is_restored());
-    assert_eq!(host.trouble().await, "");
+    assert_eq!(host.last_error().await, "");
 }
 
 async fn an_answered_write_is_in_the_mirror(member: Member) {

@@ -33,13 +33,13 @@ fn for_an_hour() -> LockOptions {
 
 async fn told(host: &Host, words: &str) {
     eventually("the trouble is told", async || {
-        host.trouble().await.contains(words)
+        host.last_error().await.contains(words)
     })
     .await;
 }
 
 async fn well_again(host: &Host) {
-    eventually("it follows again", async || host.trouble().await.is_empty()).await;
+    eventually("it follows again", async || host.last_error().await.is_empty()).await;
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn a_store_that_was_restored_from_a_backup_is_copied_anew() {
 }
 
 /// A backup of a store in which "a" is "saved", and nothing else is there.
-fn backup_of(store_id: u64, revision: i64) -> Store {
+fn backup_of(cluster_id: u64, revision: i64) -> Store {
     let mut store = Store::new();
     let a = Command::Put(Put {
         key: "a".into(),
@@ -219,7 +219,7 @@ fn backup_of(store_id: u64, revision: i64) -> Store {
     });
     store.apply(0, &Caller::default(), &a).unwrap();
     store.succeed(Ancestor {
-        store_id,
+        cluster_id,
         revision,
         backup: 0,
     });
@@ -395,7 +395,7 @@ async fn a_lock_that_is_newer_than_the_copy_is_not_lost() {
     let client = host.client();
     let mut kept = client.lock("kept", &for_an_hour()).await.unwrap();
     let mut deleted = client.lock("deleted", &for_an_hour()).await.unwrap();
-    assert_ne!(host.trouble().await, "", "the copy is still being read");
+    assert_ne!(host.last_error().await, "", "the copy is still being read");
     gate.open().await;
     well_again(&host).await;
     // After a false loss this would fail.

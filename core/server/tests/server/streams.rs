@@ -1,6 +1,6 @@
 //! What comes in pieces: RangeStream and Snapshot.
 
-use cfgstore_backup::SnapshotFile;
+use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_proto::etcdserverpb as pb;
 use tonic::{Code, Status};
 

@@ -205,7 +205,7 @@ pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), 
     }
     for ancestor in state.ancestors() {
         item(RULE_ANCESTOR, &|out| {
-            out.extend_from_slice(&ancestor.store_id.to_le_bytes());
+            out.extend_from_slice(&ancestor.cluster_id.to_le_bytes());
             put_i64(out, ancestor.revision);
             out.extend_from_slice(&ancestor.backup.to_le_bytes());
         })?;
@@ -263,7 +263,7 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             RuleItem::Notification { name, rule }
         }
         RULE_ANCESTOR => RuleItem::Ancestor(Ancestor {
-            store_id: input.u64()?,
+            cluster_id: input.u64()?,
             revision: input.i64()?,
             backup: input.u64()?,
         }),

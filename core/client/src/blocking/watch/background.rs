@@ -2,9 +2,10 @@
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use cfgstore_common::IgnorePoison;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -28,7 +29,7 @@ struct Shared {
     /// the moment of the fork, perhaps held by a thread that it does not have.
     resume_at: AtomicI64,
     /// Names the store that `resume_at` is of.
-    store_id: AtomicU64,
+    cluster_id: AtomicU64,
     arrived: Condvar,
     taken: Notify,
     /// Set while the queue has something.
@@ -59,7 +60,7 @@ impl BackgroundWatch {
         };
         let shared = Arc::new(Shared {
             resume_at: AtomicI64::new(queue.position),
-            store_id: AtomicU64::new(watch.store_of_position()),
+            cluster_id: AtomicU64::new(watch.store_of_position()),
             queue: Mutex::new(queue),
             arrived: Condvar::new(),
             taken: Notify::new(),
@@ -83,7 +84,7 @@ impl BackgroundWatch {
     }
 
     pub fn store_of_position(&self) -> u64 {
-        self.shared.store_id.load(Ordering::Relaxed)
+        self.shared.cluster_id.load(Ordering::Relaxed)
     }
 
     pub fn next(&mut self, timeout: Option<Duration>) -> Result<Option<ChangeBatch>> {
@@ -111,7 +112,7 @@ impl BackgroundWatch {
                 return Ok(None);
             }
             let waited = self.shared.arrived.wait_timeout(queue, deadline - now);
-            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            queue = waited.ignore_poison().0;
         }
     }
 }
@@ -124,7 +125,7 @@ impl Drop for BackgroundWatch {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock().ignore_poison()
     }
 
     fn note_resume_at(&self, queue: &Queue) {
@@ -152,7 +153,7 @@ async fn run(mut watch: Watch, shared: Arc<Shared>) {
             let mut queue = shared.lock();
             queue.position = watch.position();
             shared
-                .store_id
+                .cluster_id
                 .store(watch.store_of_position(), Ordering::Relaxed);
             let arrived = arrived.map(|arrived| {
                 match arrived {

@@ -330,10 +330,9 @@ async fn a_member_whose_state_holds_its_removal_notices_when_it_starts() {
         cluster.member(leader).remove_member(gone_id).await.unwrap();
         // As if it had applied that, and ended before it had acted on it.
         let position = cluster.member(leader).0.published.position();
-        let cluster_id = cluster.member(leader).status().cluster_id;
+        let group_id = cluster.member(leader).status().group_id;
         let disk = Arc::new(crate::disk::RealDisk);
-        let snapshots =
-            crate::snapshot::SnapshotDir::open(disk, config.data_dir.join("snapshot"), cluster_id);
+        let snapshots = crate::snapshot::SnapshotDir::open(disk, config.data_dir.join("snapshot"), group_id);
         snapshots.unwrap().write(&position).unwrap();
         cluster.isolate(gone, CUT);
         cluster.open_with(gone, config).await;
@@ -510,7 +509,7 @@ async fn the_embedded_default_becomes_growable_by_a_restart() {
     alone.listen_peers.clear();
     let member = Member::open(alone).await.unwrap();
     write(&member, "k", "v").await;
-    let cluster_id = member.status().cluster_id;
+    let group_id = member.status().group_id;
     member.shutdown().await.unwrap();
     let mut reachable = cluster.config(0);
     reachable.bootstrap = Bootstrap::Alone;
@@ -521,7 +520,7 @@ async fn the_embedded_default_becomes_growable_by_a_restart() {
     })
     .await;
     grow(&mut cluster, 1, &[0], 0).await;
-    assert_eq!(cluster.member(1).status().cluster_id, cluster_id);
+    assert_eq!(cluster.member(1).status().group_id, group_id);
     assert_eq!(read(cluster.member(1), "k").unwrap(), b"v");
     cluster.shutdown().await;
 }

@@ -21,8 +21,8 @@ async fn a_member_of_another_cluster_is_kept_out() {
     }
     let stranger = cluster.member(2);
     assert_ne!(
-        stranger.status().cluster_id,
-        cluster.member(leader).status().cluster_id
+        stranger.status().group_id,
+        cluster.member(leader).status().group_id
     );
     assert!(!stranger.has_leader());
     assert!(read(stranger, "k0").is_none());

@@ -5,15 +5,15 @@ use cfgstore_store::{Ancestor, Caller, Store};
 use super::support::{Cluster, put, read, wait_for, write};
 
 /// The store of a backup that was taken of this one.
-fn backup(store_id: u64) -> Store {
+fn backup(cluster_id: u64) -> Store {
     let mut store = Store::new();
     for n in 0..50 {
-        let put = put(&format!("k{n}"), &store_id.to_string());
+        let put = put(&format!("k{n}"), &cluster_id.to_string());
         store.apply(0, &Caller::default(), &put).unwrap();
     }
     let revision = store.state().revision();
     store.succeed(Ancestor {
-        store_id,
+        cluster_id,
         revision,
         backup: 0,
     });
@@ -44,9 +44,12 @@ async fn a_member_that_was_not_restored_is_sent_the_data() {
             (0..3).all(has_all).then_some(())
         })
         .await;
-        let store_ids: Vec<u64> = cluster.running().map(|(_, member)| member.store_id()).collect();
-        assert!(store_ids.iter().all(|id| *id == store_ids[0]), "{store_ids:?}");
-        assert_ne!(store_ids[0], cluster.member(leader).status().cluster_id);
+        let cluster_ids: Vec<u64> = cluster.running().map(|(_, member)| member.cluster_id()).collect();
+        assert!(
+            cluster_ids.iter().all(|id| *id == cluster_ids[0]),
+            "{cluster_ids:?}"
+        );
+        assert_ne!(cluster_ids[0], cluster.member(leader).status().group_id);
         cluster.shutdown().await;
     }
 }
@@ -80,8 +83,8 @@ async fn a_restored_member_does_not_give_up_its_data_for_an_empty_cluster() {
 #[tokio::test]
 async fn members_of_two_backups_do_not_mix() {
     let mut cluster = Cluster::prepare(3).await;
-    for (member, store_id) in [(0, 7), (1, 7), (2, 8)] {
-        crate::restore(&cluster.config(member), &backup(store_id)).unwrap();
+    for (member, cluster_id) in [(0, 7), (1, 7), (2, 8)] {
+        crate::restore(&cluster.config(member), &backup(cluster_id)).unwrap();
         cluster.open(member).await;
     }
     let leader = cluster.leader_but(Some(2)).await;

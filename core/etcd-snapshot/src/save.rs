@@ -11,8 +11,8 @@ use crate::TRAILER_BYTES;
 use crate::bolt::write::{Layout, PAGE_BYTES, Pages, Tree};
 use crate::content::{
     BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_MEMBERS, BUCKET_META, BUCKET_RULES, EMPTY_BUCKETS,
-    KeyValue, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION,
-    META_STORAGE_VERSION, META_STORE_ID, META_TERM, RULES_REVISION, Revision, STORAGE_VERSION,
+    KeyValue, META_CLUSTER_ID, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACTION,
+    META_SCHEDULED_COMPACTION, META_STORAGE_VERSION, META_TERM, RULES_REVISION, Revision, STORAGE_VERSION,
     SnapshotSource, encode_lease, encode_revision_key,
 };
 
@@ -211,8 +211,8 @@ fn meta(state: &State, source: &SnapshotSource) -> Entries {
         (META_CONF_STATE.to_vec(), conf_state.to_string().into_bytes()),
         (META_STORAGE_VERSION.to_vec(), STORAGE_VERSION.into()),
     ];
-    if source.store_id != 0 {
-        entries.push((META_STORE_ID.to_vec(), source.store_id.to_be_bytes().to_vec()));
+    if source.cluster_id != 0 {
+        entries.push((META_CLUSTER_ID.to_vec(), source.cluster_id.to_be_bytes().to_vec()));
     }
     if state.compact_revision() > 0 {
         for name in [META_SCHEDULED_COMPACTION, META_FINISHED_COMPACTION] {

@@ -3,7 +3,7 @@
 //! Bucket `key`: a revision key (below) and a `mvccpb.KeyValue`. Bucket `lease`: the id (8 bytes, big-endian) and a
 //! `leasepb.Lease`. Bucket `meta`: `consistent_index` and `term` (8 bytes, big-endian), `confState` (JSON),
 //! `storageVersion` (text), `scheduledCompactRev` and `finishedCompactRev` (revision keys), and of ours
-//! `cfgstore_store_id` (8 bytes, big-endian). Bucket `members`: the id in hexadecimal, and JSON.
+//! `cfgstore_cluster_id` (8 bytes, big-endian). Bucket `members`: the id in hexadecimal, and JSON.
 
 use cfgstore_store::codec::LeaseView;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
@@ -32,8 +32,8 @@ pub(crate) const EMPTY_BUCKETS: [&[u8]; 6] = [
 
 pub(crate) const META_CONSISTENT_INDEX: &[u8] = b"consistent_index";
 pub(crate) const META_TERM: &[u8] = b"term";
-/// Ours: [`SnapshotSource::store_id`].
-pub(crate) const META_STORE_ID: &[u8] = b"cfgstore_store_id";
+/// Ours: [`SnapshotSource::cluster_id`].
+pub(crate) const META_CLUSTER_ID: &[u8] = b"cfgstore_cluster_id";
 pub(crate) const META_CONF_STATE: &[u8] = b"confState";
 pub(crate) const META_STORAGE_VERSION: &[u8] = b"storageVersion";
 pub(crate) const META_SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
@@ -61,7 +61,7 @@ pub struct MemberEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotSource {
     /// Names the store, so that a store restored from the snapshot can say which one it continues; 0: nothing is said.
-    pub store_id: u64,
+    pub cluster_id: u64,
     /// Index of the last log entry applied.
     pub applied_index: u64,
     /// Its term.

@@ -7,8 +7,8 @@ mod support;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_backup::SnapshotFile;
 use cfgstore_client::{Address, Client, DeleteOptions, Options, Range, Txn};
+use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::codec::LeaseView;
 use cfgstore_store::{CommandError, State, Store};
 use etcd::Etcd;

@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::path::Path;
 
-use cfgstore_backup::{EtcdSnapshot, MemberEntry, SnapshotSource};
+use cfgstore_etcd_snapshot::{EtcdSnapshot, MemberEntry, SnapshotSource};
 use cfgstore_store::codec::{LeaseView, RecordView};
 use cfgstore_store::*;
 
@@ -72,7 +72,7 @@ pub fn varied() -> Store {
 
 pub fn source() -> SnapshotSource {
     SnapshotSource {
-        store_id: 77,
+        cluster_id: 77,
         applied_index: 4711,
         term: 3,
         members: vec![MemberEntry {

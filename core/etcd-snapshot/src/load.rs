@@ -13,8 +13,9 @@ use crate::TRAILER_BYTES;
 use crate::bolt::cursor::{Bucket, Entry};
 use crate::bolt::file::BoltFile;
 use crate::content::{
-    BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_META, BUCKET_RULES, KeyValue, META_FINISHED_COMPACTION,
-    META_SCHEDULED_COMPACTION, META_STORE_ID, RULES_REVISION, Revision, decode_lease, decode_revision_key,
+    BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_META, BUCKET_RULES, KeyValue, META_CLUSTER_ID,
+    META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION, RULES_REVISION, Revision, decode_lease,
+    decode_revision_key,
 };
 use crate::error::SnapshotError;
 
@@ -187,7 +188,7 @@ impl SnapshotFile {
             store: loader.finish().map_err(state_error)?,
             source: Ancestor {
                 // An etcd that was given the file has kept the id, and gone on as a store of its own.
-                store_id: if has_history { self.store_id()? } else { 0 },
+                cluster_id: if has_history { self.cluster_id()? } else { 0 },
                 revision: survey.header.revision,
                 backup: u64::from(self.status()?.hash),
             },
@@ -274,19 +275,19 @@ impl SnapshotFile {
     }
 
     /// Which store the snapshot was taken of; 0 if it does not say.
-    fn store_id(&self) -> Result<u64, SnapshotError> {
-        let mut store_id = 0;
+    fn cluster_id(&self) -> Result<u64, SnapshotError> {
+        let mut cluster_id = 0;
         let Some(meta) = self.bucket(BUCKET_META) else {
-            return Ok(store_id);
+            return Ok(cluster_id);
         };
         self.bolt.walk(meta, |entry| {
-            if entry.key == META_STORE_ID {
+            if entry.key == META_CLUSTER_ID {
                 let found = entry.value.first_chunk().map(|id| u64::from_be_bytes(*id));
-                store_id = found.ok_or_else(|| self.content("the id of the store is cut short"))?;
+                cluster_id = found.ok_or_else(|| self.content("the id of the store is cut short"))?;
             }
             Ok(())
         })?;
-        Ok(store_id)
+        Ok(cluster_id)
     }
 
     fn leases(&self) -> Result<HashMap<i64, LeaseView>, SnapshotError> {

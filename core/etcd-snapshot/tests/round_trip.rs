@@ -4,7 +4,7 @@ mod support;
 
 use std::fs;
 
-use cfgstore_backup::{EtcdSnapshot, SnapshotError, SnapshotFile, TRAILER_BYTES};
+use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotError, SnapshotFile, TRAILER_BYTES};
 use cfgstore_store::*;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -19,7 +19,7 @@ fn assert_kept(store: &Store) {
     let loaded = SnapshotFile::open(&path, false).unwrap().load().unwrap();
     assert_eq!(loaded.detached_keys, 0);
     let revision = store.state().revision();
-    assert_eq!((loaded.source.store_id, loaded.source.revision), (77, revision));
+    assert_eq!((loaded.source.cluster_id, loaded.source.revision), (77, revision));
     // Not assert_eq: it would print megabytes.
     assert!(content(&loaded.store.state()) == content(&store.state()));
 }
