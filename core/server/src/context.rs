@@ -10,16 +10,16 @@ use cfgstore_store::{
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
-use crate::compaction_hashes::CompactionHashes;
-use crate::compactor::{self, AutoCompaction};
 use crate::config::Config;
 use crate::errors;
-use crate::judge::Judge;
-use crate::leader::LeaderLoss;
 use crate::metrics::Metrics;
-use crate::notify::Notifier;
-use crate::room::Room;
+use crate::net::budget::Room;
+use crate::service::validation::Judge;
 use crate::stop::Stop;
+use crate::tasks::compaction_hashes::CompactionHashes;
+use crate::tasks::compactor::{self, AutoCompaction};
+use crate::tasks::leader_loss::LeaderLoss;
+use crate::tasks::notify::Notifier;
 use crate::watch::Hub;
 use crate::workers::Workers;
 

@@ -7,7 +7,7 @@ use cfgstore_replica::{MembershipError, ProposeError, ReadError};
 use cfgstore_store::CommandError;
 use tonic::{Code, Status};
 
-use crate::judge;
+use crate::service::validation;
 
 /// Why the store refused a command or a read.
 pub(crate) fn of_command(error: CommandError) -> Status {
@@ -37,7 +37,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         // What etcd has no word for.
         E::TooManyKeys { .. } => return ours(Code::ResourceExhausted, &error),
         E::NotKept { .. } => return ours(Code::OutOfRange, &error),
-        E::SchemaViolation { report } => return judge::refusal_of(report),
+        E::SchemaViolation { report } => return validation::refusal_of(report),
         E::SchemasChanged { .. } | E::ValuesChanged => return ours(Code::Aborted, &error),
         E::RuleNotFound { .. } => return ours(Code::NotFound, &error),
         E::TooManyRules { .. } => return ours(Code::ResourceExhausted, &error),

@@ -8,17 +8,21 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
-use crate::compaction_hashes::CompactionHashes;
-use crate::compactor::AutoCompaction;
 use crate::config::{Config, ListenAddress};
 use crate::context::Context;
-use crate::data_dir::{self, DataDirLock};
-use crate::listen::Listener;
-use crate::mirror_feed::MirrorFeed;
-use crate::serving::{Listeners, Serving};
+use crate::host::data_dir::{self, DataDirLock};
+use crate::host::member_source::MirrorFeed;
+use crate::net::listen::Listener;
+use crate::net::routes::{Listeners, Serving};
 use crate::start_error::StartError;
+use crate::tasks::compaction_hashes::CompactionHashes;
+use crate::tasks::compactor;
+use crate::tasks::compactor::AutoCompaction;
+use crate::tasks::disk_alarm;
+use crate::tasks::leader_loss;
+use crate::tasks::notify;
+use crate::watch;
 use crate::watch::Hub;
-use crate::{compactor, disk_alarm, leader, notify, watch};
 
 /// A running server: one member, its services and the mirror of its host.
 ///
@@ -154,7 +158,7 @@ impl Server {
         let serving = Serving::start(ctx, listeners, mirror.mirror());
         let tasks = vec![
             tokio::spawn(watch::run(ctx.clone())),
-            tokio::spawn(leader::watch(ctx.clone())),
+            tokio::spawn(leader_loss::watch(ctx.clone())),
             tokio::spawn(notify::run(ctx.clone())),
             tokio::spawn(disk_alarm::watch(ctx.clone())),
             tokio::spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction)),

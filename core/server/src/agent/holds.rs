@@ -10,12 +10,13 @@ use cfgstore_proto::cfgstore::v1::agent_server;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::feed::Trouble;
 use super::lock_keys::LockKeys;
-use crate::hold::{self, Answers, End, HoldStream, Holder};
-use crate::mirror_outlet::MirrorProgress;
+use super::remote_source::Trouble;
+use crate::errors;
+use crate::host::hold::{self, Answers, End, HoldStream, Holder};
+use crate::host::mirror_writer::MirrorProgress;
+use crate::service::session;
 use crate::stop::Stop;
-use crate::{errors, session};
 
 /// What the service works with.
 #[derive(Clone)]

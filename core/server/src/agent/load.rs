@@ -11,7 +11,7 @@ use cfgstore_client::{ChangeBatch, ChangeKind, Client, Error, ErrorKind, Result,
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::mvccpb::KeyValue;
 
-use crate::mirror_outlet::is_public;
+use crate::host::mirror_writer::is_public;
 
 /// What a page should weigh; it is at most a key more, or what a thousand keys weigh where sizes change abruptly.
 const PAGE_BYTES: usize = 2 << 20;

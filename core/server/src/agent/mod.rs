@@ -5,12 +5,11 @@
 //! Locks it holds itself, for as long as those who took them live. The members may be cfgstore's or etcd's.
 
 mod config;
-mod feed;
 mod holds;
-mod last_copy;
 mod load;
 mod lock_keys;
 mod proxy;
+mod remote_source;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -27,17 +26,17 @@ use tonic::service::Routes;
 pub use config::AgentConfig;
 
 use crate::config::ListenAddress;
-use crate::data_dir::{self, DataDirLock};
-use crate::listen::{Listener, UnixSocket};
-use crate::open_files;
-use crate::places::Places;
-use crate::room::Room;
+use crate::host::data_dir::{self, DataDirLock};
+use crate::net::budget::Room;
+use crate::net::listen::{Listener, UnixSocket};
+use crate::net::open_files;
+use crate::net::slots::Places;
 use crate::start_error::StartError;
 use crate::stop::Stop;
-use feed::{Feed, Trouble};
 use holds::Holds;
 use lock_keys::LockKeys;
 use proxy::{MAX_PENDING_BYTES, Proxy};
+use remote_source::{Feed, Trouble};
 
 /// A running agent. It runs on the tokio runtime it was started on.
 ///

@@ -19,9 +19,9 @@ use tonic::codegen::{Body as HttpBody, StdError};
 use tower::Service;
 
 use crate::errors;
-use crate::intake::Counted;
-use crate::mirror_outlet::{MirrorProgress, wait_until_mirrored};
-use crate::room::Room;
+use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
+use crate::net::budget::Room;
+use crate::net::request_body::Counted;
 use crate::service::CALL_TIMEOUT;
 use crate::stop::Stop;
 

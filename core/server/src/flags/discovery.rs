@@ -4,8 +4,9 @@ use cfgstore_client::{Address, Options};
 use cfgstore_replica::Discovery;
 use clap::Args;
 
+use crate::config::discovery;
+use crate::config::duration;
 use crate::start_error::StartError;
-use crate::{discovery, duration};
 
 const ENDPOINTS: &str = "--discovery-endpoints";
 const TOKEN: &str = "--discovery-token";

@@ -7,7 +7,7 @@ use cfgstore_replica::{Bootstrap, InitialMember};
 
 use super::Flags;
 use crate::config::ListenAddress;
-use crate::initial_cluster;
+use crate::config::initial_cluster;
 use crate::start_error::StartError;
 
 /// Where etcd listens for its peers when not told.

@@ -11,7 +11,8 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufRead
 use tokio::process::Command;
 
 use super::Hook;
-use crate::{open_files, sys};
+use crate::net::open_files;
+use crate::sys;
 
 /// What of each of a command's outputs goes into the log, in bytes; the rest is read and dropped.
 const MAX_OUTPUT_BYTES: u64 = 64 * 1024;

@@ -20,7 +20,7 @@ use tonic::codegen::{Body as HttpBody, Bytes, StdError};
 use tower::Service;
 
 use crate::context::Context;
-use crate::room::Room;
+use crate::net::budget::Room;
 use gateway::Gateway;
 pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};

@@ -11,7 +11,7 @@ use tonic::codegen::{Body as HttpBody, Bytes};
 use tonic::{Code, Status};
 
 use super::calls::{Calls, Running, code_in};
-use crate::framing::Messages;
+use crate::net::framing::Messages;
 
 /// The body of a request with many messages.
 #[derive(Debug)]

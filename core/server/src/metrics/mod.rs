@@ -16,8 +16,8 @@ pub(crate) use collect::page;
 
 use tokio::sync::watch;
 
+use crate::host::mirror_writer::MirrorProgress;
 use crate::http::{Check, Kind};
-use crate::mirror_outlet::MirrorProgress;
 
 /// What one server counts, besides what its member counts.
 #[derive(Debug)]

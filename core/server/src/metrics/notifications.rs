@@ -2,7 +2,7 @@
 
 use super::page::Page;
 use crate::context::Context;
-use crate::notify::RuleStats;
+use crate::tasks::notify::RuleStats;
 
 pub(super) fn write(page: &mut Page, ctx: &Context) {
     let is_leader = ctx.member.status().is_leader;

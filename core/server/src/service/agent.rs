@@ -11,11 +11,13 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::context::Context;
-use crate::hold::{self, Answers, End, HoldStream, Holder};
-use crate::mirror_feed::Mirror;
-use crate::mutex::{self, Place};
+use crate::errors;
+use crate::host::hold::{self, Answers, End, HoldStream, Holder};
+use crate::host::member_source::Mirror;
+use crate::net::caller;
 use crate::service::kv::mismatch;
-use crate::{caller, errors, session};
+use crate::service::lock_queue::{self, Place};
+use crate::service::session;
 
 pub(super) struct AgentService {
     pub ctx: Arc<Context>,
@@ -114,14 +116,14 @@ impl MemberHolder {
 
     async fn wait_and_keep(&self, lease: i64, acquire: &pb::Acquire, stream: &mut HoldStream) -> End {
         let ctx = &self.ctx;
-        let place = match mutex::enqueue(ctx, self.caller.clone(), &acquire.name, lease, None).await {
+        let place = match lock_queue::enqueue(ctx, self.caller.clone(), &acquire.name, lease, None).await {
             Ok(place) => place,
             Err(status) => return End::Failed(status),
         };
         let turn = tokio::select! {
             // First, so that a free lock is had with no time to wait.
             biased;
-            turn = mutex::wait_for_turn(ctx, &place) => turn,
+            turn = lock_queue::wait_for_turn(ctx, &place) => turn,
             end = stream.asked_to_end() => return end,
             () = tokio::time::sleep(Duration::from_millis(acquire.wait_ms)) => return End::TimedOut,
         };
@@ -146,7 +148,7 @@ impl MemberHolder {
 async fn gone(ctx: &Context, place: &Place) {
     loop {
         let deletion = ctx.hub.deletion(&place.key);
-        if !mutex::exists(&ctx.member.state(), place) {
+        if !lock_queue::exists(&ctx.member.state(), place) {
             return;
         }
         deletion.await;

@@ -13,9 +13,12 @@ use tonic::{Request, Response, Status};
 
 use super::observe::{self, Observed};
 use crate::context::{Context, Done};
-use crate::mutex;
+use crate::errors;
+use crate::net::caller;
+use crate::service::convert;
+use crate::service::lock_queue;
 use crate::service::mismatch;
-use crate::{caller, convert, errors, session};
+use crate::service::session;
 
 pub(super) struct Elections(pub Arc<Context>);
 
@@ -154,7 +157,7 @@ async fn campaign(
     mut answer: oneshot::Sender<Result<pb::CampaignResponse, Status>>,
 ) {
     let pb::CampaignRequest { name, lease, value } = request;
-    let place = match mutex::enqueue(&ctx, caller.clone(), &name, lease, Some(value)).await {
+    let place = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, Some(value)).await {
         Ok(place) => place,
         Err(status) => return drop(answer.send(Err(status))),
     };
@@ -165,8 +168,8 @@ async fn campaign(
         lease,
     };
     let turn = tokio::select! {
-        turn = mutex::turn(&ctx, &place) => turn,
-        () = answer.closed() => return mutex::withdraw_later(ctx, caller, place),
+        turn = lock_queue::turn(&ctx, &place) => turn,
+        () = answer.closed() => return lock_queue::withdraw_later(ctx, caller, place),
     };
     let result = turn.and_then(|turn| match turn {
         Some(_) => Ok(pb::CampaignResponse {
@@ -177,6 +180,6 @@ async fn campaign(
         None => Err(not_leader()),
     });
     if answer.send(result).is_err() {
-        mutex::withdraw_later(ctx, caller, place);
+        lock_queue::withdraw_later(ctx, caller, place);
     }
 }

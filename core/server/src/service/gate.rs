@@ -15,11 +15,11 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tower::{Layer, Service};
 
 use super::unread::{Finite, LargeMessage, Unread};
-use crate::caller::Peer;
 use crate::context::Context;
 use crate::errors;
-use crate::intake::Counted;
-use crate::room::Room;
+use crate::net::budget::Room;
+use crate::net::caller::Peer;
+use crate::net::request_body::Counted;
 
 /// Calls that a learner answers. It reads for itself those ranges that are content with that, which the service tells
 /// apart; health is no call of etcd's.

@@ -12,8 +12,10 @@ use tonic::{Request, Response, Status};
 use super::bounded;
 use super::range_stream::{self, RangeStream};
 use crate::context::{Context, Done, PUT_COST_BYTES};
-use crate::mirror_outlet::{MirrorProgress, wait_until_mirrored};
-use crate::{caller, convert, errors};
+use crate::errors;
+use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
+use crate::net::caller;
+use crate::service::convert;
 
 /// Calls that look at more keys than this do so on a thread of their own, so that other calls go on meanwhile.
 const INLINE_KEYS: usize = 4_096;

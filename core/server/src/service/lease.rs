@@ -11,8 +11,10 @@ use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::context::{Context, Done};
+use crate::errors;
+use crate::net::caller;
 use crate::service::kv::mismatch;
-use crate::{caller, errors, session};
+use crate::service::session;
 
 pub(super) struct Leases(pub Arc<Context>);
 

@@ -9,8 +9,10 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
 use crate::context::{Context, Done};
-use crate::mutex;
-use crate::{caller, errors, session};
+use crate::errors;
+use crate::net::caller;
+use crate::service::lock_queue;
+use crate::service::session;
 
 pub(super) struct Locks(pub Arc<Context>);
 
@@ -55,19 +57,19 @@ async fn lock(
     lease: i64,
     mut answer: oneshot::Sender<Result<pb::LockResponse, Status>>,
 ) {
-    let place = match mutex::enqueue(&ctx, caller.clone(), &name, lease, None).await {
+    let place = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, None).await {
         Ok(place) => place,
         Err(status) => return drop(answer.send(Err(status))),
     };
     let turn = tokio::select! {
-        turn = mutex::wait_for_turn(&ctx, &place) => turn,
-        () = answer.closed() => return mutex::withdraw_later(ctx, caller, place),
+        turn = lock_queue::wait_for_turn(&ctx, &place) => turn,
+        () = answer.closed() => return lock_queue::withdraw_later(ctx, caller, place),
     };
     let result = turn.map(|revision| pb::LockResponse {
         header: Some(ctx.header(revision)),
         key: place.key.clone(),
     });
     if answer.send(result).is_err() {
-        mutex::withdraw_later(ctx, caller, place);
+        lock_queue::withdraw_later(ctx, caller, place);
     }
 }

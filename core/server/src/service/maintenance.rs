@@ -11,12 +11,12 @@ use pb::downgrade_request::DowngradeAction;
 use tonic::{Request, Response, Status};
 
 use super::snapshot::{self, SnapshotStream};
-use crate::caller;
-use crate::compaction_hashes::CompactionHash;
 use crate::context::{Context, Done};
 use crate::errors;
-use crate::hash_kv::{KvHash, hash_kv, hash_of_compaction};
+use crate::net::caller;
+use crate::service::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 use crate::service::kv::mismatch;
+use crate::tasks::compaction_hashes::CompactionHash;
 
 /// The etcd whose API this server speaks. Clients look at it to tell what they may ask for.
 pub(crate) const ETCD_API_VERSION: &str = "3.6.0";

@@ -3,20 +3,25 @@
 mod agent;
 mod auth;
 mod cluster;
+pub(crate) mod convert;
 mod election;
 mod gate;
+pub(crate) mod hash_kv;
 mod health;
 mod history;
 mod kv;
 mod lease;
 mod lock;
+mod lock_queue;
 mod maintenance;
 mod notifications;
 mod observe;
 mod range_stream;
 mod schemas;
+pub(crate) mod session;
 mod snapshot;
 mod unread;
+pub(crate) mod validation;
 
 use std::sync::Arc;
 
@@ -43,8 +48,8 @@ pub(crate) use maintenance::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use unread::LargeMessage;
 
 use crate::context::Context;
-use crate::mirror_feed::Mirror;
-use crate::room::Room;
+use crate::host::member_source::Mirror;
+use crate::net::budget::Room;
 use crate::watch::WatchService;
 
 /// The largest answer that is sent as one message.

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::{caller, notify};
+use crate::net::caller;
+use crate::tasks::notify;
 
 /// How long one call goes on to send dead letters; what is left is for the next. An attempt takes no longer either.
 const RETRY_FOR: Duration = Duration::from_secs(3);

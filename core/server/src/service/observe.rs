@@ -11,8 +11,9 @@ use futures_util::{Stream, stream};
 use tonic::Status;
 
 use crate::context::Context;
+use crate::errors;
+use crate::service::convert;
 use crate::watch::Interest;
-use crate::{convert, errors};
 
 /// What Observe answers.
 pub(super) type Observed = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;

@@ -11,8 +11,10 @@ use cfgstore_store::{Command, CommandError, Range, SchemaRule, SetSchema, State}
 use tonic::{Request, Response, Status};
 
 use crate::context::{Context, PROPOSALS};
+use crate::errors;
+use crate::net::caller;
+use crate::service::validation;
 use crate::workers::Cancellation;
-use crate::{caller, errors, judge};
 
 pub(super) struct SchemaService(pub Arc<Context>);
 
@@ -178,7 +180,7 @@ fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Resu
         }
         let mut steps = Steps::new(Steps::PER_WRITE);
         let refusals = schemas.judge(record.key(), record.value(), &mut steps);
-        let of_value = judge::violations(record.key(), refusals);
+        let of_value = validation::violations(record.key(), refusals);
         all.count += of_value.count;
         let room = MAX_VIOLATIONS - all.violations.len();
         all.violations.extend(of_value.violations.into_iter().take(room));
@@ -194,7 +196,7 @@ fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Resu
     }
     match all.count {
         0 => Ok(()),
-        _ => Err(judge::refusal(all)),
+        _ => Err(validation::refusal(all)),
     }
 }
 

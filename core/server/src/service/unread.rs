@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
 use crate::errors;
-use crate::room::{ConnectionBytes, Room, Share};
+use crate::net::budget::{ConnectionBytes, Room, Share};
 
 /// What leaves at once. A piece is a copy, so that the whole does not stay in memory for as long as its last byte waits
 /// to be sent.

@@ -8,8 +8,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::backlog::Backlog;
 use super::queue::Queue;
 use super::stream::WatchStream;
-use crate::caller;
 use crate::context::Context;
+use crate::net::caller;
 
 pub(crate) struct WatchService(pub Arc<Context>);
 

@@ -7,7 +7,7 @@ use cfgstore_proto::mvccpb::event::EventType;
 use cfgstore_proto::mvccpb::{Event, KeyValue};
 use cfgstore_store::{KeyRange, Record, State};
 
-use crate::convert;
+use crate::service::convert;
 
 /// What one watch asked for.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use tonic::codegen::http::{HeaderMap, HeaderName, header};
 use tonic::metadata::MetadataMap;
 
-use crate::caller::{CLIENT_NAME, COMMENT};
+use crate::net::caller::{CLIENT_NAME, COMMENT};
 
 /// A header that is metadata under the rest of its name.
 const PREFIX: &str = "grpc-metadata-";

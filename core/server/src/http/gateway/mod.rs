@@ -27,12 +27,12 @@ use tonic::service::Routes;
 use tonic::{Code, Status};
 
 use super::response::{json, text};
-use crate::caller::Peer;
 use crate::context::Context;
-use crate::intake::Counted;
 use crate::metrics::CallMetrics;
-use crate::oversize::Oversize;
-use crate::room::{Room, Share};
+use crate::net::budget::{Room, Share};
+use crate::net::caller::Peer;
+use crate::net::oversize::Oversize;
+use crate::net::request_body::Counted;
 use crate::workers::Workers;
 use codec::RawCodec;
 use error::{refusal, too_large};

@@ -19,7 +19,7 @@ use super::error::{http_status, refusal, stream_error};
 use super::values::Values;
 use super::{BODY_TIMEOUT, Call, Gateway, GrpcStack, discard, messages, with_head};
 use crate::http::response;
-use crate::room::Share;
+use crate::net::budget::Share;
 use crate::workers::Workers;
 
 /// Makes the call and answers with its messages as they come. The answer begins with the first one, so that a refusal
@@ -176,7 +176,7 @@ mod tests {
 
     use super::*;
     use crate::http::gateway::paths;
-    use crate::room::Room;
+    use crate::net::budget::Room;
 
     fn requests(body: impl Stream<Item = &'static str> + Send + 'static) -> Requests {
         let frames = body.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))));

@@ -16,8 +16,9 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{MAX_ANSWER_BYTES, bounded};
 use crate::context::Context;
-use crate::mirror_outlet::{MirrorProgress, wait_until_mirrored};
-use crate::{caller, errors};
+use crate::errors;
+use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
+use crate::net::caller;
 use changes::ChangeStream;
 use edit::{Edit, MAX_ENTRIES};
 

@@ -1,5 +1,8 @@
 //! What `embedded:/dir` means: a client and the member it talks to, in one process.
 
+mod inherited;
+pub(crate) mod thread;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 
@@ -10,10 +13,10 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_replica::OpenError;
 
 use crate::config::Config;
-use crate::inherited::Inherited;
+use crate::embedded::inherited::Inherited;
+use crate::embedded::thread::ServerThread;
 use crate::start_error::StartError;
 use crate::sys;
-use crate::thread::ServerThread;
 
 /// How an address begins that asks for a member inside this process; an absolute path follows.
 pub const EMBEDDED: &str = "embedded:";

@@ -8,7 +8,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_store::State;
 use tokio::sync::Notify;
 
-use crate::hash_kv::{KvHash, hash_of_compaction};
+use crate::service::hash_kv::{KvHash, hash_of_compaction};
 use crate::workers::Workers;
 
 /// As many as etcd keeps.

@@ -11,17 +11,18 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tower::Layer;
 
-use crate::connection::Connection;
 use crate::context::Context;
+use crate::host::member_source::Mirror;
 use crate::http::HttpService;
-use crate::listen::{Acceptor, Listener, UnixSocket};
 use crate::metrics::CallMetricsLayer;
-use crate::mirror_feed::Mirror;
-use crate::oversize::OversizeLayer;
-use crate::places::Places;
-use crate::room::Room;
-use crate::serve::{ARRIVALS, Door, serve};
-use crate::{open_files, service};
+use crate::net::accept::{ARRIVALS, Door, serve};
+use crate::net::budget::Room;
+use crate::net::connection::Connection;
+use crate::net::listen::{Acceptor, Listener, UnixSocket};
+use crate::net::open_files;
+use crate::net::oversize::OversizeLayer;
+use crate::net::slots::Places;
+use crate::service;
 
 /// Connections at once to the addresses for metrics and health.
 const MAX_MONITORS: usize = 64;

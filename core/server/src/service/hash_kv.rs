@@ -4,7 +4,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use cfgstore_store::{CommandError, Range, Record, State};
 use prost::Message;
 
-use crate::convert;
+use crate::service::convert;
 
 /// What etcd's bucket of records is called; the hash begins with it.
 const BUCKET: &[u8] = b"key";

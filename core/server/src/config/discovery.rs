@@ -11,7 +11,7 @@ use cfgstore_replica::{Discovery, InitialMember};
 use futures_util::FutureExt;
 use thiserror::Error;
 
-use crate::initial_cluster;
+use crate::config::initial_cluster;
 
 const REGISTRY: &str = "/_etcd/registry";
 const SIZE: &str = "/_config/size";

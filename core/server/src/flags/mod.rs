@@ -4,9 +4,9 @@
 mod discovery;
 mod etcd_only;
 mod logs;
+mod notifications;
 mod peers;
 mod sources;
-mod told;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -16,12 +16,13 @@ use clap::Parser;
 pub use logs::Logging;
 
 use crate::agent::AgentConfig;
-use crate::compactor::AutoCompaction;
+use crate::config::duration;
 use crate::config::{Config, ListenAddress, MirrorUse};
 use crate::hooks::Hook;
+use crate::host::data_dir;
 use crate::service::ETCD_API_VERSION;
 use crate::start_error::StartError;
-use crate::{data_dir, duration};
+use crate::tasks::compactor::AutoCompaction;
 
 /// What `--version` prints after the program's name. Scripts look for etcd's line.
 static VERSION: LazyLock<String> =
@@ -127,7 +128,7 @@ pub struct Flags {
     grpc_keepalive_timeout: String,
 
     #[command(flatten)]
-    told: told::Told,
+    told: notifications::Told,
 
     #[command(flatten)]
     logs: logs::Logs,

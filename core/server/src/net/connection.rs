@@ -12,12 +12,12 @@ use tokio::net::{TcpStream, tcp};
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
-use crate::authority::{Filter, Protocol};
-use crate::caller::Peer;
-use crate::local_stream::{LocalReading, LocalStream};
 use crate::metrics::Traffic;
-use crate::outgoing::Outgoing;
-use crate::places::Place;
+use crate::net::authority::{Filter, Protocol};
+use crate::net::caller::Peer;
+use crate::net::local_stream::{LocalReading, LocalStream};
+use crate::net::outgoing::Outgoing;
+use crate::net::slots::Place;
 
 /// Bytes read at once while the filter is at work.
 const FILTERED_READ_BYTES: usize = 4_096;

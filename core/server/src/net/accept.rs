@@ -18,12 +18,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::transport::server::Connected;
 
-use crate::authority::Protocol;
-use crate::connection::Connection;
 use crate::context::Context;
 use crate::http::{self, HttpService};
-use crate::listen::Acceptor;
-use crate::places::Places;
+use crate::net::authority::Protocol;
+use crate::net::connection::Connection;
+use crate::net::listen::Acceptor;
+use crate::net::slots::Places;
 
 /// How long a client may take to show what it speaks, and then for the head of each request. A connection that is kept
 /// open between requests ends after that time too.

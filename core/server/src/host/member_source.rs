@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::config::{Config, MirrorUse};
-use crate::mirror_outlet::{self, HEARTBEAT_EVERY, MirrorProgress, Outlet};
+use crate::host::mirror_writer::{self, HEARTBEAT_EVERY, MirrorProgress, Outlet};
 use crate::start_error::StartError;
 
 /// Questions that may wait for the thread; further ones wait for a place.
@@ -76,7 +76,7 @@ impl MirrorFeed {
         let (asks, asked) = mpsc::channel(ASKS);
         let (stop, stopped) = oneshot::channel();
         let opening = Opening {
-            options: mirror_outlet::place(&paths, config.mirror_dir.as_deref()),
+            options: mirror_writer::place(&paths, config.mirror_dir.as_deref()),
             progress: progress_sender,
             folder: folder_sender,
             member,
@@ -390,7 +390,7 @@ fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
 }
 
 fn is_public(record: &Record) -> bool {
-    mirror_outlet::is_public(record.key())
+    mirror_writer::is_public(record.key())
 }
 
 fn change(record: &Record) -> Change<'_> {

@@ -19,8 +19,9 @@ use cfgstore_store::{
 use tonic::Status;
 
 use crate::context::{Context, Done, PUT_COST_BYTES};
+use crate::errors;
 use crate::service::mismatch;
-use crate::{errors, session};
+use crate::service::session;
 
 /// A place in the queue for a lock, first or not.
 #[derive(Clone, Debug)]

@@ -52,8 +52,8 @@ mod tests {
     use cfgstore_replica::{Bootstrap, InitialMember, Member};
 
     use super::*;
-    use crate::compaction_hashes::CompactionHashes;
     use crate::config::Config;
+    use crate::tasks::compaction_hashes::CompactionHashes;
 
     async fn context(dir: &tempfile::TempDir, others: &[&str]) -> Arc<Context> {
         let mut config = Config::new(dir.path());

@@ -15,7 +15,7 @@ const REST: u32 = 20;
 const FAILED_LAST: Duration = Duration::from_secs(300);
 
 /// Saves the copy, each time on a thread of its own: a disk takes its time for an fsync, and publishing must not wait for it.
-pub(super) struct LastCopy {
+pub(crate) struct LastCopy {
     path: PathBuf,
     /// What is saved; `None`: nothing by this process.
     saved: Option<Version>,

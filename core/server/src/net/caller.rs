@@ -6,7 +6,7 @@ use cfgstore_store::Caller;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
-use crate::room::ConnectionBytes;
+use crate::net::budget::ConnectionBytes;
 use crate::watch::WaitingBytes;
 
 /// Metadata in which a client says what it calls itself; nobody checks it.

@@ -17,10 +17,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::AgentConfig;
-use super::last_copy::LastCopy;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
-use crate::mirror_outlet::{self, HEARTBEAT_EVERY, MirrorProgress, Outlet, is_public};
+use crate::host::last_copy::LastCopy;
+use crate::host::mirror_writer::{self, HEARTBEAT_EVERY, MirrorProgress, Outlet, is_public};
 use crate::start_error::StartError;
 
 /// After a copy that failed.
@@ -65,7 +65,7 @@ impl Feed {
             what: "the mirror's thread",
             source,
         };
-        let options = mirror_outlet::place(&config.paths(), config.mirror_dir());
+        let options = mirror_writer::place(&config.paths(), config.mirror_dir());
         let last_copy = LastCopy::new(config.paths().last_copy());
         let seed = config.seed.clone();
         let client_options = config.options();

@@ -7,8 +7,8 @@ use std::time::Duration;
 use cfgstore_store::{Command, Compact, State};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::config::duration;
 use crate::context::Context;
-use crate::duration;
 
 /// What compacts history by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

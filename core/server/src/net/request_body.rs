@@ -1,7 +1,7 @@
 //! Bytes of requests that are on their way in, or being worked on.
 //!
 //! One request is bounded by its size and its time, and so is the number of calls on a connection; all of them together could still take
-//! any amount of memory. So they share a [`Room`](crate::room::Room).
+//! any amount of memory. So they share a [`Room`](crate::net::budget::Room).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use tonic::Status;
 use tonic::codegen::StdError;
 
 use crate::errors;
-use crate::framing::Messages;
-use crate::room::Share;
+use crate::net::budget::Share;
+use crate::net::framing::Messages;
 
 /// The body of a request, which ends with an error when there is no room for it.
 #[derive(Debug)]
@@ -139,7 +139,7 @@ mod tests {
     use http_body_util::{BodyExt, Full};
 
     use super::*;
-    use crate::room::Room;
+    use crate::net::budget::Room;
 
     fn code(error: &StdError) -> tonic::Code {
         error.downcast_ref::<Status>().unwrap().code()

@@ -1,5 +1,9 @@
 //! Settings of a server, their defaults and limits.
 
+pub(crate) mod discovery;
+pub(crate) mod duration;
+pub(crate) mod initial_cluster;
+
 use std::fmt;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::path::PathBuf;
@@ -9,8 +13,8 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_replica::{Bootstrap, MemberConfig};
 use tokio::sync::Semaphore;
 
-use crate::compactor::AutoCompaction;
 use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
+use crate::tasks::compactor::AutoCompaction;
 
 /// What a request may take on the wire beyond `max_request_bytes` before it is refused unread (etcd's
 /// allowance).

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use tokio::process::Command;
 
-use crate::places::MAX_BEYOND;
+use crate::net::slots::MAX_BEYOND;
 use crate::sys;
 
 /// Open files that are no connections of clients, at most: those of the log, the snapshots, the checkpoint and the mirror, and

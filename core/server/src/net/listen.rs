@@ -10,9 +10,9 @@ use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use crate::config::ListenAddress;
-use crate::connection::Connection;
-use crate::local_stream::LocalStream;
-use crate::places::Places;
+use crate::net::connection::Connection;
+use crate::net::local_stream::LocalStream;
+use crate::net::slots::Places;
 use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
 
 /// Whoever may use the socket may change the configuration: the owner and the group.

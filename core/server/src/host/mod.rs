@@ -1,0 +1,16 @@
+//! Facilities that both a member and an agent provide to the processes of their host.
+//!
+//! - [`data_dir`] creates and locks the data directory.
+//! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
+//!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
+//! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
+//! - [`hold`] serves the streams that tie a lock to the lifetime of a client process.
+//!
+//! A write over the local socket returns once the host's mirror shows it (bounded wait, and no wait while the
+//! mirror cannot be published). Freshness on a host therefore does not depend on thread scheduling.
+
+pub(crate) mod data_dir;
+pub(crate) mod hold;
+pub(crate) mod last_copy;
+pub(crate) mod member_source;
+pub(crate) mod mirror_writer;

@@ -1,0 +1,26 @@
+//! Sockets and connections: the layers between a client and the services.
+//!
+//! A request passes these stages:
+//!
+//! 1. [`listen`] binds the sockets and accepts connections. Each connection occupies one of the [`slots`],
+//!    whose number depends on the limit on [`open_files`].
+//! 2. [`accept`] detects HTTP/1 or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a
+//!    header that some gRPC clients get wrong.
+//! 3. [`routes`] decides which services are available on which socket.
+//! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
+//! 5. [`outgoing`] combines the responses of a connection into few system calls.
+
+mod accept;
+mod authority;
+pub(crate) mod budget;
+pub(crate) mod caller;
+pub(crate) mod connection;
+pub(crate) mod framing;
+pub(crate) mod listen;
+mod local_stream;
+pub(crate) mod open_files;
+mod outgoing;
+pub(crate) mod oversize;
+pub(crate) mod request_body;
+pub(crate) mod routes;
+pub(crate) mod slots;
