@@ -61,9 +61,14 @@ impl Forwarder {
     }
 
     /// Passes on a call with one request message and an answer that does not wait for others.
-    pub async fn call(&self, path: &PathAndQuery, headers: &HeaderMap, message: Bytes) -> Response<Body> {
+    pub async fn call(
+        &self,
+        path: &PathAndQuery,
+        headers: &HeaderMap,
+        message: Bytes,
+        retryable: bool,
+    ) -> Response<Body> {
         let connections = &self.shared.calls;
-        let reads = is_read(path.path());
         // One more than there are members: the shared connection may be one that has ended unnoticed.
         let mut attempts = connections.endpoints().len() + 1;
         loop {
@@ -83,7 +88,7 @@ impl Forwarder {
                     .map(|status| Failure::of(&status)),
             };
             let again = failure.as_ref().is_some_and(|failure| {
-                failure.effect == Effect::NotDone || (reads && failure.read_may_succeed_elsewhere())
+                failure.effect == Effect::NotDone || (retryable && failure.read_may_succeed_elsewhere())
             });
             if again || failure.is_some_and(|failure| failure.broken) {
                 connections.abandon(&connection);
@@ -137,38 +142,6 @@ impl Forwarder {
             .await
             .map_err(|error| nothing_sent(&error))
     }
-}
-
-/// Calls that change nothing, so that a second attempt does no harm.
-pub fn is_read(path: &str) -> bool {
-    matches!(
-        path,
-        "/etcdserverpb.KV/Range"
-            | "/etcdserverpb.Cluster/MemberList"
-            | "/etcdserverpb.Maintenance/Status"
-            | "/etcdserverpb.Maintenance/Hash"
-            | "/etcdserverpb.Maintenance/HashKV"
-            | "/etcdserverpb.Lease/LeaseLeases"
-            | "/etcdserverpb.Lease/LeaseTimeToLive"
-            | "/v3electionpb.Election/Leader"
-            | "/grpc.health.v1.Health/Check"
-    )
-}
-
-/// Whether a call streams, or waits for what others do.
-pub fn is_long(path: &str) -> bool {
-    matches!(
-        path,
-        "/etcdserverpb.Watch/Watch"
-            | "/etcdserverpb.Lease/LeaseKeepAlive"
-            | "/etcdserverpb.Maintenance/Snapshot"
-            | "/etcdserverpb.KV/RangeStream"
-            | "/v3lockpb.Lock/Lock"
-            | "/v3electionpb.Election/Campaign"
-            | "/v3electionpb.Election/Observe"
-            | "/grpc.health.v1.Health/Watch"
-            | "/cfgstore.v1.History/Changes"
-    )
 }
 
 fn request(connection: &Connection, path: &PathAndQuery, headers: &HeaderMap, body: Body) -> Request<Body> {

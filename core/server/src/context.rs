@@ -13,8 +13,8 @@ use tonic::Status;
 use crate::config::Config;
 use crate::errors;
 use crate::metrics::Metrics;
-use crate::net::budget::Room;
-use crate::service::validation::Judge;
+use crate::net::budget::MemoryBudget;
+use crate::service::validation::Validator;
 use crate::stop::Stop;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor::{self, AutoCompaction};
@@ -24,7 +24,7 @@ use crate::watch::Hub;
 use crate::workers::Workers;
 
 /// How often a command is proposed that was judged by what has changed meanwhile.
-pub(crate) const PROPOSALS: usize = 10;
+pub(crate) const MAX_PROPOSAL_ATTEMPTS: usize = 10;
 
 /// What a put counts towards the quota besides its key and value, before it is known what it really takes (etcd's number).
 pub(crate) const PUT_COST_BYTES: usize = 256;
@@ -41,18 +41,18 @@ pub(crate) struct Context {
     pub leader_loss: LeaderLoss,
     pub notifier: Notifier,
     pub config: Config,
-    pub judge: Judge,
+    pub validator: Validator,
     pub compaction_hashes: CompactionHashes,
     /// For work of calls that takes well below a second.
     pub short_work: Workers,
     /// For work of calls that takes seconds.
     pub long_work: Workers,
     /// What large answers may take together.
-    pub answer_room: Room,
+    pub response_budget: MemoryBudget,
     /// Snapshots that may be sent at once.
     pub snapshots: Arc<Semaphore>,
     /// Held by whoever compacts so that a write has room.
-    pub making_room: Mutex<()>,
+    pub quota_compaction: Mutex<()>,
     pub member_id: u64,
 }
 
@@ -69,19 +69,19 @@ impl Context {
         let hub = Hub::new(member.state().revision(), config.max_watches);
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         Context {
-            answer_room: Room::new(config.max_pending_answer_bytes),
+            response_budget: MemoryBudget::new(config.max_pending_answer_bytes),
             hub,
             stop: Stop::default(),
             metrics: Metrics::new(),
             leader_loss: LeaderLoss::default(),
             notifier: Notifier::new(config.notify_secrets_dir.clone(), config.notify_give_up_after),
             config,
-            judge: Judge::new(short_work.clone(), long_work.clone()),
+            validator: Validator::new(short_work.clone(), long_work.clone()),
             compaction_hashes,
             short_work,
             long_work,
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
-            making_room: Mutex::new(()),
+            quota_compaction: Mutex::new(()),
             member_id: status.member_id,
             member,
         }
@@ -123,18 +123,28 @@ impl Context {
         caller: Caller,
         command: Command,
     ) -> Result<Done, Status> {
-        let proposals = if command.has_puts() { PROPOSALS } else { 1 };
+        let proposals = if command.has_puts() {
+            MAX_PROPOSAL_ATTEMPTS
+        } else {
+            1
+        };
         for _ in 1..proposals {
-            let judged = self.judge.judged(&self.member.state(), command.clone()).await?;
-            match self.propose_as_is(limits, caller.clone(), judged).await? {
+            let validated = self
+                .validator
+                .validated(&self.member.state(), command.clone())
+                .await?;
+            match self
+                .propose_unvalidated(limits, caller.clone(), validated)
+                .await?
+            {
                 // The judgement was by others: this member has not applied the change of the schemas before it judged.
                 Err(CommandError::SchemasChanged { .. }) => {}
                 applied => return applied.map_err(errors::of_command),
             }
         }
         // Never applied, so that the caller may try again.
-        let judged = self.judge.judged(&self.member.state(), command).await?;
-        self.propose_as_is(limits, caller, judged)
+        let validated = self.validator.validated(&self.member.state(), command).await?;
+        self.propose_unvalidated(limits, caller, validated)
             .await?
             .map_err(errors::of_command)
     }
@@ -147,7 +157,7 @@ impl Context {
     }
 
     /// As [`propose_within`](Context::propose_within), without judging; the inner error is the store's.
-    pub async fn propose_as_is(
+    pub async fn propose_unvalidated(
         &self,
         limits: CheckLimits,
         caller: Caller,
@@ -201,7 +211,7 @@ impl Context {
             return Ok(());
         }
         if self.config.auto_compaction == AutoCompaction::Bounded {
-            compactor::make_room(self, fits).await;
+            compactor::compact_until(self, fits).await;
             if fits(&self.member.state()) {
                 return Ok(());
             }

@@ -35,13 +35,13 @@ pub(crate) fn of_command(error: CommandError) -> Status {
             "etcdserver: mvcc: required revision is a future revision",
         ),
         // What etcd has no word for.
-        E::TooManyKeys { .. } => return ours(Code::ResourceExhausted, &error),
-        E::NotKept { .. } => return ours(Code::OutOfRange, &error),
+        E::TooManyKeys { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
+        E::NotKept { .. } => return cfgstore_error(Code::OutOfRange, &error),
         E::SchemaViolation { report } => return validation::refusal_of(report),
-        E::SchemasChanged { .. } | E::ValuesChanged => return ours(Code::Aborted, &error),
-        E::RuleNotFound { .. } => return ours(Code::NotFound, &error),
-        E::TooManyRules { .. } => return ours(Code::ResourceExhausted, &error),
-        E::NotJudgeable => return ours(Code::Internal, &error),
+        E::SchemasChanged { .. } | E::ValuesChanged => return cfgstore_error(Code::Aborted, &error),
+        E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
+        E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
+        E::NotJudgeable => return cfgstore_error(Code::Internal, &error),
         E::NoSpace => return no_space(),
         E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
         E::TooManyAlarms { .. } => return too_many_requests(),
@@ -52,7 +52,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
     Status::new(code, text)
 }
 
-fn ours(code: Code, error: &CommandError) -> Status {
+fn cfgstore_error(code: Code, error: &CommandError) -> Status {
     Status::new(code, format!("cfgstore: {error}"))
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
             tracing::warn!(%reason, "the outcome of a write is unknown");
             Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
         }
-        other => unforeseen(&other),
+        other => unexpected(&other),
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn of_read(error: ReadError) -> Status {
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
         E::Unavailable { .. } => Status::unavailable("etcdserver: leader changed"),
-        other => unforeseen(&other),
+        other => unexpected(&other),
     }
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn of_membership(error: MembershipError) -> Status {
         E::NotLeader => return not_leader(),
         E::ShuttingDown => return stopped(),
         E::Timeout { .. } => return timed_out(),
-        other => return unforeseen(&other),
+        other => return unexpected(&other),
     };
     Status::new(code, text)
 }
@@ -207,7 +207,7 @@ pub(crate) fn too_many_watches(limit: usize) -> String {
 }
 
 /// Unavailable, as clients repeat a read that ends so.
-pub(crate) fn too_many_large_answers() -> Status {
+pub(crate) fn too_many_large_responses() -> Status {
     Status::unavailable(
         "cfgstore: too many large answers wait for their clients to take them; ask again, for fewer keys at a time, or use RangeStream",
     )
@@ -219,7 +219,7 @@ pub(crate) fn too_many_requests() -> Status {
 
 /// An error this table does not know, from a newer replica. It may hide a committed write, as Unavailable
 /// says.
-fn unforeseen(error: &dyn std::error::Error) -> Status {
+fn unexpected(error: &dyn std::error::Error) -> Status {
     tracing::error!(%error, "an error without a place in the table of etcd's texts");
     Status::unavailable(error.to_string())
 }

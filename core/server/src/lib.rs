@@ -15,6 +15,7 @@ mod host;
 mod http;
 mod metrics;
 mod net;
+mod rpc;
 mod runtime;
 mod server;
 mod service;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
 /// For ever.
-const ALWAYS: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Threads for work that blocks. What clients cause of it is bounded by [`workers`](crate::workers); this bounds all of it, as
 /// threads are never given back.
@@ -26,7 +26,7 @@ pub fn runtime() -> io::Result<Runtime> {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(MAX_BLOCKING_THREADS)
-        .thread_keep_alive(ALWAYS)
+        .thread_keep_alive(FOREVER)
         .build()?;
     drop(runtime.spawn_blocking(|| ()));
     Ok(runtime)

@@ -11,7 +11,8 @@ use tokio::task::JoinHandle;
 use crate::config::{Config, ListenAddress};
 use crate::context::Context;
 use crate::host::data_dir::{self, DataDirLock};
-use crate::host::member_source::MirrorFeed;
+use crate::host::member_source;
+use crate::host::mirror::MirrorThread;
 use crate::net::listen::Listener;
 use crate::net::routes::{Listeners, Serving};
 use crate::start_error::StartError;
@@ -41,7 +42,7 @@ pub struct Server {
 
 struct Running {
     ctx: Arc<Context>,
-    mirror: MirrorFeed,
+    mirror: MirrorThread,
     serving: Serving,
     tasks: Vec<JoinHandle<()>>,
     _lock: DataDirLock,
@@ -84,7 +85,7 @@ impl Server {
             metrics: bind(&config.listen_metrics).await?,
         };
         for listener in &listeners.metrics {
-            listener.open_to_everybody()?;
+            listener.allow_all_users()?;
         }
         let mut config = config;
         // With the ports that the system chose.
@@ -143,8 +144,8 @@ impl Server {
     async fn serve(
         ctx: &Arc<Context>,
         mut listeners: Listeners,
-    ) -> Result<(MirrorFeed, Serving, Vec<JoinHandle<()>>), StartError> {
-        let mirror = MirrorFeed::start(ctx.member.clone(), &ctx.config).await?;
+    ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
+        let mirror = member_source::start(ctx.member.clone(), &ctx.config).await?;
         // The first and only one.
         let _ = ctx.metrics.mirror.set(mirror.mirror().progress().clone());
         let mut published = Ok(());
@@ -179,7 +180,7 @@ impl Server {
 
     /// The mirror's folder; `None` while nobody has asked for it ([`MirrorUse::OnDemand`](crate::MirrorUse::OnDemand)), or after the end.
     pub fn mirror_dir(&self) -> Option<PathBuf> {
-        self.running.as_ref()?.mirror.mirror().folder()
+        self.running.as_ref()?.mirror.mirror().dir()
     }
 
     /// The addresses served besides the host's socket, with the ports that the system chose.

@@ -38,7 +38,7 @@ pub enum StartError {
          a snapshot file",
         .0.display()
     )]
-    NotAFolder(PathBuf),
+    NotADirectory(PathBuf),
     /// The data folder is that of another program, whose data is not read.
     #[error("the data folder {} holds the data of {program}, which cfgstored does not read: {}", .data_dir.display(), advice(program, .data_dir))]
     OtherStore {
@@ -57,7 +57,7 @@ pub enum StartError {
     },
     /// The data folder, or what leads there, may be another user's trap.
     #[error("the data folder is not trusted: {0}")]
-    Planted(#[source] Planted),
+    Untrusted(#[source] Planted),
     /// The disk is full.
     #[error("no space left to {action} {}: free space on its file system", .path.display())]
     DiskFull {
@@ -122,6 +122,15 @@ pub enum StartError {
 
 /// What fits into `sockaddr_un`, with the terminating zero that not every client can do without.
 pub(crate) const MAX_SOCKET_PATH_BYTES: usize = 107;
+
+/// Fails if `path` is too long for a unix socket address.
+pub(crate) fn check_socket_path(path: PathBuf) -> Result<(), StartError> {
+    let length = path.as_os_str().len();
+    if length > MAX_SOCKET_PATH_BYTES {
+        return Err(StartError::SocketPathTooLong { path, length });
+    }
+    Ok(())
+}
 
 fn holder(pid: Option<u32>) -> String {
     match pid {

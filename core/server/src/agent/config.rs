@@ -1,15 +1,15 @@
 //! Settings of an agent.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, MemberAddress, Options};
+use cfgstore_client::{Address, Client, ClusterPin, MemberAddress, Options};
 
-use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
+use crate::start_error::{StartError, check_socket_path};
 
 /// What a member keeps in its data folder, and an agent does not.
-const OF_A_MEMBER: [&str; 2] = ["identity", "wal"];
+const MEMBER_FILES: [&str; 2] = ["identity", "wal"];
 
 /// Settings of the agent of one host for one cluster. Build it with [`AgentConfig::new`] and change what differs.
 #[derive(Clone, Debug)]
@@ -74,18 +74,13 @@ impl AgentConfig {
                 reason: "names no member".to_owned(),
             });
         }
-        let path = self.socket_path();
-        let length = path.as_os_str().len();
-        if length > MAX_SOCKET_PATH_BYTES {
-            return Err(StartError::SocketPathTooLong { path, length });
-        }
-        Ok(())
+        check_socket_path(self.socket_path())
     }
 
     /// Refuses the folder of a member: what it says of itself there would be this cluster's no more.
-    pub(super) fn check_folder(&self) -> Result<(), StartError> {
+    pub(super) fn check_data_dir(&self) -> Result<(), StartError> {
         let has = |name: &&&str| self.data_dir.join(name).exists();
-        match OF_A_MEMBER.iter().find(has) {
+        match MEMBER_FILES.iter().find(has) {
             None => Ok(()),
             Some(name) => Err(StartError::Config {
                 setting: "--data-dir",
@@ -105,8 +100,12 @@ impl AgentConfig {
         self.socket.clone().unwrap_or_else(|| self.paths().socket())
     }
 
-    pub(super) fn mirror_dir(&self) -> Option<&Path> {
-        self.mirror_dir.as_deref()
+    /// Creates a client that accepts only members of the pinned cluster. Does not connect yet.
+    pub(super) fn client(&self, cluster: &ClusterPin) -> Result<Client, StartError> {
+        Client::staying_with(self.options(), cluster.clone()).map_err(|error| StartError::Config {
+            setting: "--endpoints",
+            reason: error.message,
+        })
     }
 
     /// How the members are reached.
@@ -139,9 +138,9 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let members = AgentConfig::parse_members("http://a:1").unwrap();
         let config = AgentConfig::new(temp.path(), members);
-        config.check_folder().unwrap();
+        config.check_data_dir().unwrap();
         std::fs::create_dir(temp.path().join("wal")).unwrap();
-        let error = config.check_folder().unwrap_err().to_string();
+        let error = config.check_data_dir().unwrap_err().to_string();
         assert!(error.contains("a member's data (wal)"), "{error}");
     }
 }

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::lock_keys::LockKeys;
-use super::remote_source::Trouble;
+use super::remote_source::SyncState;
 use crate::errors;
-use crate::host::hold::{self, Answers, End, HoldStream, Holder};
-use crate::host::mirror_writer::MirrorProgress;
+use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
+use crate::host::mirror::Mirror;
 use crate::service::session;
 use crate::stop::Stop;
 
@@ -25,40 +25,25 @@ pub(super) struct Holds {
     pub keys: Arc<LockKeys>,
     pub stop: Arc<Stop>,
     pub data_dir: PathBuf,
-    pub folder: watch::Receiver<Option<PathBuf>>,
-    pub mirror: watch::Receiver<MirrorProgress>,
-    pub last_error: watch::Receiver<Trouble>,
+    pub mirror: Mirror,
+    pub sync_state: watch::Receiver<SyncState>,
 }
 
 #[tonic::async_trait]
 impl agent_server::Agent for Holds {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        let mirror = *self.mirror.borrow();
-        let last_error = match &*self.last_error.borrow() {
-            Trouble::None => mirror.last_error().unwrap_or_default(),
-            Trouble::Starting => "the first copy of the members' store is being made".to_owned(),
-            Trouble::Because(reason) => reason.clone(),
-        };
-        Ok(Response::new(pb::StatusResponse {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            data_dir: self.data_dir.display().to_string(),
-            mirror_dir: self
-                .folder
-                .borrow()
-                .as_ref()
-                .map_or_else(String::new, |folder| folder.display().to_string()),
-            revision: mirror.revision,
-            mirror_generation: mirror.generation,
-            // It is none.
-            member_id: 0,
-            pid: std::process::id(),
-            mirror_revision: mirror.revision,
-            last_error,
-            publish_failed: mirror.publish_failed,
-        }))
+        let mut status = self.mirror.status(&self.data_dir);
+        match &*self.sync_state.borrow() {
+            SyncState::Following => {}
+            SyncState::Starting => {
+                status.last_error = "the first copy of the members' store is being made".to_owned()
+            }
+            SyncState::Failed(reason) => status.last_error = reason.clone(),
+        }
+        Ok(Response::new(status))
     }
 
-    type HoldStream = Answers;
+    type HoldStream = HoldResponses;
 
     async fn hold(
         &self,
@@ -79,7 +64,7 @@ struct RemoteHolder {
 }
 
 impl Holder for RemoteHolder {
-    async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> End {
+    async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
         let options = LockOptions {
             ttl: Duration::from_millis(acquire.ttl_ms.max(1)),
             wait: Duration::from_millis(acquire.wait_ms),
@@ -88,23 +73,23 @@ impl Holder for RemoteHolder {
         // Dropped half-way, it gives up its place in the queue.
         let taken = tokio::select! {
             taken = client.lock_as_is(acquire.name, &options) => taken,
-            end = stream.asked_to_end() => return end,
-            () = stop.stopped() => return End::Failed(errors::stopped()),
+            end = stream.released_or_closed() => return end,
+            () = stop.stopped() => return HoldEnd::Failed(errors::stopped()),
         };
         let lock = match taken {
             Ok(Some(lock)) => self.lock.insert(lock),
-            Ok(None) => return End::TimedOut,
+            Ok(None) => return HoldEnd::TimedOut,
             Err(error) => return refused(&error),
         };
         tokio::select! {
             // First, so that nobody is told that he has a lock whose lease may have ended.
             biased;
-            reason = lock.lease_lost() => End::Lost(reason),
+            reason = lock.lease_lost() => HoldEnd::Lost(reason),
             end = self.holds.keep(lock, stream) => end,
         }
     }
 
-    async fn give_up(self) -> Result<(), Status> {
+    async fn release(self) -> Result<(), Status> {
         let Some(mut lock) = self.lock else {
             return Ok(());
         };
@@ -114,7 +99,7 @@ impl Holder for RemoteHolder {
             return Ok(());
         }
         // It is no longer kept alive, but may have its full time again after a change of the leader.
-        session::until_done(stop, || async {
+        session::retry_until_stopped(stop, || async {
             let revoked = client.lease_revoke(lease).await;
             revoked.map_err(|error| Status::unavailable(error.message))
         })
@@ -123,12 +108,12 @@ impl Holder for RemoteHolder {
 }
 
 impl Holds {
-    async fn keep(&self, lock: &Lock, stream: &mut HoldStream) -> End {
+    async fn keep(&self, lock: &Lock, stream: &mut HoldStream) -> HoldEnd {
         let key = bytes::Bytes::copy_from_slice(lock.key());
         let deleted = self.keys.deletion(key.clone(), lock.token());
         // It may have been deleted before the deletion was waited for.
         match self.client.range(&Range::key(&key).keys_only()).await {
-            Ok(found) if found.kvs.is_empty() => return End::deleted(),
+            Ok(found) if found.kvs.is_empty() => return HoldEnd::deleted(),
             Ok(_) => {}
             Err(error) => return refused(&error),
         }
@@ -139,24 +124,24 @@ impl Holds {
         };
         stream.acquired(acquired).await;
         tokio::select! {
-            () = deleted => End::deleted(),
-            end = stream.asked_to_end() => end,
-            () = self.stop.stopped() => End::Failed(errors::stopped()),
+            () = deleted => HoldEnd::deleted(),
+            end = stream.released_or_closed() => end,
+            () = self.stop.stopped() => HoldEnd::Failed(errors::stopped()),
         }
     }
 }
 
 /// What a failed call to the members means to the client. It says nothing of who has the lock: a member that does not
 /// answer is unavailable.
-fn refused(error: &Error) -> End {
+fn refused(error: &Error) -> HoldEnd {
     let text = error.message.clone();
     match error.kind {
-        ErrorKind::LockLost => End::Lost(text),
-        ErrorKind::InvalidArgument => End::Failed(Status::invalid_argument(text)),
-        ErrorKind::TooLarge => End::Failed(Status::invalid_argument("etcdserver: request is too large")),
-        ErrorKind::Denied => End::Failed(Status::permission_denied(text)),
-        ErrorKind::Exhausted => End::Failed(Status::resource_exhausted(text)),
-        _ => End::Failed(Status::unavailable(text)),
+        ErrorKind::LockLost => HoldEnd::Lost(text),
+        ErrorKind::InvalidArgument => HoldEnd::Failed(Status::invalid_argument(text)),
+        ErrorKind::TooLarge => HoldEnd::Failed(errors::too_large()),
+        ErrorKind::Denied => HoldEnd::Failed(Status::permission_denied(text)),
+        ErrorKind::Exhausted => HoldEnd::Failed(Status::resource_exhausted(text)),
+        _ => HoldEnd::Failed(Status::unavailable(text)),
     }
 }
 
@@ -180,7 +165,7 @@ mod tests {
         let taken = client.lock_as_is("l".into(), &LockOptions::default()).await;
         let error = taken.unwrap_err();
         assert_eq!((error.kind, error.maybe_committed), (ErrorKind::Timeout, false));
-        let End::Failed(status) = refused(&error) else {
+        let HoldEnd::Failed(status) = refused(&error) else {
             panic!("the client is told that the call failed");
         };
         assert_eq!(status.code(), Code::Unavailable);

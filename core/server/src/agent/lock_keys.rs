@@ -87,7 +87,7 @@ mod tests {
 
     type Deletion = Pin<Box<dyn Future<Output = ()>>>;
 
-    fn is_told(deletion: &mut Deletion) -> bool {
+    fn is_notified(deletion: &mut Deletion) -> bool {
         deletion.as_mut().now_or_never().is_some()
     }
 
@@ -98,13 +98,13 @@ mod tests {
         let mut b: Deletion = Box::pin(keys.deletion("b".into(), 6));
         keys.deleted(b"c", 7);
         keys.deleted(b"a", 7);
-        assert!(is_told(&mut a));
-        assert!(!is_told(&mut b));
+        assert!(is_notified(&mut a));
+        assert!(!is_notified(&mut b));
         let none = HashSet::new();
         keys.keep_only(8, &none, |key| key == b"b");
-        assert!(!is_told(&mut b));
+        assert!(!is_notified(&mut b));
         keys.keep_only(8, &none, |_| false);
-        assert!(is_told(&mut b));
+        assert!(is_notified(&mut b));
     }
 
     #[test]
@@ -113,9 +113,9 @@ mod tests {
         let mut a: Deletion = Box::pin(keys.deletion("a".into(), 5));
         keys.deleted(b"a", 4);
         keys.keep_only(4, &HashSet::new(), |_| false);
-        assert!(!is_told(&mut a));
+        assert!(!is_notified(&mut a));
         keys.keep_only(5, &HashSet::new(), |_| false);
-        assert!(is_told(&mut a));
+        assert!(is_notified(&mut a));
     }
 
     #[test]
@@ -125,8 +125,8 @@ mod tests {
         let held = keys.held();
         let mut b: Deletion = Box::pin(keys.deletion("b".into(), 6));
         keys.keep_only(2, &held, |_| false);
-        assert!(is_told(&mut a));
-        assert!(!is_told(&mut b));
+        assert!(is_notified(&mut a));
+        assert!(!is_notified(&mut b));
     }
 
     #[test]

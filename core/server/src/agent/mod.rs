@@ -10,16 +10,18 @@ mod load;
 mod lock_keys;
 mod proxy;
 mod remote_source;
+mod stored_copy;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_client::{Client, ClusterPin, MemberAddress};
+use cfgstore_client::{ClusterPin, MemberAddress};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, stream};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
@@ -27,16 +29,17 @@ pub use config::AgentConfig;
 
 use crate::config::ListenAddress;
 use crate::host::data_dir::{self, DataDirLock};
-use crate::net::budget::Room;
+use crate::host::mirror::{Mirror, MirrorThread};
+use crate::net::budget::MemoryBudget;
 use crate::net::listen::{Listener, UnixSocket};
 use crate::net::open_files;
-use crate::net::slots::Places;
+use crate::net::slots::ConnectionSlots;
 use crate::start_error::StartError;
 use crate::stop::Stop;
 use holds::Holds;
 use lock_keys::LockKeys;
 use proxy::{MAX_PENDING_BYTES, Proxy};
-use remote_source::{Feed, Trouble};
+use remote_source::SyncState;
 
 /// A running agent. It runs on the tokio runtime it was started on.
 ///
@@ -52,7 +55,7 @@ pub struct Agent {
 
 struct Running {
     stop: Arc<Stop>,
-    feed: Feed,
+    mirror_thread: MirrorThread,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
     /// Its file goes when this is dropped.
     socket: Option<UnixSocket>,
@@ -77,26 +80,26 @@ impl Agent {
     async fn open(config: AgentConfig) -> Result<Agent, StartError> {
         config.validate()?;
         let lock = data_dir::open(&config.paths())?;
-        config.check_folder()?;
+        config.check_data_dir()?;
         let mut listener = Listener::bind(&ListenAddress::Unix(config.socket_path())).await?;
         let (cluster, keys) = (ClusterPin::default(), Arc::new(LockKeys::default()));
-        let feed = Feed::start(&config, cluster.clone(), keys.clone()).await?;
-        let mut last_error = feed.last_error();
-        let known = last_error.wait_for(|last_error| *last_error != Trouble::Starting);
+        let (sync_sender, mut sync_state) = watch::channel(SyncState::Starting);
+        let mirror_thread = remote_source::start(&config, cluster.clone(), keys.clone(), sync_sender).await?;
+        let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
         // Neither in time nor at all: it goes on trying, and says what the trouble is.
-        let _ = tokio::time::timeout(config.first_copy_timeout, known).await;
+        let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
 
-        let started = Agent::services(&config, &cluster, &feed, keys)
+        let started = Agent::services(&config, &cluster, mirror_thread.mirror(), sync_state, keys)
             .and_then(|services| listener.publish().map(|()| services));
         let (stop, routes) = match started {
             Ok(started) => started,
             Err(error) => {
-                feed.stop().await;
+                mirror_thread.stop().await;
                 return Err(error);
             }
         };
         let (acceptor, socket) = listener.into_acceptor();
-        let places = Places::without_reserve(open_files::max_connections(config.max_connections));
+        let places = ConnectionSlots::without_reserve(open_files::max_connections(config.max_connections));
         let arrivals = stream::unfold((acceptor, places), |(acceptor, places)| async {
             let arrived = acceptor.accept(&places).await;
             Some((Ok::<_, Infallible>(arrived), (acceptor, places)))
@@ -110,7 +113,7 @@ impl Agent {
             members: config.members.clone(),
             running: Some(Running {
                 stop,
-                feed,
+                mirror_thread,
                 serving: tokio::spawn(serving),
                 socket,
                 grace: config.shutdown_grace,
@@ -122,30 +125,25 @@ impl Agent {
     fn services(
         config: &AgentConfig,
         cluster: &ClusterPin,
-        feed: &Feed,
+        mirror: &Mirror,
+        sync_state: watch::Receiver<SyncState>,
         keys: Arc<LockKeys>,
     ) -> Result<(Arc<Stop>, Routes), StartError> {
         let stop = Arc::new(Stop::default());
-        let options = config.options();
-        let client =
-            Client::staying_with(options.clone(), cluster.clone()).map_err(|error| StartError::Config {
-                setting: "--endpoints",
-                reason: error.message,
-            })?;
+        let client = config.client(cluster)?;
         let holds = Holds {
             client,
             keys,
             stop: stop.clone(),
             data_dir: config.data_dir.clone(),
-            folder: feed.folder(),
-            mirror: feed.progress(),
-            last_error: feed.last_error(),
+            mirror: mirror.clone(),
+            sync_state,
         };
         let proxy = Proxy {
-            forwarder: Forwarder::new(&options, cluster),
-            mirror: feed.progress(),
+            forwarder: Forwarder::new(&config.options(), cluster),
+            mirror: mirror.progress().clone(),
             stop: stop.clone(),
-            intake: Room::new(MAX_PENDING_BYTES),
+            request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
         };
         let mut own = Routes::builder();
         own.add_service(AgentServer::new(holds));
@@ -165,7 +163,7 @@ impl Agent {
 
     /// The mirror's folder; `None` while the host has no room for it, or after the end.
     pub fn mirror_dir(&self) -> Option<PathBuf> {
-        self.running.as_ref()?.feed.folder().borrow().clone()
+        self.running.as_ref()?.mirror_thread.mirror().dir()
     }
 
     /// The members it follows.
@@ -195,7 +193,7 @@ impl Running {
     async fn end(self) {
         let Running {
             stop,
-            feed,
+            mirror_thread,
             mut serving,
             socket,
             grace,
@@ -211,7 +209,7 @@ impl Running {
                 serving.abort();
             }
         }
-        feed.stop().await;
+        mirror_thread.stop().await;
         // While the folder is locked: afterwards the file may be that of the next process.
         drop(socket);
     }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use cfgstore_client::upstream::{Forwarder, is_long};
+use cfgstore_client::upstream::Forwarder;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
+use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
 use tokio::sync::watch;
@@ -20,8 +21,10 @@ use tower::Service;
 
 use crate::errors;
 use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
-use crate::net::budget::Room;
+use crate::net::budget::MemoryBudget;
+use crate::net::interruptible::Interruptible;
 use crate::net::request_body::Counted;
+use crate::rpc;
 use crate::service::CALL_TIMEOUT;
 use crate::stop::Stop;
 
@@ -31,26 +34,6 @@ const MAX_REQUEST_BYTES: usize = (256 << 20) + (512 << 10);
 /// Bytes of all requests that are being received or passed on: two of the largest.
 pub(super) const MAX_PENDING_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
-/// What members serve, by the beginning of the paths.
-const SERVICES: [&str; 7] = [
-    "/cfgstore.v1.History/",
-    "/cfgstore.v1.Notifications/",
-    "/etcdserverpb.",
-    "/cfgstore.v1.Schemas/",
-    "/v3lockpb.Lock/",
-    "/v3electionpb.Election/",
-    "/grpc.health.v1.Health/",
-];
-
-/// Calls that write keys: answered when every process of this host reads what was written.
-const WRITES: [&str; 5] = [
-    "/cfgstore.v1.History/Apply",
-    "/cfgstore.v1.History/Rollback",
-    "/etcdserverpb.KV/Put",
-    "/etcdserverpb.KV/DeleteRange",
-    "/etcdserverpb.KV/Txn",
-];
-
 /// Whatever is not the agent's own.
 #[derive(Clone)]
 pub(super) struct Proxy {
@@ -58,7 +41,7 @@ pub(super) struct Proxy {
     pub mirror: watch::Receiver<MirrorProgress>,
     pub stop: Arc<Stop>,
     /// Room for the requests of all processes.
-    pub intake: Room,
+    pub request_budget: MemoryBudget,
 }
 
 impl<B> Service<Request<B>> for Proxy
@@ -76,19 +59,19 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let proxy = self.clone();
-        Box::pin(async move { Ok(proxy.pass_on(request).await) })
+        Box::pin(async move { Ok(proxy.forward(request).await) })
     }
 }
 
 impl Proxy {
-    async fn pass_on<B>(self, request: Request<B>) -> Response<Body>
+    async fn forward<B>(self, request: Request<B>) -> Response<Body>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<StdError>,
     {
         let (head, body) = request.into_parts();
         let path = match head.uri.path_and_query() {
-            Some(path) if SERVICES.iter().any(|service| path.path().starts_with(service)) => path,
+            Some(path) if rpc::is_forwarded(path.path()) => path,
             _ => {
                 let text = format!(
                     "cfgstore agent: {} is not passed on, since this agent doesn't know the call; ask a member of cfgstored \
@@ -98,16 +81,16 @@ impl Proxy {
                 return Status::unimplemented(text).into_http();
             }
         };
-        if is_long(path.path()) {
+        if rpc::properties(path.path()).long_running {
             let stopped = self.stop.stopped();
             return tokio::select! {
-                answer = self.forwarder.stream((path, &head.headers), body) => until_stopped(answer, self.stop.stopped()),
+                response = self.forwarder.stream((path, &head.headers), body) => until_stopped(response, self.stop.stopped()),
                 () = stopped => errors::stopped().into_http(),
             };
         }
-        let answer = self.unary(path, &head.headers, Body::new(body));
-        match tokio::time::timeout(CALL_TIMEOUT, answer).await {
-            Ok(answer) => answer,
+        let response = self.unary(path, &head.headers, Body::new(body));
+        match tokio::time::timeout(CALL_TIMEOUT, response).await {
+            Ok(response) => response,
             Err(_) => errors::call_timed_out(CALL_TIMEOUT).into_http(),
         }
     }
@@ -115,7 +98,7 @@ impl Proxy {
     /// A call with one message in each direction.
     async fn unary(&self, path: &PathAndQuery, headers: &HeaderMap, body: Body) -> Response<Body> {
         // Its bytes count until it is answered.
-        let share = self.intake.share(Arc::default());
+        let share = self.request_budget.share(Arc::default());
         let body = Counted::new(body, share.clone());
         let message = match Limited::new(body, MAX_REQUEST_BYTES).collect().await {
             Ok(message) => message.to_bytes(),
@@ -126,11 +109,12 @@ impl Proxy {
             // There is no room for it, or the caller is gone.
             Err(error) => return Status::from_error(error).into_http(),
         };
-        let answer = self.forwarder.call(path, headers, message).await;
-        if WRITES.contains(&path.path()) {
-            once_mirrored(answer, &self.mirror).await
+        let rpc = rpc::properties(path.path());
+        let response = self.forwarder.call(path, headers, message, rpc.retryable).await;
+        if rpc.waits_for_mirror {
+            once_mirrored(response, &self.mirror).await
         } else {
-            answer
+            response
         }
     }
 }
@@ -143,12 +127,12 @@ struct Written {
 }
 
 /// Holds the answer back until this host's mirror shows the revision in it.
-async fn once_mirrored(answer: Response<Body>, mirror: &watch::Receiver<MirrorProgress>) -> Response<Body> {
+async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<MirrorProgress>) -> Response<Body> {
     // A refusal: there is no message, and it must stay an answer of headers alone.
-    if answer.headers().contains_key(Status::GRPC_STATUS) {
-        return answer;
+    if response.headers().contains_key(Status::GRPC_STATUS) {
+        return response;
     }
-    let (head, body) = answer.into_parts();
+    let (head, body) = response.into_parts();
     let (message, trailers) = match body.collect().await {
         Ok(whole) => {
             let trailers = whole.trailers().cloned();
@@ -167,54 +151,18 @@ async fn once_mirrored(answer: Response<Body>, mirror: &watch::Receiver<MirrorPr
 }
 
 /// An answer's header: after one byte that says that it is not compressed, and four of length.
-fn written_header(answer: &[u8]) -> Option<ResponseHeader> {
-    let message = answer.strip_prefix(&[0])?.get(4..)?;
+fn written_header(response: &[u8]) -> Option<ResponseHeader> {
+    let message = response.strip_prefix(&[0])?.get(4..)?;
     Written::decode(message).ok()?.header
 }
 
 /// The stream of answers, which ends when the agent does: nobody waits for a watch to end.
 fn until_stopped(
-    answer: Response<Body>,
+    response: Response<Body>,
     stopped: impl Future<Output = ()> + Send + 'static,
 ) -> Response<Body> {
-    let (head, body) = answer.into_parts();
-    let body = Interruptible {
-        body,
-        stopped: Box::pin(stopped),
-        ended: false,
-    };
-    Response::from_parts(head, Body::new(body))
-}
-
-struct Interruptible {
-    body: Body,
-    stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
-    ended: bool,
-}
-
-impl HttpBody for Interruptible {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<http_body::Frame<Bytes>, Status>>> {
-        if self.ended {
-            return Poll::Ready(None);
-        }
-        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
-            return Poll::Ready(frame);
-        }
-        if self.stopped.as_mut().poll(cx).is_pending() {
-            return Poll::Pending;
-        }
-        self.ended = true;
-        let mut trailers = tonic::codegen::http::HeaderMap::new();
-        // A text without a character that a header can't have.
-        let _ = errors::stopped().add_header(&mut trailers);
-        Poll::Ready(Some(Ok(http_body::Frame::trailers(trailers))))
-    }
+    let interrupt = stopped.map(|()| errors::stopped()).boxed();
+    response.map(|body| Body::new(Interruptible::new(body, Some(interrupt))))
 }
 
 #[cfg(test)]
@@ -250,8 +198,8 @@ mod tests {
             succeeded: true,
             responses: vec![Default::default()],
         };
-        for answer in [put.encode_to_vec(), delete.encode_to_vec(), txn.encode_to_vec()] {
-            assert_eq!(written_header(&framed(answer)), header);
+        for response in [put.encode_to_vec(), delete.encode_to_vec(), txn.encode_to_vec()] {
+            assert_eq!(written_header(&framed(response)), header);
         }
         assert_eq!(written_header(b""), None);
         assert_eq!(written_header(&framed(vec![0xff])), None);

@@ -5,161 +5,88 @@
 //! store that has gone back (restored from a backup), lead to a new copy. A host that starts while no member answers gets what
 //! it knew last, or a seed.
 
-use std::path::{Path, PathBuf};
+use std::collections::HashSet;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch, trust};
-use cfgstore_mirror::{Change, Entry, Origin, ReadError, Snapshot};
+use bytes::Bytes;
+use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch};
+use cfgstore_mirror::{Change, Entry, Origin, Snapshot};
 use futures_util::FutureExt;
-use tokio::sync::{oneshot, watch};
-use tokio::time::{Interval, MissedTickBehavior};
+use futures_util::future::{LocalBoxFuture, OptionFuture};
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 
 use super::AgentConfig;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
-use crate::host::last_copy::LastCopy;
-use crate::host::mirror_writer::{self, HEARTBEAT_EVERY, MirrorProgress, Outlet, is_public};
+use super::stored_copy::StoredCopies;
+use crate::host::mirror::{MirrorThread, Source};
+use crate::host::mirror_writer::{self, MirrorWriter, is_public};
 use crate::start_error::StartError;
 
 /// After a copy that failed.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
-const PAUSE_LAST: Duration = Duration::from_secs(2);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// How long readers that have nothing wait for members before they get a stored copy.
-const PATIENCE: Duration = Duration::from_millis(500);
+const STORED_COPY_DELAY: Duration = Duration::from_millis(500);
 /// What is published at once, at most: changes that are there already, in whole revisions.
 const MAX_PUBLISHED_REVISIONS: usize = 1024;
 
 /// Changes that wait until the host has room for them, in bytes of keys and values.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
-/// The running thread.
-pub(super) struct Feed {
-    folder: watch::Receiver<Option<PathBuf>>,
-    progress: watch::Receiver<MirrorProgress>,
-    last_error: watch::Receiver<Trouble>,
-    stop: oneshot::Sender<()>,
-    thread: JoinHandle<()>,
-}
-
-/// Why the mirror does not follow the members at present.
+/// Whether the mirror follows the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
-    /// The first copy is being made.
+pub(super) enum SyncState {
+    /// The first copy is being loaded.
     Starting,
-    /// It does follow.
-    None,
-    /// What keeps it from following.
-    Because(String),
+    Following,
+    /// The mirror is not being updated, for the given reason.
+    Failed(String),
 }
 
-impl Feed {
-    /// Opens the mirror and begins to follow. Does not wait for the members.
-    pub async fn start(
-        config: &AgentConfig,
-        cluster: ClusterPin,
-        keys: Arc<LockKeys>,
-    ) -> std::result::Result<Feed, StartError> {
-        let failed = |source| StartError::Thread {
-            what: "the mirror's thread",
-            source,
-        };
-        let options = mirror_writer::place(&config.paths(), config.mirror_dir());
-        let last_copy = LastCopy::new(config.paths().last_copy());
-        let seed = config.seed.clone();
-        let client_options = config.options();
-        let (progress_sender, progress) = watch::channel(MirrorProgress::default());
-        let (folder_sender, folder) = watch::channel(None);
-        let (trouble_sender, last_error) = watch::channel(Trouble::Starting);
-        let (stop, stopped) = oneshot::channel();
-        let (opened_sender, opened) = oneshot::channel();
-        let body = move || {
-            // Made here, as a runtime must not be dropped where another one runs: not even after a failure.
-            let runtime = match crate::runtime() {
-                Ok(runtime) => runtime,
-                Err(error) => return drop(opened_sender.send(Err(failed(error)))),
-            };
-            let outlet = match Outlet::open(options, progress_sender, folder_sender) {
-                Ok(outlet) => outlet,
-                Err(error) => return drop(opened_sender.send(Err(StartError::from(error)))),
-            };
-            if let Some(id) = known_cluster(&outlet, last_copy.path()) {
-                cluster.learn(id);
-            }
-            let client = match Client::staying_with(client_options, cluster.clone()) {
-                Ok(client) => client,
-                Err(error) => {
-                    let refused = StartError::Config {
-                        setting: "--endpoints",
-                        reason: error.message,
-                    };
-                    return drop(opened_sender.send(Err(refused)));
-                }
-            };
-            let _ = opened_sender.send(Ok(()));
-            runtime.block_on(async {
-                let mut ticks = tokio::time::interval(HEARTBEAT_EVERY);
-                ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                let follower = Follower {
-                    outlet,
-                    client,
-                    keys,
-                    last_copy,
-                    seed,
-                    seed_trouble: None,
-                    last_error: trouble_sender,
-                    stopped,
-                    ticks,
-                };
-                follower.run().await;
-            });
-            // A name that is being looked up must not hold up the end.
-            runtime.shutdown_background();
-        };
-        let thread = std::thread::Builder::new()
-            .name("cfgstore-mirror".to_owned())
-            .spawn(body)
-            .map_err(failed)?;
-        opened
-            .await
-            .map_err(|_| failed(std::io::Error::other("it ended at once")))??;
-        Ok(Feed {
-            folder,
-            progress,
-            last_error,
-            stop,
-            thread,
-        })
-    }
-
-    /// The mirror's folder, which is another one after it was removed; `None` while the host has no room for it.
-    pub fn folder(&self) -> watch::Receiver<Option<PathBuf>> {
-        self.folder.clone()
-    }
-
-    pub fn progress(&self) -> watch::Receiver<MirrorProgress> {
-        self.progress.clone()
-    }
-
-    pub fn last_error(&self) -> watch::Receiver<Trouble> {
-        self.last_error.clone()
-    }
-
-    /// Saves the last copy and ends the mirror in order.
-    pub async fn stop(self) {
-        // An error means that the thread has ended already.
-        let _ = self.stop.send(());
-        let thread = self.thread;
-        if tokio::task::spawn_blocking(move || thread.join()).await.is_err() {
-            tracing::error!("the mirror's thread did not end in order");
+/// Starts the mirror thread of an agent. Does not wait for the members.
+pub(super) async fn start(
+    config: &AgentConfig,
+    cluster: ClusterPin,
+    keys: Arc<LockKeys>,
+    sync_state: watch::Sender<SyncState>,
+) -> Result<MirrorThread, StartError> {
+    let options = mirror_writer::publisher_options(&config.paths(), config.mirror_dir.as_deref());
+    let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
+    let client = config.client(&cluster)?;
+    let new_source = move |writer: &mut MirrorWriter| {
+        if let Some(id) = known_cluster(writer, stored.last_copy.path()) {
+            cluster.learn(id);
         }
-    }
+        writer.progress().send_modify(|progress| {
+            progress.failing = true;
+            if let Some(published) = writer.current() {
+                progress.generation = published.generation();
+                progress.revision = published.revision();
+                progress.cluster_id = published.cluster_id();
+            }
+        });
+        RemoteSource {
+            phase: Phase::loading(client.clone(), &keys),
+            backlog: Backlog::default(),
+            backoff: MIN_BACKOFF,
+            client,
+            keys,
+            stored,
+            sync_state,
+        }
+    };
+    MirrorThread::start(options, false, new_source).await
 }
 
 /// The cluster that this host has reached before. A seed says nothing of that.
-fn known_cluster(outlet: &Outlet, last_copy: &Path) -> Option<u64> {
-    let published = outlet.current().filter(|published| !published.is_restored());
+fn known_cluster(writer: &MirrorWriter, last_copy: &Path) -> Option<u64> {
+    let published = writer.current().filter(|published| !published.is_restored());
     if let Some(published) = published {
         return Some(published.cluster_id());
     }
@@ -168,43 +95,235 @@ fn known_cluster(outlet: &Outlet, last_copy: &Path) -> Option<u64> {
         .map(|saved| saved.cluster_id())
 }
 
-/// A stored copy, all of which can be read.
-fn open_stored(path: &Path) -> std::result::Result<Snapshot, ReadError> {
-    let stored = Snapshot::open_file(path)?;
-    for entry in stored.iter() {
-        entry?;
-    }
-    Ok(stored)
-}
-
-fn open_seed(path: &Path) -> std::result::Result<Snapshot, String> {
-    trust::check(path).map_err(|planted| format!("the seed is not trusted: {planted}"))?;
-    // A container's orchestrator mounts files as links.
-    let file = std::fs::canonicalize(path)
-        .map_err(|error| format!("the seed {} cannot be read: {error}", path.display()))?;
-    open_stored(&file).map_err(|error| format!("the seed cannot be read: {error}"))
-}
-
-/// The thread's work.
-struct Follower {
-    outlet: Outlet,
+struct RemoteSource {
+    phase: Phase,
+    backlog: Backlog,
+    /// Delay before the next reload.
+    backoff: Duration,
     client: Client,
     keys: Arc<LockKeys>,
-    last_copy: LastCopy,
-    seed: Option<PathBuf>,
-    /// Why the seed can't be served.
-    seed_trouble: Option<String>,
-    last_error: watch::Sender<Trouble>,
-    stopped: oneshot::Receiver<()>,
-    ticks: Interval,
+    stored: StoredCopies,
+    sync_state: watch::Sender<SyncState>,
 }
 
-/// Why following ended.
-enum End {
-    /// The agent is stopping.
-    Stop,
-    /// A new copy is needed.
-    Reload(String),
+/// The source cycles through these phases. A failed load skips `Following`.
+enum Phase {
+    Loading {
+        load: LocalBoxFuture<'static, Event>,
+        /// When to fall back to a stored copy. `None` once that has been tried.
+        fallback_at: Option<Instant>,
+    },
+    Following(Box<Watch>),
+    BackingOff {
+        until: Instant,
+    },
+}
+
+impl Phase {
+    fn loading(client: Client, keys: &LockKeys) -> Phase {
+        let held_before = keys.held();
+        let load = async move {
+            match load(&client).await {
+                Ok((copy, watch)) => Event::Loaded {
+                    copy,
+                    watch: Box::new(watch),
+                    held_before,
+                },
+                Err(error) => Event::Failed(error),
+            }
+        };
+        Phase::Loading {
+            load: load.boxed_local(),
+            fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
+        }
+    }
+}
+
+enum Event {
+    LoadIsSlow,
+    Loaded {
+        copy: Loaded,
+        watch: Box<Watch>,
+        /// Keys of the locks that were held when loading started.
+        held_before: HashSet<Bytes>,
+    },
+    /// New changes, and the error that ended the watch after them, if any.
+    Changes(Vec<ChangeBatch>, Option<Error>),
+    Failed(Error),
+    BackoffElapsed,
+}
+
+impl Source for RemoteSource {
+    type Event = Event;
+
+    fn runtime() -> io::Result<Runtime> {
+        crate::runtime()
+    }
+
+    async fn next_event(&mut self) -> Option<Event> {
+        Some(match &mut self.phase {
+            Phase::Loading { load, fallback_at } => tokio::select! {
+                biased;
+                event = load => event,
+                Some(()) = OptionFuture::from(fallback_at.map(sleep_until)) => {
+                    *fallback_at = None;
+                    Event::LoadIsSlow
+                }
+            },
+            Phase::Following(watch) => match watch.next().await {
+                Ok(first) => {
+                    let (batches, error) = drain_ready(watch, first);
+                    Event::Changes(batches, error)
+                }
+                Err(error) => Event::Failed(error),
+            },
+            Phase::BackingOff { until } => {
+                sleep_until(*until).await;
+                Event::BackoffElapsed
+            }
+        })
+    }
+
+    fn handle(&mut self, event: Event, writer: &mut MirrorWriter) {
+        if let Err(reason) = self.try_handle(event, writer) {
+            self.schedule_reload(reason, writer);
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        matches!(&self.phase, Phase::Following(watch) if watch.is_open()) && self.backlog.is_empty()
+    }
+
+    fn after_heartbeat(&mut self, was_removed: bool, writer: &mut MirrorWriter) {
+        self.stored.last_copy.save_if_due(writer.current());
+        let Phase::Following(watch) = &self.phase else {
+            return;
+        };
+        if was_removed {
+            self.schedule_reload("the mirror directory was removed".to_owned(), writer);
+        } else if !self.backlog.is_empty() {
+            if let Err(reason) = self.publish_backlog(writer) {
+                self.schedule_reload(reason, writer);
+            }
+        } else if watch.is_open() {
+            self.report_following(writer);
+        } else if let Some(error) = watch.last_error() {
+            self.report_failure(error.to_owned(), writer);
+        }
+    }
+
+    fn finish(self, writer: &mut MirrorWriter) {
+        self.stored.last_copy.finish(writer.current());
+    }
+}
+
+impl RemoteSource {
+    /// Handles an event. An error is the reason why the store must be loaded again.
+    fn try_handle(&mut self, event: Event, writer: &mut MirrorWriter) -> Result<(), String> {
+        match event {
+            Event::LoadIsSlow => {
+                if self.stored.publish_if_mirror_is_empty(writer) {
+                    let reason = "no member has answered yet, a stored copy is served";
+                    self.report_failure(reason.to_owned(), writer);
+                }
+                Ok(())
+            }
+            Event::Loaded {
+                copy,
+                watch,
+                held_before,
+            } => {
+                self.backoff = MIN_BACKOFF;
+                self.keys
+                    .keep_only(copy.revision, &held_before, |key| copy.has(key));
+                self.phase = Phase::Following(watch);
+                self.backlog.copy = Some(copy);
+                self.publish_backlog(writer)
+            }
+            Event::Changes(batches, error) => {
+                // Lock holders must be notified immediately, even if publishing fails.
+                let changes = batches.iter().flat_map(|batch| &batch.changes);
+                for deleted in changes.filter(|change| change.kind == ChangeKind::Delete) {
+                    self.keys.deleted(&deleted.key, deleted.revision);
+                }
+                if !self.backlog.add(batches) {
+                    return Err(writer.last_error().unwrap_or_default());
+                }
+                self.publish_backlog(writer)?;
+                error.map_or(Ok(()), |error| Err(error.message))
+            }
+            Event::Failed(error) => Err(error.message),
+            Event::BackoffElapsed => {
+                self.phase = Phase::loading(self.client.clone(), &self.keys);
+                Ok(())
+            }
+        }
+    }
+
+    fn schedule_reload(&mut self, reason: String, writer: &mut MirrorWriter) {
+        self.backlog = Backlog::default();
+        self.stored.publish_if_mirror_is_empty(writer);
+        let reason = match &self.stored.seed_error {
+            Some(seed_error) if writer.current().is_none() => format!("{reason}; {seed_error}"),
+            _ => reason,
+        };
+        self.report_failure(reason, writer);
+        self.phase = Phase::BackingOff {
+            until: Instant::now() + self.backoff,
+        };
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+    }
+
+    /// Publishes the backlog, unless the writer is backing off. If publishing fails, the backlog is kept so
+    /// that it need not be fetched again. An error is the reason why the store must be loaded again.
+    fn publish_backlog(&mut self, writer: &mut MirrorWriter) -> Result<(), String> {
+        if !writer.may_try() {
+            return Ok(());
+        }
+        let copy = self.backlog.copy.as_ref();
+        if copy.is_none_or(|copy| publish_copy(writer, copy)) {
+            let is_new = self.backlog.copy.take().is_some();
+            if publish_changes(writer, &self.backlog.changes) {
+                self.backlog = Backlog::default();
+                self.report_following(writer);
+                if is_new {
+                    // Readers should not have to wait for the next heartbeat to learn that it is current.
+                    writer.heartbeat(true);
+                    self.stored.last_copy.save_if_due(writer.current());
+                }
+                return Ok(());
+            }
+            if writer.needs_full_copy() {
+                return Err(writer.last_error().unwrap_or_default());
+            }
+        }
+        self.report_failure(writer.last_error().unwrap_or_default(), writer);
+        Ok(())
+    }
+
+    fn report_following(&self, writer: &MirrorWriter) {
+        match *self.sync_state.borrow() {
+            SyncState::Following => return,
+            SyncState::Failed(_) => tracing::info!("the mirror follows the members again"),
+            SyncState::Starting => {}
+        }
+        self.sync_state.send_replace(SyncState::Following);
+        if !writer.is_failing() {
+            writer.progress().send_modify(|progress| progress.failing = false);
+        }
+    }
+
+    fn report_failure(&self, reason: String, writer: &MirrorWriter) {
+        match &*self.sync_state.borrow() {
+            SyncState::Failed(previous) if *previous == reason => return,
+            SyncState::Failed(_) => tracing::debug!(%reason, "the mirror does not follow the members yet"),
+            _ => {
+                tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy")
+            }
+        }
+        self.sync_state.send_replace(SyncState::Failed(reason));
+        writer.progress().send_modify(|progress| progress.failing = true);
+    }
 }
 
 /// What was read from the members and is not published yet: nothing for long, unless the host lacks the room.
@@ -233,319 +352,65 @@ impl Backlog {
     }
 }
 
-impl Follower {
-    async fn run(mut self) {
-        self.outlet
-            .progress()
-            .send_modify(|progress| progress.failing = true);
-        if let Some(published) = self.outlet.current() {
-            let (generation, revision) = (published.generation(), published.revision());
-            let cluster_id = published.cluster_id();
-            self.outlet.progress().send_modify(|progress| {
-                progress.generation = generation;
-                progress.revision = revision;
-                progress.cluster_id = cluster_id;
-            });
-        }
-        let mut pause = PAUSE_FIRST;
-        loop {
-            let held_before = self.keys.held();
-            let client = self.client.clone();
-            let mut copy = std::pin::pin!(async move { load(&client).await });
-            let loaded = match self.attend(tokio::time::timeout(PATIENCE, &mut copy)).await {
-                None => break,
-                Some(Ok(loaded)) => loaded,
-                Some(Err(_)) => {
-                    if self.serve_stored_copy() {
-                        self.troubled("no member has answered yet, a stored copy is served".to_owned());
-                    }
-                    match self.attend(copy).await {
-                        None => break,
-                        Some(loaded) => loaded,
-                    }
-                }
-            };
-            let reason = match loaded {
-                Ok((loaded, watch)) => {
-                    pause = PAUSE_FIRST;
-                    self.keys
-                        .keep_only(loaded.revision, &held_before, |key| loaded.has(key));
-                    match self.follow(loaded, watch).await {
-                        End::Stop => break,
-                        End::Reload(reason) => reason,
-                    }
-                }
-                Err(error) => error.message,
-            };
-            self.serve_stored_copy();
-            self.troubled(match &self.seed_trouble {
-                Some(seed) if self.outlet.current().is_none() => format!("{reason}; {seed}"),
-                _ => reason,
-            });
-            if self.attend(tokio::time::sleep(pause)).await.is_none() {
-                break;
-            }
-            pause = (pause * 2).min(PAUSE_LAST);
-        }
-        self.last_copy.finish(self.outlet.current());
-        self.outlet.close();
-    }
-
-    /// Waits for `future` and does what is due every second. `None`: the agent is stopping.
-    async fn attend<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
-        let mut future = std::pin::pin!(future);
-        loop {
-            tokio::select! {
-                biased;
-                _ = &mut self.stopped => return None,
-                done = &mut future => return Some(done),
-                _ = self.ticks.tick() => { self.tick(false); }
-            }
-        }
-    }
-
-    /// What is due every second. False: everything must be published again.
-    fn tick(&mut self, is_current: bool) -> bool {
-        let is_there = self.outlet.heartbeat(is_current);
-        self.last_copy.save_if_due(self.outlet.current());
-        is_there
-    }
-
-    /// Publishes the copy, and every change after it, of which the watch tells.
-    async fn follow(&mut self, loaded: Loaded, mut watch: Watch) -> End {
-        let mut backlog = Backlog {
-            copy: Some(loaded),
-            ..Backlog::default()
-        };
-        let mut failed = None;
-        loop {
-            if let Some(end) = self.publish(&mut backlog) {
-                return end;
-            }
-            if let Some(reason) = failed {
-                return End::Reload(reason);
-            }
-            let changes = tokio::select! {
-                biased;
-                _ = &mut self.stopped => return End::Stop,
-                changes = watch.next() => Some(changes),
-                _ = self.ticks.tick() => None,
-            };
-            match changes {
-                None => {
-                    if backlog.is_empty() {
-                        self.note_state_of(&watch);
-                    }
-                    if !self.tick(watch.is_open() && backlog.is_empty()) {
-                        return End::Reload("the mirror's folder was removed".to_owned());
-                    }
-                }
-                Some(Err(error)) => return End::Reload(error.message),
-                Some(Ok(first)) => {
-                    let (batches, error) = with_those_ready(&mut watch, first);
-                    failed = error.map(|error| error.message);
-                    // Those who hold locks must hear of this at once, whether or not anything can be published.
-                    let changes = batches.iter().flat_map(|batch| &batch.changes);
-                    for gone in changes.filter(|change| change.kind == ChangeKind::Delete) {
-                        self.keys.deleted(&gone.key, gone.revision);
-                    }
-                    if !backlog.add(batches) {
-                        return End::Reload(self.outlet.last_error().unwrap_or_default());
-                    }
-                }
-            }
-        }
-    }
-
-    /// Publishes the backlog, unless that failed a moment ago. It stays when this fails, so the members are not asked for it
-    /// again.
-    fn publish(&mut self, backlog: &mut Backlog) -> Option<End> {
-        if backlog.is_empty() || !self.outlet.may_try() {
-            return None;
-        }
-        if backlog.copy.as_ref().is_none_or(|copy| self.publish_copy(copy)) {
-            let is_new = backlog.copy.take().is_some();
-            if self.publish_changes(&backlog.changes) {
-                *backlog = Backlog::default();
-                self.untroubled();
-                if is_new {
-                    // Readers need not wait for the next second to hear that it is current.
-                    self.tick(true);
-                }
-                return None;
-            }
-            if self.outlet.needs_full_copy() {
-                return Some(End::Reload(self.outlet.last_error().unwrap_or_default()));
-            }
-        }
-        self.troubled(self.outlet.last_error().unwrap_or_default());
-        None
-    }
-
-    fn publish_copy(&mut self, loaded: &Loaded) -> bool {
-        let served = self.outlet.current().map(|served| served.cluster_id());
-        if served.is_some_and(|cluster_id| cluster_id != loaded.cluster_id) {
-            tracing::warn!(
-                cluster = format!("{:016x}", loaded.cluster_id),
-                "the members that answer have another store than the one that was served until now: theirs was restored from a \
-                 backup of it, or what was served came from a seed"
-            );
-        }
-        let origin = Origin {
-            cluster_id: loaded.cluster_id,
-            revision: loaded.revision,
-            restored: false,
-        };
-        let entries = loaded.configuration().map(|kv| Entry {
-            key: &kv.key,
-            value: &kv.value,
-            create_revision: kv.create_revision,
-            mod_revision: kv.mod_revision,
-            version: kv.version,
-        });
-        self.outlet.publish(loaded.revision, |publisher, _| {
-            publisher.publish_full(origin, entries).map(Some)
-        })
-    }
-
-    fn publish_changes(&mut self, batches: &[ChangeBatch]) -> bool {
-        let Some(revision) = batches.last().map(|batch| batch.revision) else {
-            return true;
-        };
-        let all = batches.iter().flat_map(|batch| &batch.changes);
-        let changes = all.filter(|change| is_public(&change.key)).map(|change| {
-            if change.kind == ChangeKind::Delete {
-                return Change::Delete {
-                    key: &change.key,
-                    mod_revision: change.revision,
-                };
-            }
-            Change::Put(Entry {
-                key: &change.key,
-                value: &change.value,
-                create_revision: change.create_revision,
-                mod_revision: change.revision,
-                version: change.version,
-            })
-        });
-        self.outlet.publish(revision, |publisher, is_new| {
-            if is_new {
-                // Its folder was lost a moment ago; there is nothing that these changes could be put on.
-                return Err(cfgstore_mirror::PublishError::NoBase {
-                    path: publisher.dir().to_path_buf(),
-                });
-            }
-            publisher.publish_changes(revision, changes).map(Some)
-        })
-    }
-
-    fn note_state_of(&mut self, watch: &Watch) {
-        if watch.is_open() {
-            self.untroubled();
-        } else if let Some(last_error) = watch.last_error() {
-            self.troubled(last_error.to_owned());
-        }
-    }
-
-    fn untroubled(&mut self) {
-        if *self.last_error.borrow() == Trouble::None {
-            return;
-        }
-        if matches!(&*self.last_error.borrow(), Trouble::Because(_)) {
-            tracing::info!("the mirror follows the members again");
-        }
-        self.last_error.send_replace(Trouble::None);
-        if !self.outlet.is_failing() {
-            self.outlet
-                .progress()
-                .send_modify(|progress| progress.failing = false);
-        }
-    }
-
-    fn troubled(&mut self, reason: String) {
-        let news = Trouble::Because(reason);
-        if *self.last_error.borrow() == news {
-            return;
-        }
-        if let (Trouble::Because(reason), false) =
-            (&news, matches!(&*self.last_error.borrow(), Trouble::Because(_)))
-        {
-            tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy");
-        } else if let Trouble::Because(reason) = &news {
-            tracing::debug!(%reason, "the mirror does not follow the members yet");
-        }
-        self.last_error.send_replace(news);
-        self.outlet
-            .progress()
-            .send_modify(|progress| progress.failing = true);
-    }
-
-    /// A host that has started while no member answers reads what it knew before, or a seed. False: there was nothing to do, or
-    /// nothing to serve.
-    fn serve_stored_copy(&mut self) -> bool {
-        if self.outlet.current().is_some() || !self.outlet.may_try() {
-            return false;
-        }
-        let Some(stored) = self.stored_copy() else {
-            return false;
-        };
-        let entries: std::result::Result<Vec<Entry<'_>>, _> = stored.iter().collect();
-        let Ok(entries) = entries else {
-            // It was read a moment ago.
-            return false;
-        };
-        let origin = Origin {
-            cluster_id: stored.cluster_id(),
-            revision: stored.revision(),
-            restored: true,
-        };
+fn publish_copy(writer: &mut MirrorWriter, loaded: &Loaded) -> bool {
+    let served = writer.current().map(|served| served.cluster_id());
+    if served.is_some_and(|cluster_id| cluster_id != loaded.cluster_id) {
         tracing::warn!(
-            revision = stored.revision(),
-            "no member answers: a stored copy is served"
+            cluster = format!("{:016x}", loaded.cluster_id),
+            "the members that answer have another store than the one that was served until now: theirs was restored from a \
+             backup of it, or what was served came from a seed"
         );
-        let published = self.outlet.publish(stored.revision(), |publisher, _| {
-            publisher.publish_full(origin, entries).map(Some)
-        });
-        self.outlet
-            .progress()
-            .send_modify(|progress| progress.failing = true);
-        published
     }
+    let origin = Origin {
+        cluster_id: loaded.cluster_id,
+        revision: loaded.revision,
+        restored: false,
+    };
+    let entries = loaded.configuration().map(|kv| Entry {
+        key: &kv.key,
+        value: &kv.value,
+        create_revision: kv.create_revision,
+        mod_revision: kv.mod_revision,
+        version: kv.version,
+    });
+    writer.publish(loaded.revision, |publisher, _| {
+        publisher.publish_full(origin, entries).map(Some)
+    })
+}
 
-    /// The last copy, unless the seed is a newer one of the same store.
-    fn stored_copy(&mut self) -> Option<Snapshot> {
-        let last = match open_stored(self.last_copy.path()) {
-            Ok(last) => Some(last),
-            Err(ReadError::NotFound { .. }) => None,
-            Err(error) => {
-                tracing::warn!(%error, "the last copy is unreadable");
-                None
-            }
-        };
-        let seed = match self.seed.as_deref().map(open_seed) {
-            None => None,
-            Some(Ok(seed)) => Some(seed),
-            Some(Err(reason)) => {
-                // Tried, and told of, once.
-                tracing::error!(%reason, "the seed is left out");
-                self.seed_trouble = Some(reason);
-                self.seed = None;
-                None
-            }
-        };
-        match (last, seed) {
-            (Some(last), Some(seed))
-                if seed.cluster_id() == last.cluster_id() && seed.revision() > last.revision() =>
-            {
-                Some(seed)
-            }
-            (last, seed) => last.or(seed),
+fn publish_changes(writer: &mut MirrorWriter, batches: &[ChangeBatch]) -> bool {
+    let Some(revision) = batches.last().map(|batch| batch.revision) else {
+        return true;
+    };
+    let all = batches.iter().flat_map(|batch| &batch.changes);
+    let changes = all.filter(|change| is_public(&change.key)).map(|change| {
+        if change.kind == ChangeKind::Delete {
+            return Change::Delete {
+                key: &change.key,
+                mod_revision: change.revision,
+            };
         }
-    }
+        Change::Put(Entry {
+            key: &change.key,
+            value: &change.value,
+            create_revision: change.create_revision,
+            mod_revision: change.revision,
+            version: change.version,
+        })
+    });
+    writer.publish(revision, |publisher, is_new| {
+        if is_new {
+            // Its folder was lost a moment ago; there is nothing that these changes could be put on.
+            return Err(cfgstore_mirror::PublishError::NoBase {
+                path: publisher.dir().to_path_buf(),
+            });
+        }
+        publisher.publish_changes(revision, changes).map(Some)
+    })
 }
 
 /// `first` and the changes that have arrived behind it; and what ended the watch, if it has ended.
-fn with_those_ready(watch: &mut Watch, first: ChangeBatch) -> (Vec<ChangeBatch>, Option<Error>) {
+fn drain_ready(watch: &mut Watch, first: ChangeBatch) -> (Vec<ChangeBatch>, Option<Error>) {
     let mut batches = vec![first];
     // Nothing is received meanwhile, since this does not wait: they are all of one connection.
     while batches.len() < MAX_PUBLISHED_REVISIONS {

@@ -126,8 +126,8 @@ fn first_members(
     key: &str,
 ) -> Result<Option<Vec<InitialMember>>, Failure> {
     registered.sort_by_key(|member| member.create_revision);
-    let place = registered.iter().position(|member| member.key == key.as_bytes());
-    if place.unwrap_or(registered.len()) >= size {
+    let position = registered.iter().position(|member| member.key == key.as_bytes());
+    if position.unwrap_or(registered.len()) >= size {
         return Err(Failure::Refused(format!(
             "the new cluster has its {size} members already: use another --discovery-token for another cluster, or add this member with \
              `cfgctl member add` and start it with --initial-cluster-state=existing"

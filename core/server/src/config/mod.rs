@@ -13,7 +13,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_replica::{Bootstrap, MemberConfig};
 use tokio::sync::Semaphore;
 
-use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
+use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
 
 /// What a request may take on the wire beyond `max_request_bytes` before it is refused unread (etcd's
@@ -328,13 +328,9 @@ impl Config {
             ListenAddress::Unix(path) => Some(path.clone()),
             ListenAddress::Tcp(_) => None,
         });
-        for path in sockets.chain([self.socket_path()]) {
-            let length = path.as_os_str().len();
-            if length > MAX_SOCKET_PATH_BYTES {
-                return Err(StartError::SocketPathTooLong { path, length });
-            }
-        }
-        Ok(())
+        sockets
+            .chain([self.socket_path()])
+            .try_for_each(check_socket_path)
     }
 
     /// The files of this host.

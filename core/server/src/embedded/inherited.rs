@@ -71,8 +71,8 @@ mod tests {
     fn the_servers_descriptors_are_told_from_others() {
         let temp = tempfile::tempdir().unwrap();
         let (data, mirror) = (temp.path().join("data"), temp.path().join("mirror"));
-        for folder in [&data, &data.join("wal"), &mirror] {
-            fs::create_dir(folder).unwrap();
+        for directory in [&data, &data.join("wal"), &mirror] {
+            fs::create_dir(directory).unwrap();
         }
         let socket = data.join("cfgstore.sock");
         let inherited = Inherited::of(&data, &socket, Some(&mirror));

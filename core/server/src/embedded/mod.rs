@@ -48,8 +48,8 @@ impl Store {
                 options.address = Address::parse(address)?;
                 None
             }
-            Some(folder) => {
-                let member = MemberUse::of(folder)?;
+            Some(directory) => {
+                let member = MemberUse::of(directory)?;
                 options.address = Address::Unix(member.socket.clone());
                 Some(Arc::new(member))
             }
@@ -80,7 +80,7 @@ struct Members {
 }
 
 struct Running {
-    folder: PathBuf,
+    directory: PathBuf,
     server: ServerThread,
     inherited: Inherited,
     users: usize,
@@ -89,19 +89,19 @@ struct Running {
 /// One use of a member in this process. The member ends with its last use.
 #[derive(Debug)]
 struct MemberUse {
-    folder: PathBuf,
+    directory: PathBuf,
     socket: PathBuf,
     process: u32,
 }
 
 impl MemberUse {
-    fn of(folder: &str) -> Result<MemberUse> {
-        let folder = Path::new(folder);
-        if !folder.is_absolute() {
+    fn of(directory: &str) -> Result<MemberUse> {
+        let directory = Path::new(directory);
+        if !directory.is_absolute() {
             let message = format!(
                 "address \"{EMBEDDED}{}\": a member in this process needs the absolute path of its folder, as in \
                  {EMBEDDED}/var/lib/app/cfgstore",
-                folder.display()
+                directory.display()
             );
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
@@ -112,29 +112,29 @@ impl MemberUse {
             let message = format!(
                 "cannot start the member in {}: this process was forked from one that ran a member, process {}; \
                  talk to that one at unix://{}, or start this process anew with exec",
-                folder.display(),
+                directory.display(),
                 members.process,
-                HostPaths::new(folder).socket().display()
+                HostPaths::new(directory).socket().display()
             );
             return Err(Error::new(ErrorKind::Unsupported, message));
         }
         members.process = process;
         // Two ways to write a folder are one member; a folder that is not there yet has one name.
-        let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+        let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
         let at = match members
             .running
             .iter()
-            .position(|running| running.folder == folder)
+            .position(|running| running.directory == directory)
         {
             Some(at) => at,
             None => {
-                let server =
-                    ServerThread::start(Config::new(&folder)).map_err(|error| refused(&folder, &error))?;
+                let server = ServerThread::start(Config::new(&directory))
+                    .map_err(|error| refused(&directory, &error))?;
                 close_in_children();
-                let inherited = Inherited::of(&folder, server.socket(), server.mirror_dir());
-                let folder = folder.canonicalize().unwrap_or(folder);
+                let inherited = Inherited::of(&directory, server.socket(), server.mirror_dir());
+                let directory = directory.canonicalize().unwrap_or(directory);
                 members.running.push(Running {
-                    folder,
+                    directory,
                     server,
                     inherited,
                     users: 0,
@@ -145,7 +145,7 @@ impl MemberUse {
         let running = &mut members.running[at];
         running.users += 1;
         Ok(MemberUse {
-            folder: running.folder.clone(),
+            directory: running.directory.clone(),
             socket: running.server.socket().to_owned(),
             process,
         })
@@ -161,7 +161,7 @@ impl Drop for MemberUse {
         let Some(at) = members
             .running
             .iter()
-            .position(|running| running.folder == self.folder)
+            .position(|running| running.directory == self.directory)
         else {
             return;
         };
@@ -205,13 +205,13 @@ fn lock_members() -> MutexGuard<'static, Members> {
     MEMBERS.lock().ignore_poison()
 }
 
-fn refused(folder: &Path, error: &StartError) -> Error {
+fn refused(directory: &Path, error: &StartError) -> Error {
     let kind = match error {
         StartError::Config { .. }
         | StartError::SocketPathTooLong { .. }
-        | StartError::NotAFolder(_)
+        | StartError::NotADirectory(_)
         | StartError::OtherStore { .. } => ErrorKind::InvalidArgument,
-        StartError::Denied { .. } | StartError::Planted(_) => ErrorKind::Denied,
+        StartError::Denied { .. } | StartError::Untrusted(_) => ErrorKind::Denied,
         StartError::DiskFull { .. } | StartError::Thread { .. } => ErrorKind::Exhausted,
         StartError::Member(OpenError::Config(_)) => ErrorKind::InvalidArgument,
         StartError::Member(OpenError::NewerFormat { .. }) => ErrorKind::Unsupported,
@@ -227,6 +227,6 @@ fn refused(folder: &Path, error: &StartError) -> Error {
     };
     Error::new(
         kind,
-        format!("cannot start the member in {}: {error}", folder.display()),
+        format!("cannot start the member in {}: {error}", directory.display()),
     )
 }

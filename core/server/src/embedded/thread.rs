@@ -17,14 +17,14 @@ use crate::sys;
 /// survive `fork`: the child has no such thread, and must leave it alone.
 #[derive(Debug)]
 pub struct ServerThread {
-    facts: Facts,
+    info: ServerInfo,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// What the handle knows of the server.
 #[derive(Debug)]
-struct Facts {
+struct ServerInfo {
     data_dir: PathBuf,
     socket: PathBuf,
     mirror_dir: Option<PathBuf>,
@@ -50,7 +50,7 @@ impl ServerThread {
                 match Server::start(config).await {
                     Err(error) => drop(started.send(Err(error))),
                     Ok(server) => {
-                        let facts = Facts {
+                        let info = ServerInfo {
                             data_dir: server.data_dir().to_path_buf(),
                             socket: server.socket().to_path_buf(),
                             mirror_dir: server.mirror_dir(),
@@ -58,7 +58,7 @@ impl ServerThread {
                             http_urls: server.http_urls().to_vec(),
                             metrics_urls: server.metrics_urls().to_vec(),
                         };
-                        let _ = started.send(Ok(facts));
+                        let _ = started.send(Ok(info));
                         // An error means that the handle is gone: the same wish.
                         let _ = stopped.await;
                         server.shutdown().await;
@@ -70,11 +70,11 @@ impl ServerThread {
             .name("cfgstore-server".to_owned())
             .spawn(body)
             .map_err(failed)?;
-        let facts = starting
+        let info = starting
             .recv()
             .map_err(|_| failed(std::io::Error::other("it ended before the server served")))??;
         Ok(ServerThread {
-            facts,
+            info,
             stop: Some(stop),
             thread: Some(thread),
         })
@@ -82,32 +82,32 @@ impl ServerThread {
 
     /// The data folder.
     pub fn data_dir(&self) -> &Path {
-        &self.facts.data_dir
+        &self.info.data_dir
     }
 
     /// The host's unix socket.
     pub fn socket(&self) -> &Path {
-        &self.facts.socket
+        &self.info.socket
     }
 
     /// The mirror's folder, if it was made at the start ([`MirrorUse`](crate::MirrorUse)).
     pub fn mirror_dir(&self) -> Option<&Path> {
-        self.facts.mirror_dir.as_deref()
+        self.info.mirror_dir.as_deref()
     }
 
     /// The addresses served besides the host's socket, with the ports that the system chose.
     pub fn urls(&self) -> &[String] {
-        &self.facts.urls
+        &self.info.urls
     }
 
     /// The addresses that serve HTTP alone, with the ports that the system chose.
     pub fn http_urls(&self) -> &[String] {
-        &self.facts.http_urls
+        &self.info.http_urls
     }
 
     /// The addresses that serve metrics and health alone, with the ports that the system chose.
     pub fn metrics_urls(&self) -> &[String] {
-        &self.facts.metrics_urls
+        &self.info.metrics_urls
     }
 
     /// Ends the server in order (see [`Server::shutdown`]) and waits for that.

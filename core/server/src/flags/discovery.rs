@@ -34,7 +34,7 @@ fn given(text: &Option<String>) -> Option<&str> {
 
 impl DiscoveryFlags {
     /// Whether the first members of the cluster are to find each other.
-    pub fn is_asked(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         given(&self.discovery_endpoints).is_some() || given(&self.discovery_token).is_some()
     }
 

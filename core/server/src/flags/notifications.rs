@@ -11,7 +11,7 @@ use crate::hooks::{Hook, MAX_HOOKS};
 use crate::start_error::StartError;
 
 #[derive(Debug, Args)]
-pub(super) struct Told {
+pub(super) struct NotificationFlags {
     /// Run a command of this host when keys change that begin with PREFIX; may be given several times. It finds the changes as
     /// JSON on its standard input
     #[arg(long, value_name = "PREFIX=COMMAND ARG…", action = clap::ArgAction::Append)]
@@ -31,7 +31,7 @@ fn refuse(setting: &'static str) -> impl Fn(String) -> StartError {
     move |reason| StartError::Config { setting, reason }
 }
 
-impl Told {
+impl NotificationFlags {
     /// The commands to run when keys change.
     pub fn hooks(&self) -> Result<Vec<Hook>, StartError> {
         let timeout = duration::parse(&self.on_change_timeout).map_err(refuse("--on-change-timeout"))?;
@@ -63,18 +63,18 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCommand {
         #[command(flatten)]
-        told: Told,
+        flags: NotificationFlags,
     }
 
-    fn told(arguments: &[&str]) -> Told {
-        Only::parse_from([&["cfgstored"], arguments].concat()).told
+    fn flags(arguments: &[&str]) -> NotificationFlags {
+        TestCommand::parse_from([&["cfgstored"], arguments].concat()).flags
     }
 
     #[test]
     fn commands_and_their_bound() {
-        let flags = told(&[
+        let parsed = flags(&[
             "--on-change",
             "a/=x y",
             "--on-change",
@@ -82,7 +82,7 @@ mod tests {
             "--on-change-timeout",
             "5s",
         ]);
-        let hooks = flags.hooks().unwrap();
+        let hooks = parsed.hooks().unwrap();
         assert_eq!(hooks.len(), 2);
         assert_eq!(
             (hooks[0].prefix.as_str(), hooks[0].timeout),
@@ -94,7 +94,7 @@ mod tests {
             (&["--on-change-timeout", "x"][..], "--on-change-timeout"),
             (&many[..], "--on-change"),
         ] {
-            let error = told(arguments).hooks().unwrap_err().to_string();
+            let error = flags(arguments).hooks().unwrap_err().to_string();
             assert!(error.contains(flag.trim_end_matches(':')), "{error}");
         }
     }
@@ -102,12 +102,12 @@ mod tests {
     #[test]
     fn what_concerns_a_member() {
         let mut config = Config::new("/d");
-        told(&["--notify-give-up-after", "1h", "--notify-secrets-dir", "/s"])
+        flags(&["--notify-give-up-after", "1h", "--notify-secrets-dir", "/s"])
             .set(&mut config)
             .unwrap();
         assert_eq!(config.notify_give_up_after, Duration::from_secs(3600));
         assert_eq!(config.notify_secrets_dir, PathBuf::from("/s"));
-        told(&["--notify-give-up-after", "soon"])
+        flags(&["--notify-give-up-after", "soon"])
             .set(&mut config)
             .unwrap_err();
     }

@@ -47,7 +47,7 @@ impl Cluster {
             }
             _ => None,
         };
-        let discovers = flags.discovery.is_asked();
+        let discovers = flags.discovery.is_enabled();
         if discovers && (members.is_some() || existing) {
             return Err(refuse(
                 "--discovery-endpoints",

@@ -61,14 +61,14 @@ fn normalized(argument: OsString) -> OsString {
     match name {
         // Not a flag of one letter, nor a negative number.
         Some(name) if name.len() > 1 && !name.starts_with(|c: char| c.is_ascii_digit()) => {
-            format!("--{}", present_name(name)).into()
+            format!("--{}", current_name(name)).into()
         }
         _ => argument,
     }
 }
 
 /// The name that etcd's newest version has for a flag. Older ones call many of them experimental.
-fn present_name(name: &str) -> &str {
+fn current_name(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
 
@@ -97,7 +97,7 @@ fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsSt
             continue;
         };
         let name = name.to_ascii_lowercase().replace('_', "-");
-        let name = present_name(&name).to_owned();
+        let name = current_name(&name).to_owned();
         // Others read such variables too: ETCD_ENDPOINTS, ETCD_UNSUPPORTED_ARCH, those of containers' links.
         if name != "endpoints" && known.contains(&name) && !given.contains(&name) && !value.is_empty() {
             found.push(format!("--{name}={value}"));
@@ -199,7 +199,7 @@ const DURATIONS: [&str; 5] = [
 const REPEATED: [&str; 1] = ["on-change"];
 
 fn flag(name: &str, value: &Yaml) -> Result<Vec<String>, String> {
-    let name = present_name(name);
+    let name = current_name(name);
     let scalar = |value: &Yaml| match value {
         Yaml::Integer(number) if DURATIONS.contains(&name) => Ok(format!("{number}ns")),
         Yaml::String(text) | Yaml::Real(text) => Ok(text.clone()),

@@ -44,15 +44,15 @@ impl Drop for Group {
 }
 
 /// Runs the command and waits for its end. The error says why it has failed.
-pub(super) async fn run(what: &Run<'_>) -> Result<(), String> {
-    let hook = what.hook;
+pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
+    let hook = invocation.hook;
     let mut command = Command::new(&hook.command[0]);
     command
         .args(&hook.command[1..])
         .env("CFGSTORE_PREFIX", &hook.prefix)
-        .env("CFGSTORE_REVISION", what.revision.to_string())
-        .env("CFGSTORE_CHANGES", what.changes.to_string())
-        .env("CFGSTORE_MISSED", if what.missed { "1" } else { "0" })
+        .env("CFGSTORE_REVISION", invocation.revision.to_string())
+        .env("CFGSTORE_CHANGES", invocation.changes.to_string())
+        .env("CFGSTORE_MISSED", if invocation.missed { "1" } else { "0" })
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -74,7 +74,7 @@ pub(super) async fn run(what: &Run<'_>) -> Result<(), String> {
     let write = async move {
         if let Some(mut stdin) = stdin {
             // A command need not read it.
-            let _ = stdin.write_all(what.input).await;
+            let _ = stdin.write_all(invocation.input).await;
         }
     };
     let ended = async {
@@ -130,13 +130,13 @@ struct Input<'a> {
     prefix: &'a str,
     revision: i64,
     missed: bool,
-    changes: Vec<ToldChange<'a>>,
+    changes: Vec<JsonChange<'a>>,
 }
 
 /// What a command is told of a change. Values are passed on to the letter.
-struct ToldChange<'a>(&'a Change);
+struct JsonChange<'a>(&'a Change);
 
-impl Serialize for ToldChange<'_> {
+impl Serialize for JsonChange<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let change = self.0;
         let mut members = serializer.serialize_map(None)?;
@@ -151,15 +151,15 @@ impl Serialize for ToldChange<'_> {
         }
         members.serialize_entry("revision", &change.revision)?;
         members.serialize_entry("version", &change.version)?;
-        let mut tell = |name: &str, value: &[u8]| match Told::of(value) {
+        let mut add_value = |name: &str, value: &[u8]| match Told::of(value) {
             Told::Json(raw) => members.serialize_entry(name, &raw),
             Told::Base64(text) => members.serialize_entry(&format!("{name}_base64"), &text),
         };
         if change.kind == ChangeKind::Put {
-            tell("value", &change.value)?;
+            add_value("value", &change.value)?;
         }
         if let Some(previous) = &change.previous {
-            tell("previous_value", &previous.value)?;
+            add_value("previous_value", &previous.value)?;
         }
         members.end()
     }
@@ -174,7 +174,7 @@ pub(super) async fn input(hook: &Hook, changes: Vec<Change>, missed: bool, revis
             prefix: &prefix,
             revision,
             missed,
-            changes: changes.iter().map(ToldChange).collect(),
+            changes: changes.iter().map(JsonChange).collect(),
         };
         serde_json::to_vec(&input).expect("names are strings, and memory does not fail")
     };

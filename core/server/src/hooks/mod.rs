@@ -22,10 +22,10 @@ pub const MAX_HOOKS: usize = 100;
 const MAX_CHANGES: usize = 1_000;
 const MAX_BYTES: usize = 1 << 20;
 /// After a failure to reach the members, or a run that failed: doubled each time.
-const PAUSE_FIRST: Duration = Duration::from_secs(1);
-const PAUSE_LAST: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// How often a position is looked at while nothing comes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs of one batch that may fail before the hook goes on with the next.
 const MAX_RUNS: u32 = 5;
 
@@ -100,13 +100,13 @@ struct Follower {
 
 impl Follower {
     async fn follow(self) {
-        let mut pause = PAUSE_FIRST;
+        let mut pause = MIN_BACKOFF;
         loop {
             if let Err(error) = self.follow_once().await {
                 tracing::warn!(prefix = %self.hook.prefix, %error, "on-change: the store can't be followed; it is tried again");
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_LAST);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -131,7 +131,7 @@ impl Follower {
                 .with_previous();
             let mut watch = self.client.watch(options)?;
             loop {
-                let Ok(gathered) = tokio::time::timeout(LOOK_EVERY, gather(&mut watch)).await else {
+                let Ok(gathered) = tokio::time::timeout(POLL_INTERVAL, gather(&mut watch)).await else {
                     // The store tells a quiet watch how far it is. A position that stayed behind would be older than the history
                     // when the process starts again, though nothing of this hook's was missed.
                     let reached = watch.position() - 1;
@@ -144,7 +144,7 @@ impl Follower {
                 match gathered {
                     Ok(changes) => {
                         at.revision = changes.last().map_or(at.revision, |change| change.revision);
-                        self.tell(&changes, false, at.revision).await;
+                        self.run_command(&changes, false, at.revision).await;
                         position::save(&self.path, &at).await;
                     }
                     Err(error) if error.kind == ErrorKind::Compacted => {
@@ -169,23 +169,23 @@ impl Follower {
 
     async fn missed(&self, at: &Position) {
         tracing::warn!(prefix = %self.hook.prefix, "on-change: changes may have been missed");
-        self.tell(&[], true, at.revision).await;
+        self.run_command(&[], true, at.revision).await;
         position::save(&self.path, at).await;
     }
 
     /// Runs the command until it succeeds, but not for ever.
-    async fn tell(&self, changes: &[Change], missed: bool, revision: i64) {
+    async fn run_command(&self, changes: &[Change], missed: bool, revision: i64) {
         let input = command::input(&self.hook, changes.to_vec(), missed, revision).await;
-        let what = Run {
+        let invocation = Run {
             hook: &self.hook,
             input: &input,
             changes: changes.len(),
             missed,
             revision,
         };
-        let mut pause = PAUSE_FIRST;
+        let mut pause = MIN_BACKOFF;
         for attempt in 1..=MAX_RUNS {
-            match run(&what).await {
+            match run(&invocation).await {
                 Ok(()) => return,
                 Err(reason) if attempt == MAX_RUNS => {
                     tracing::error!(prefix = %self.hook.prefix, revision, %reason, "on-change: given up");
@@ -193,7 +193,7 @@ impl Follower {
                 Err(reason) => {
                     tracing::warn!(prefix = %self.hook.prefix, revision, %reason, "on-change: it is run again");
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE_LAST);
+                    pause = (pause * 2).min(MAX_BACKOFF);
                 }
             }
         }

@@ -69,15 +69,14 @@ pub(super) async fn save(path: &Path, position: &Position) {
 fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     let written = path.with_extension("new");
     // The folder of positions and the data folder, in which the former may be new.
-    let folders: Vec<&Path> = path.ancestors().skip(1).take(2).collect();
-    std::fs::create_dir_all(folders[0])?;
+    let dirs: Vec<&Path> = path.ancestors().skip(1).take(2).collect();
+    std::fs::create_dir_all(dirs[0])?;
     let mut file = File::create(&written)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     std::fs::rename(&written, path)?;
-    folders
-        .into_iter()
-        .try_for_each(|folder| File::open(folder)?.sync_all())
+    dirs.into_iter()
+        .try_for_each(|directory| File::open(directory)?.sync_all())
 }
 
 #[cfg(test)]

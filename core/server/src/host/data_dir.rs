@@ -12,7 +12,7 @@ use crate::start_error::StartError;
 use crate::sys;
 
 /// Only the owner changes the data folder; its group may look, which is what a reader of the mirror needs.
-const FOLDER_MODE: u32 = 0o750;
+const DIR_MODE: u32 = 0o750;
 
 /// The file that a member's data folder has from its first start on.
 const IDENTITY: &str = "identity";
@@ -39,17 +39,17 @@ pub(crate) fn open(paths: &HostPaths) -> Result<DataDirLock, StartError> {
     check_content(data_dir)?;
     DirBuilder::new()
         .recursive(true)
-        .mode(FOLDER_MODE)
+        .mode(DIR_MODE)
         .create(data_dir)
         .map_err(|error| StartError::io("create the data folder", data_dir, error))?;
-    trust::check(data_dir).map_err(StartError::Planted)?;
+    trust::check(data_dir).map_err(StartError::Untrusted)?;
     lock(&paths.lock(), data_dir)
 }
 
 /// Refuses what is no folder, and the data folder of another store: serving an empty store there would look like data loss.
 pub(crate) fn check_content(data_dir: &Path) -> Result<(), StartError> {
     if std::fs::metadata(data_dir).is_ok_and(|found| !found.is_dir()) {
-        return Err(StartError::NotAFolder(data_dir.to_path_buf()));
+        return Err(StartError::NotADirectory(data_dir.to_path_buf()));
     }
     let other = OTHER_STORES
         .into_iter()

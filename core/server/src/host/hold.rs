@@ -5,8 +5,8 @@ use std::pin::Pin;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::{Stream, StreamExt};
-use pb::hold_request::Request as Ask;
-use pb::hold_response::Response as Answer;
+use pb::hold_request::Request as HoldRequest;
+use pb::hold_response::Response as HoldResponse;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
@@ -14,46 +14,48 @@ use tonic::{Response, Status, Streaming};
 use crate::errors;
 
 /// What the client of a hold is sent.
-pub(crate) type Answers = Pin<Box<dyn Stream<Item = Result<pb::HoldResponse, Status>> + Send + 'static>>;
+pub(crate) type HoldResponses =
+    Pin<Box<dyn Stream<Item = Result<pb::HoldResponse, Status>> + Send + 'static>>;
 
 /// How a wait, or a hold, ended.
-pub(crate) enum End {
+pub(crate) enum HoldEnd {
     /// The client asked for it.
     Released,
     /// The stream ended, or broke.
-    Gone,
+    Disconnected,
     TimedOut,
     Lost(String),
     Failed(Status),
 }
 
-impl End {
+impl HoldEnd {
     /// The key that stood for the lock is no more.
-    pub fn deleted() -> End {
-        End::Lost("the lock's key was deleted, or its lease revoked".to_owned())
+    pub fn deleted() -> HoldEnd {
+        HoldEnd::Lost("the lock's key was deleted, or its lease revoked".to_owned())
     }
 }
 
 /// Who takes a lock, keeps it and gives it up again.
 pub(crate) trait Holder: Send + 'static {
     /// Waits for the lock and keeps it, until something ends that.
-    fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> impl Future<Output = End> + Send;
+    fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream)
+    -> impl Future<Output = HoldEnd> + Send;
 
     /// Returns when nothing is left of what [`Holder::hold`] took, or fails because that can't be waited for.
-    fn give_up(self) -> impl Future<Output = Result<(), Status>> + Send;
+    fn release(self) -> impl Future<Output = Result<(), Status>> + Send;
 }
 
 /// One stream that holds, or waits for, one lock.
 pub(crate) struct HoldStream {
-    asks: Streaming<pb::HoldRequest>,
-    answers: mpsc::Sender<Result<pb::HoldResponse, Status>>,
+    requests: Streaming<pb::HoldRequest>,
+    responses: mpsc::Sender<Result<pb::HoldResponse, Status>>,
 }
 
 /// Serves a stream in a task of its own.
-pub(crate) fn serve(asks: Streaming<pb::HoldRequest>, holder: impl Holder) -> Response<Answers> {
+pub(crate) fn serve(requests: Streaming<pb::HoldRequest>, holder: impl Holder) -> Response<HoldResponses> {
     // At most three answers are ever sent; the channel never makes the holder wait.
-    let (answers, stream) = mpsc::channel(4);
-    tokio::spawn(HoldStream { asks, answers }.run(holder));
+    let (responses, stream) = mpsc::channel(4);
+    tokio::spawn(HoldStream { requests, responses }.run(holder));
     Response::new(Box::pin(ReceiverStream::new(stream)))
 }
 
@@ -63,79 +65,79 @@ impl HoldStream {
             Ok(acquire) => holder.hold(acquire, &mut self).await,
             Err(end) => end,
         };
-        if matches!(end, End::Lost(_)) {
+        if matches!(end, HoldEnd::Lost(_)) {
             // Somebody else may have the lock any moment, so this is told before anything else is done.
             self.end(end).await;
             // Nobody waits for it, and who gives up says himself what goes wrong.
-            let _ = holder.give_up().await;
+            let _ = holder.release().await;
             return;
         }
-        match (end, holder.give_up().await) {
-            (End::Released, Err(status)) => self.end(End::Failed(status)).await,
+        match (end, holder.release().await) {
+            (HoldEnd::Released, Err(status)) => self.end(HoldEnd::Failed(status)).await,
             (end, _) => self.end(end).await,
         }
     }
 
     /// Tells the client how it ended.
-    async fn end(self, end: End) {
-        let answer = match end {
-            End::Gone => return,
-            End::Released => Ok(Answer::Released(pb::Released {})),
-            End::TimedOut => Ok(Answer::TimedOut(pb::TimedOut {})),
-            End::Lost(reason) => Ok(Answer::Lost(pb::Lost { reason })),
-            End::Failed(status) => Err(status),
+    async fn end(self, end: HoldEnd) {
+        let response = match end {
+            HoldEnd::Disconnected => return,
+            HoldEnd::Released => Ok(HoldResponse::Released(pb::Released {})),
+            HoldEnd::TimedOut => Ok(HoldResponse::TimedOut(pb::TimedOut {})),
+            HoldEnd::Lost(reason) => Ok(HoldResponse::Lost(pb::Lost { reason })),
+            HoldEnd::Failed(status) => Err(status),
         };
-        self.answer(answer).await;
+        self.respond(response).await;
     }
 
-    async fn answer(&self, answer: Result<Answer, Status>) {
-        let answer = answer.map(|answer| pb::HoldResponse {
-            response: Some(answer),
+    async fn respond(&self, response: Result<HoldResponse, Status>) {
+        let response = response.map(|response| pb::HoldResponse {
+            response: Some(response),
         });
         // A client that is gone needs no answer.
-        let _ = self.answers.send(answer).await;
+        let _ = self.responses.send(response).await;
     }
 
     /// Tells the client that it has the lock.
     pub async fn acquired(&self, acquired: pb::Acquired) {
-        self.answer(Ok(Answer::Acquired(acquired))).await;
+        self.respond(Ok(HoldResponse::Acquired(acquired))).await;
     }
 
-    async fn first(&mut self) -> Result<pb::Acquire, End> {
-        match self.asks.next().await {
+    async fn first(&mut self) -> Result<pb::Acquire, HoldEnd> {
+        match self.requests.next().await {
             Some(Ok(pb::HoldRequest {
-                request: Some(Ask::Acquire(acquire)),
-            })) if acquire.name.is_empty() => Err(End::Failed(errors::empty_key())),
+                request: Some(HoldRequest::Acquire(acquire)),
+            })) if acquire.name.is_empty() => Err(HoldEnd::Failed(errors::empty_key())),
             Some(Ok(pb::HoldRequest {
-                request: Some(Ask::Acquire(acquire)),
+                request: Some(HoldRequest::Acquire(acquire)),
             })) => Ok(acquire),
-            Some(Ok(_)) => Err(End::Failed(Status::invalid_argument(
+            Some(Ok(_)) => Err(HoldEnd::Failed(Status::invalid_argument(
                 "cfgstore: the first request of Hold must be acquire",
             ))),
-            Some(Err(_)) | None => Err(End::Gone),
+            Some(Err(_)) | None => Err(HoldEnd::Disconnected),
         }
     }
 
     /// Waits until the client releases the lock or goes away.
-    pub async fn asked_to_end(&mut self) -> End {
+    pub async fn released_or_closed(&mut self) -> HoldEnd {
         loop {
-            let ask = tokio::select! {
-                ask = self.asks.next() => ask,
-                () = self.answers.closed() => return End::Gone,
+            let request = tokio::select! {
+                request = self.requests.next() => request,
+                () = self.responses.closed() => return HoldEnd::Disconnected,
             };
-            match ask {
+            match request {
                 Some(Ok(pb::HoldRequest {
-                    request: Some(Ask::Release(_)),
-                })) => return End::Released,
+                    request: Some(HoldRequest::Release(_)),
+                })) => return HoldEnd::Released,
                 Some(Ok(pb::HoldRequest {
-                    request: Some(Ask::Acquire(_)),
+                    request: Some(HoldRequest::Acquire(_)),
                 })) => {
                     let reason = "cfgstore: this stream has its lock already; open another for another lock";
-                    return End::Failed(Status::failed_precondition(reason));
+                    return HoldEnd::Failed(Status::failed_precondition(reason));
                 }
                 // From a newer client; what this agent does not know it need not do.
                 Some(Ok(pb::HoldRequest { request: None })) => {}
-                Some(Err(_)) | None => return End::Gone,
+                Some(Err(_)) | None => return HoldEnd::Disconnected,
             }
         }
     }
@@ -155,21 +157,21 @@ mod tests {
     use super::*;
 
     /// Has a lock that ends like this, and that is given up when the test says so.
-    struct Ends(End, oneshot::Receiver<()>);
+    struct FakeHolder(HoldEnd, oneshot::Receiver<()>);
 
-    impl Holder for Ends {
-        async fn hold(&mut self, _: pb::Acquire, _: &mut HoldStream) -> End {
-            std::mem::replace(&mut self.0, End::Gone)
+    impl Holder for FakeHolder {
+        async fn hold(&mut self, _: pb::Acquire, _: &mut HoldStream) -> HoldEnd {
+            std::mem::replace(&mut self.0, HoldEnd::Disconnected)
         }
 
-        async fn give_up(self) -> Result<(), Status> {
+        async fn release(self) -> Result<(), Status> {
             self.1.await.map_err(|_| errors::stopped())
         }
     }
 
-    struct Asks;
+    struct RequestDecoder;
 
-    impl Decoder for Asks {
+    impl Decoder for RequestDecoder {
         type Item = pb::HoldRequest;
         type Error = Status;
 
@@ -178,42 +180,42 @@ mod tests {
         }
     }
 
-    fn hold(end: End) -> (Answers, oneshot::Sender<()>) {
+    fn hold(end: HoldEnd) -> (HoldResponses, oneshot::Sender<()>) {
         let acquire = pb::Acquire {
             name: "l".into(),
             ..Default::default()
         };
         let message = pb::HoldRequest {
-            request: Some(Ask::Acquire(acquire)),
+            request: Some(HoldRequest::Acquire(acquire)),
         };
         let message = message.encode_to_vec();
         let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
-        let asks = stream::iter([Ok::<_, Infallible>(Frame::data(bytes::Bytes::from(framed)))]);
-        let asks = Streaming::new_request(Asks, StreamBody::new(asks), None, None);
-        let (give_up, given_up) = oneshot::channel();
-        (serve(asks, Ends(end, given_up)).into_inner(), give_up)
+        let requests = stream::iter([Ok::<_, Infallible>(Frame::data(bytes::Bytes::from(framed)))]);
+        let requests = Streaming::new_request(RequestDecoder, StreamBody::new(requests), None, None);
+        let (release, on_release) = oneshot::channel();
+        (serve(requests, FakeHolder(end, on_release)).into_inner(), release)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_lost_lock_is_told_before_it_is_given_up() {
-        let (mut answers, _give_up) = hold(End::deleted());
-        let lost = tokio::time::timeout(std::time::Duration::from_secs(60), answers.next()).await;
+        let (mut responses, _release) = hold(HoldEnd::deleted());
+        let lost = tokio::time::timeout(std::time::Duration::from_secs(60), responses.next()).await;
         let lost = lost.expect("it is told").unwrap().unwrap();
-        assert!(matches!(lost.response, Some(Answer::Lost(_))));
-        assert!(answers.next().await.is_none());
+        assert!(matches!(lost.response, Some(HoldResponse::Lost(_))));
+        assert!(responses.next().await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_lock_is_released_when_it_is_given_up() {
-        let (mut answers, give_up) = hold(End::Released);
-        let early = tokio::time::timeout(std::time::Duration::from_secs(60), answers.next()).await;
+        let (mut responses, release) = hold(HoldEnd::Released);
+        let early = tokio::time::timeout(std::time::Duration::from_secs(60), responses.next()).await;
         assert!(early.is_err(), "{early:?}");
-        give_up.send(()).unwrap();
-        let released = answers.next().await.unwrap().unwrap();
-        assert!(matches!(released.response, Some(Answer::Released(_))));
+        release.send(()).unwrap();
+        let released = responses.next().await.unwrap().unwrap();
+        assert!(matches!(released.response, Some(HoldResponse::Released(_))));
 
-        let (mut answers, give_up) = hold(End::Released);
-        drop(give_up);
-        assert!(answers.next().await.unwrap().is_err(), "it may be taken still");
+        let (mut responses, release) = hold(HoldEnd::Released);
+        drop(release);
+        assert!(responses.next().await.unwrap().is_err(), "it may be taken still");
     }
 }

@@ -10,9 +10,9 @@ use cfgstore_mirror::{PublishError, Snapshot};
 /// A disk that is fast enough has a copy that is at most this much older than the mirror.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 /// A save begins after this many times as long as the last one took: others need the disk too.
-const REST: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 /// The longest pause after saves that failed.
-const FAILED_LAST: Duration = Duration::from_secs(300);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// Saves the copy, each time on a thread of its own: a disk takes its time for an fsync, and publishing must not wait for it.
 pub(crate) struct LastCopy {
@@ -39,7 +39,7 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn make(snapshot: &Snapshot, path: &Path) -> Attempt {
+    fn run(snapshot: &Snapshot, path: &Path) -> Attempt {
         let began = Instant::now();
         let result = snapshot.save_to(path).map(|()| version(snapshot));
         Attempt {
@@ -86,7 +86,7 @@ impl LastCopy {
         let (snapshot, path) = (snapshot.clone(), self.path.clone());
         let thread = std::thread::Builder::new()
             .name("cfgstore-copy".to_owned())
-            .spawn(move || Attempt::make(&snapshot, &path));
+            .spawn(move || Attempt::run(&snapshot, &path));
         match thread {
             Ok(thread) => self.running = Some(thread),
             Err(error) => {
@@ -99,25 +99,25 @@ impl LastCopy {
     pub fn finish(mut self, published: Option<&Arc<Snapshot>>) {
         self.collect();
         if let Some(snapshot) = self.unsaved(published) {
-            self.note(Attempt::make(snapshot, &self.path));
+            self.record(Attempt::run(snapshot, &self.path));
         }
     }
 
     fn collect(&mut self) {
         // A panic on the thread has been reported there.
         if let Some(Ok(attempt)) = self.running.take().map(JoinHandle::join) {
-            self.note(attempt);
+            self.record(attempt);
         }
     }
 
-    fn note(&mut self, attempt: Attempt) {
+    fn record(&mut self, attempt: Attempt) {
         match attempt.result {
             Ok(version) => {
                 self.saved = Some(version);
-                self.pause = SAVE_EVERY.max(attempt.took * REST);
+                self.pause = SAVE_EVERY.max(attempt.took * PAUSE_FACTOR);
             }
             Err(error) => {
-                self.pause = (self.pause * 2).min(FAILED_LAST.max(self.pause));
+                self.pause = (self.pause * 2).min(MAX_BACKOFF.max(self.pause));
                 tracing::warn!(%error, "the mirror's last copy could not be saved; it is tried again");
             }
         }
@@ -132,11 +132,11 @@ mod tests {
     fn a_disk_that_is_slow_or_full_is_left_alone_for_longer() {
         let mut copy = LastCopy::new("copy".into());
         let mut pause_after = |result, took| {
-            copy.note(Attempt { result, took });
+            copy.record(Attempt { result, took });
             copy.pause
         };
         assert_eq!(pause_after(Ok((1, 1)), Duration::from_millis(1)), SAVE_EVERY);
-        assert_eq!(pause_after(Ok((1, 2)), SAVE_EVERY), SAVE_EVERY * REST);
+        assert_eq!(pause_after(Ok((1, 2)), SAVE_EVERY), SAVE_EVERY * PAUSE_FACTOR);
         let mut fails = || {
             let error = PublishError::NoSpace {
                 path: "copy".into(),
@@ -144,8 +144,8 @@ mod tests {
             };
             pause_after(Err(error), Duration::ZERO)
         };
-        assert!(fails() > SAVE_EVERY * REST);
-        assert_eq!((0..9).map(|_| fails()).max(), Some(FAILED_LAST));
+        assert!(fails() > SAVE_EVERY * PAUSE_FACTOR);
+        assert_eq!((0..9).map(|_| fails()).max(), Some(MAX_BACKOFF));
         assert_eq!(pause_after(Ok((1, 3)), Duration::ZERO), SAVE_EVERY);
     }
 }

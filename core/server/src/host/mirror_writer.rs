@@ -10,12 +10,9 @@ use cfgstore_mirror::{Place, PublishError, Published, Publisher, PublisherOption
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::sync::watch;
 
-/// How often the publisher says that it lives.
-pub(crate) const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
-
 /// Pauses between tries to publish what could not be published.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_LAST: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Where a mirror folder is made when the host has no tmpfs to write to: slower to publish, and as good to
 /// read.
@@ -65,7 +62,7 @@ pub(crate) async fn wait_until_mirrored(
 }
 
 /// Where the mirror of a host lives: in `mirror_dir`, or else in a folder of its own in shared memory.
-pub(crate) fn place(paths: &HostPaths, mirror_dir: Option<&Path>) -> PublisherOptions {
+pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) -> PublisherOptions {
     if let Some(dir) = mirror_dir {
         return PublisherOptions::folder(dir);
     }
@@ -89,12 +86,12 @@ pub(crate) fn is_public(key: &[u8]) -> bool {
 }
 
 /// See the module. Used by one thread.
-pub(crate) struct Outlet {
+pub(crate) struct MirrorWriter {
     options: PublisherOptions,
     /// `None` after the folder was lost, until another could be opened.
     publisher: Option<Publisher>,
     progress: watch::Sender<MirrorProgress>,
-    folder: watch::Sender<Option<PathBuf>>,
+    directory: watch::Sender<Option<PathBuf>>,
     /// Why the last try to publish failed, if it did.
     failure: Option<Failure>,
 }
@@ -106,30 +103,30 @@ struct Failure {
     pause: Duration,
     next_try: Instant,
     /// The folder whose file system lacks room, and for how many bytes: the next try comes as soon as there is.
-    lacks_room: Option<(PathBuf, u64)>,
+    missing_space: Option<(PathBuf, u64)>,
 }
 
-impl Outlet {
+impl MirrorWriter {
     /// Opens the mirror, with what the last process published in it. A host whose shared memory is full has no mirror yet, and
     /// gets one when there is room. `folder` is told where the mirror is.
     pub fn open(
         options: PublisherOptions,
         progress: watch::Sender<MirrorProgress>,
-        folder: watch::Sender<Option<PathBuf>>,
-    ) -> Result<Outlet, PublishError> {
-        let mut outlet = Outlet {
+        directory: watch::Sender<Option<PathBuf>>,
+    ) -> Result<MirrorWriter, PublishError> {
+        let mut writer = MirrorWriter {
             options,
             publisher: None,
             progress,
-            folder,
+            directory,
             failure: None,
         };
-        match outlet.open_publisher() {
-            Ok(publisher) => outlet.publisher = Some(publisher),
-            Err(error @ PublishError::NoSpace { .. }) => outlet.note_failure(error),
+        match writer.open_publisher() {
+            Ok(publisher) => writer.publisher = Some(publisher),
+            Err(error @ PublishError::NoSpace { .. }) => writer.note_failure(error),
             Err(error) => return Err(error),
         }
-        Ok(outlet)
+        Ok(writer)
     }
 
     fn open_publisher(&self) -> Result<Publisher, PublishError> {
@@ -137,7 +134,7 @@ impl Outlet {
         if let Some(damage) = publisher.found_damage() {
             tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
         }
-        self.folder.send_replace(Some(publisher.dir().to_path_buf()));
+        self.directory.send_replace(Some(publisher.dir().to_path_buf()));
         Ok(publisher)
     }
 
@@ -165,8 +162,8 @@ impl Outlet {
     /// Whether it is time to try again after a failure; true also when there was none. It costs next to nothing.
     pub fn may_try(&self) -> bool {
         self.failure.as_ref().is_none_or(|failure| {
-            let has_room = |(folder, bytes): &(PathBuf, u64)| cfgstore_mirror::has_room(folder, *bytes);
-            Instant::now() >= failure.next_try || failure.lacks_room.as_ref().is_some_and(has_room)
+            let has_room = |(directory, bytes): &(PathBuf, u64)| cfgstore_mirror::has_room(directory, *bytes);
+            Instant::now() >= failure.next_try || failure.missing_space.as_ref().is_some_and(has_room)
         })
     }
 
@@ -201,7 +198,7 @@ impl Outlet {
             }
             Err(error) => {
                 if matches!(error, PublishError::Removed { .. }) {
-                    self.give_up_folder();
+                    self.abandon_dir();
                 }
                 self.note_failure(error);
                 false
@@ -246,8 +243,8 @@ impl Outlet {
         if before.as_ref().map(|failure| kind(&failure.error)) != Some(kind(&error)) {
             tracing::error!(%error, "the mirror could not be published; readers keep the last generation, and it is tried again");
         }
-        let pause = before.map_or(RETRY_FIRST, |failure| (failure.pause * 2).min(RETRY_LAST));
-        let lacks_room = match &error {
+        let pause = before.map_or(MIN_BACKOFF, |failure| (failure.pause * 2).min(MAX_BACKOFF));
+        let missing_space = match &error {
             // Where there is room, the system counts something else.
             PublishError::NoSpace { path, needed_bytes }
                 if !cfgstore_mirror::has_room(path, *needed_bytes) =>
@@ -260,7 +257,7 @@ impl Outlet {
             error,
             pause,
             next_try: Instant::now() + pause,
-            lacks_room,
+            missing_space,
         });
         let publish_failed = !self.needs_full_copy();
         self.progress.send_modify(|progress| {
@@ -269,7 +266,7 @@ impl Outlet {
         });
     }
 
-    fn give_up_folder(&mut self) {
+    fn abandon_dir(&mut self) {
         if let Some(publisher) = self.publisher.take() {
             publisher.retire();
         }
@@ -287,7 +284,7 @@ impl Outlet {
             Ok(()) => true,
             Err(PublishError::Removed { path }) => {
                 tracing::error!(path = %path.display(), "the mirror's folder was removed, another is made");
-                self.give_up_folder();
+                self.abandon_dir();
                 false
             }
             Err(error) => {
@@ -311,11 +308,11 @@ mod tests {
 
     use super::*;
 
-    fn outlet(options: PublisherOptions) -> Outlet {
-        Outlet::open(options, watch::Sender::default(), watch::Sender::default()).unwrap()
+    fn writer(options: PublisherOptions) -> MirrorWriter {
+        MirrorWriter::open(options, watch::Sender::default(), watch::Sender::default()).unwrap()
     }
 
-    fn publish(outlet: &mut Outlet, value: &[u8]) -> bool {
+    fn publish(writer: &mut MirrorWriter, value: &[u8]) -> bool {
         let origin = Origin {
             cluster_id: 1,
             revision: 1,
@@ -328,7 +325,7 @@ mod tests {
             mod_revision: 1,
             version: 1,
         };
-        outlet.publish(1, |publisher, _| {
+        writer.publish(1, |publisher, _| {
             publisher.publish_full(origin, [entry]).map(Some)
         })
     }
@@ -336,52 +333,52 @@ mod tests {
     #[test]
     fn a_lost_folder_is_told_of_until_another_is_made() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("mirror");
-        let mut outlet = outlet(PublisherOptions::folder(&folder));
-        assert!(publish(&mut outlet, b"") && outlet.heartbeat(true));
-        std::fs::remove_dir_all(&folder).unwrap();
+        let directory = dir.path().join("mirror");
+        let mut writer = writer(PublisherOptions::folder(&directory));
+        assert!(publish(&mut writer, b"") && writer.heartbeat(true));
+        std::fs::remove_dir_all(&directory).unwrap();
         // Whoever is busy with something else may leave the first answers aside.
         for is_current in [false, true, false] {
-            assert!(!outlet.heartbeat(is_current));
+            assert!(!writer.heartbeat(is_current));
         }
-        assert!(publish(&mut outlet, b"") && outlet.heartbeat(true));
-        assert!(folder.is_dir());
+        assert!(publish(&mut writer, b"") && writer.heartbeat(true));
+        assert!(directory.is_dir());
     }
 
     #[test]
     fn what_the_next_full_copy_mends_is_no_reason_to_give_up_waiting() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("mirror");
-        let mut options = PublisherOptions::folder(&folder);
+        let directory = dir.path().join("mirror");
+        let mut options = PublisherOptions::folder(&directory);
         options.max_bytes = 10_000;
-        let mut outlet = outlet(options);
-        let state = |outlet: &Outlet| {
-            let progress = outlet.progress().borrow();
+        let mut writer = writer(options);
+        let state = |writer: &MirrorWriter| {
+            let progress = writer.progress().borrow();
             (progress.failing, progress.publish_failed)
         };
-        assert!(publish(&mut outlet, b""));
-        std::fs::remove_dir_all(&folder).unwrap();
-        assert!(!publish(&mut outlet, b""));
-        assert_eq!(state(&outlet), (true, false));
-        assert!(!publish(&mut outlet, &[0; 10_000]));
-        assert_eq!(state(&outlet), (true, true));
-        assert!(publish(&mut outlet, b""));
-        assert_eq!(state(&outlet), (false, false));
+        assert!(publish(&mut writer, b""));
+        std::fs::remove_dir_all(&directory).unwrap();
+        assert!(!publish(&mut writer, b""));
+        assert_eq!(state(&writer), (true, false));
+        assert!(!publish(&mut writer, &[0; 10_000]));
+        assert_eq!(state(&writer), (true, true));
+        assert!(publish(&mut writer, b""));
+        assert_eq!(state(&writer), (false, false));
     }
 
     #[test]
     fn readers_are_not_told_that_an_old_copy_is_current() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("mirror");
-        let mut options = PublisherOptions::folder(&folder);
+        let directory = dir.path().join("mirror");
+        let mut options = PublisherOptions::folder(&directory);
         options.max_bytes = 10_000;
-        let mut outlet = outlet(options);
-        let reader = Reader::open(&folder).unwrap();
-        assert!(publish(&mut outlet, b"") && outlet.heartbeat(false));
+        let mut writer = writer(options);
+        let reader = Reader::open(&directory).unwrap();
+        assert!(publish(&mut writer, b"") && writer.heartbeat(false));
         assert_eq!(reader.heartbeat_boot_ms(), 0);
-        assert!(!publish(&mut outlet, &[0; 10_000]) && outlet.heartbeat(true));
+        assert!(!publish(&mut writer, &[0; 10_000]) && writer.heartbeat(true));
         assert_eq!(reader.heartbeat_boot_ms(), 0);
-        assert!(publish(&mut outlet, b"") && outlet.heartbeat(true));
+        assert!(publish(&mut writer, b"") && writer.heartbeat(true));
         assert_ne!(reader.heartbeat_boot_ms(), 0);
     }
 }

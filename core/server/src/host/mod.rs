@@ -13,4 +13,5 @@ pub(crate) mod data_dir;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
 pub(crate) mod member_source;
+pub(crate) mod mirror;
 pub(crate) mod mirror_writer;

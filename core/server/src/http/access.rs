@@ -50,7 +50,7 @@ fn without_port(host: &str) -> &str {
 }
 
 /// Lets pages of an allowed origin read the answer.
-pub(super) fn allow_origin(head: &request::Parts, origins: &[String], answer: &mut HeaderMap) {
+pub(super) fn allow_origin(head: &request::Parts, origins: &[String], response: &mut HeaderMap) {
     let origin = if origins.iter().any(|origin| origin == ANY) {
         HeaderValue::from_static(ANY)
     } else {
@@ -65,9 +65,9 @@ pub(super) fn allow_origin(head: &request::Parts, origins: &[String], answer: &m
             _ => return,
         }
     };
-    answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     for (name, value) in CORS {
-        answer.insert(name, HeaderValue::from_static(value));
+        response.insert(name, HeaderValue::from_static(value));
     }
 }
 
@@ -115,9 +115,9 @@ mod tests {
     fn origins_on_the_list_may_read() {
         let allowed = |origins: &[&str], origin: Option<&str>| {
             let origins: Vec<String> = origins.iter().map(ToString::to_string).collect();
-            let mut answer = HeaderMap::new();
-            allow_origin(&head("h", origin), &origins, &mut answer);
-            let origin = answer.get(header::ACCESS_CONTROL_ALLOW_ORIGIN)?;
+            let mut response = HeaderMap::new();
+            allow_origin(&head("h", origin), &origins, &mut response);
+            let origin = response.get(header::ACCESS_CONTROL_ALLOW_ORIGIN)?;
             Some(origin.to_str().unwrap().to_owned())
         };
         assert_eq!(allowed(&["*"], None).as_deref(), Some("*"));

@@ -122,7 +122,7 @@ impl Probe {
     }
 
     /// Looks, and answers as `query` wishes.
-    pub async fn answer(self, ctx: &Context, query: &str) -> Response<Body> {
+    pub async fn respond(self, ctx: &Context, query: &str) -> Response<Body> {
         let excluded: HashSet<&str> = values(query, "exclude").filter(|name| !name.is_empty()).collect();
         match self {
             Probe::Health => {

@@ -20,7 +20,7 @@ use tonic::codegen::{Body as HttpBody, Bytes, StdError};
 use tower::Service;
 
 use crate::context::Context;
-use crate::net::budget::Room;
+use crate::net::budget::MemoryBudget;
 use gateway::Gateway;
 pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};
@@ -37,14 +37,14 @@ pub(crate) fn is_monitoring(path: &str) -> bool {
 pub(crate) fn too_many_connections() -> Response<Body> {
     let refusal = "as many clients are connected as are allowed, and others wait already: close connections that are not needed, or \
          raise the limit on open files (ulimit -Hn, or LimitNOFILE= of the unit)\n";
-    let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, refusal);
-    close_after(&mut answer);
-    answer
+    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, refusal);
+    close_after(&mut response);
+    response
 }
 
 /// Ends the connection when this is answered, so that its place is another one's.
-pub(crate) fn close_after(answer: &mut Response<Body>) {
-    answer
+pub(crate) fn close_after(response: &mut Response<Body>) {
+    response
         .headers_mut()
         .insert(CONNECTION, HeaderValue::from_static("close"));
 }
@@ -61,8 +61,8 @@ struct Inner {
 
 impl HttpService {
     /// All of it; calls of the gateway go to `grpc`.
-    pub fn new(ctx: Arc<Context>, intake: Room, grpc: GrpcStack) -> HttpService {
-        let gateway = Some(Gateway::new(grpc, intake, &ctx));
+    pub fn new(ctx: Arc<Context>, request_budget: MemoryBudget, grpc: GrpcStack) -> HttpService {
+        let gateway = Some(Gateway::new(grpc, request_budget, &ctx));
         HttpService(Arc::new(Inner { ctx, gateway }))
     }
 
@@ -72,7 +72,7 @@ impl HttpService {
     }
 
     /// Answers one request. Never fails: what goes wrong is in the answer.
-    pub async fn answer<B>(&self, request: Request<B>) -> Response<Body>
+    pub async fn respond<B>(&self, request: Request<B>) -> Response<Body>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<StdError>,
@@ -82,14 +82,14 @@ impl HttpService {
         if let Some(refusal) = access::refuse_host(&head, &config.host_whitelist) {
             return refusal;
         }
-        let mut answer = if head.method == Method::OPTIONS {
+        let mut response = if head.method == Method::OPTIONS {
             response::empty(StatusCode::OK)
         } else {
             access::rename_old_path(&mut head);
             self.0.route(&head, Body::new(body)).await
         };
-        access::allow_origin(&head, &config.cors, answer.headers_mut());
-        answer
+        access::allow_origin(&head, &config.cors, response.headers_mut());
+        response
     }
 }
 
@@ -97,7 +97,7 @@ impl Inner {
     async fn route(&self, head: &request::Parts, body: Body) -> Response<Body> {
         let path = head.uri.path();
         if let Some(gateway) = self.gateway.as_ref().filter(|_| path.starts_with("/v3/")) {
-            return gateway.answer(head, body).await;
+            return gateway.respond(head, body).await;
         }
         let is_get = head.method == Method::GET;
         match path {
@@ -111,7 +111,7 @@ impl Inner {
                 Some(_) if !is_get => not_get(),
                 Some(probe) => {
                     probe
-                        .answer(&self.ctx, head.uri.query().unwrap_or_default())
+                        .respond(&self.ctx, head.uri.query().unwrap_or_default())
                         .await
                 }
                 None => text(StatusCode::NOT_FOUND, "404 page not found\n"),
@@ -140,7 +140,7 @@ where
             return std::future::ready(Ok(unimplemented)).boxed();
         }
         let service = self.clone();
-        async move { Ok(service.answer(request).await) }.boxed()
+        async move { Ok(service.respond(request).await) }.boxed()
     }
 }
 

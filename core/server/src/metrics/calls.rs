@@ -9,13 +9,13 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use cfgstore_replica::Histogram;
-use prost_reflect::DescriptorPool;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use super::body::{Received, Sent};
+use crate::rpc;
 
 /// Upper bounds of the buckets of how long calls take, in seconds: Prometheus' usual ones, and shorter ones.
 const BOUNDS_SECS: [f64; 15] = [
@@ -78,27 +78,19 @@ struct Durations {
 
 impl Calls {
     pub fn new() -> Calls {
-        let pool = DescriptorPool::decode(cfgstore_proto::FILE_DESCRIPTOR_SET)
-            .expect("the build wrote the descriptors");
-        let mut methods: Vec<Counts> = pool
-            .services()
-            // Members' own words: no client asks for them here.
-            .filter(|service| !service.full_name().starts_with("cfgstore.peer."))
-            .flat_map(|service| service.methods().collect::<Vec<_>>())
-            .map(|method| {
-                let service = method.parent_service().full_name().to_owned();
-                Counts {
-                    path: format!("/{service}/{}", method.name()),
-                    service_end: service.len() + 1,
-                    client_streams: method.is_client_streaming(),
-                    server_streams: method.is_server_streaming(),
-                    started: AtomicU64::default(),
-                    handled: Default::default(),
-                    received: AtomicU64::default(),
-                    sent: AtomicU64::default(),
-                    succeeded: Durations::default(),
-                    failed: Durations::default(),
-                }
+        let mut methods: Vec<Counts> = rpc::client_methods()
+            .into_iter()
+            .map(|(path, method)| Counts {
+                path,
+                service_end: method.parent_service().full_name().len() + 1,
+                client_streams: method.is_client_streaming(),
+                server_streams: method.is_server_streaming(),
+                started: AtomicU64::default(),
+                handled: Default::default(),
+                received: AtomicU64::default(),
+                sent: AtomicU64::default(),
+                succeeded: Durations::default(),
+                failed: Durations::default(),
             })
             .collect();
         methods.sort_by(|a, b| a.path.cmp(&b.path));

@@ -48,7 +48,7 @@ impl Page {
     }
 
     /// A gauge that is 1: what it says is in its label.
-    pub fn fact(&mut self, name: &str, help: &str, label: &str, value: &str) {
+    pub fn info(&mut self, name: &str, help: &str, label: &str, value: &str) {
         self.family(name, "gauge", help);
         self.sample(name, &[(label, value)], 1);
     }

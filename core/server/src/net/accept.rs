@@ -23,7 +23,7 @@ use crate::http::{self, HttpService};
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
 use crate::net::listen::Acceptor;
-use crate::net::slots::Places;
+use crate::net::slots::ConnectionSlots;
 
 /// How long a client may take to show what it speaks, and then for the head of each request. A connection that is kept
 /// open between requests ends after that time too.
@@ -42,64 +42,64 @@ pub(crate) const ARRIVALS: usize = 64;
 
 /// What is done with the connections of one listening socket.
 #[derive(Clone)]
-pub(crate) struct Door {
+pub(crate) struct ListenerServices {
     /// Who takes HTTP/2; such connections are closed when `None`.
     pub http2: Option<mpsc::Sender<Result<Connection, Infallible>>>,
     /// Who answers HTTP/1; such connections are closed when `None`.
     pub http1: Option<HttpService>,
     /// Bounds how many connections are open at once, on all sockets that share it.
-    pub places: Arc<Places>,
+    pub slots: Arc<ConnectionSlots>,
     pub ctx: Arc<Context>,
 }
 
 /// Serves until the server stops, and then until the last request over HTTP/1 is answered.
-pub(crate) async fn serve(acceptor: Acceptor, door: Door) {
+pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     let mut open = JoinSet::new();
-    let mut stopped = pin!(door.ctx.stop.stopped());
+    let mut stopped = pin!(services.ctx.stop.stopped());
     loop {
         tokio::select! {
             () = &mut stopped => break,
-            connection = acceptor.accept(&door.places) => {
-                open.spawn(welcome(connection, door.clone()));
+            connection = acceptor.accept(&services.slots) => {
+                open.spawn(dispatch(connection, services.clone()));
             }
             Some(_) = open.join_next(), if !open.is_empty() => {}
         }
     }
-    drop((acceptor, door));
+    drop((acceptor, services));
     while open.join_next().await.is_some() {}
 }
 
-async fn welcome(mut connection: Connection, door: Door) {
-    let place = connection.place().clone();
-    let head_timeout = if place.is_reserve() {
+async fn dispatch(mut connection: Connection, services: ListenerServices) {
+    let slot = connection.slot().clone();
+    let head_timeout = if slot.is_reserve() {
         HEAD_TIMEOUT_IN_RESERVE
     } else {
         HEAD_TIMEOUT
     };
-    let shown = async {
+    let detected = async {
         let protocol = tokio::time::timeout(head_timeout, connection.protocol()).await;
         // Too late, broken or closed: there is nobody to tell.
         let protocol = protocol.ok()?.ok()??;
         // Over HTTP/1, each request says whether it needs a place.
-        if protocol == Protocol::Http2 && !place.become_clients().await {
+        if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
             refuse_http2(&mut connection).await;
             return None;
         }
         Some(protocol)
     };
     let protocol = tokio::select! {
-        protocol = shown => protocol,
-        () = door.ctx.stop.stopped() => return,
+        protocol = detected => protocol,
+        () = services.ctx.stop.stopped() => return,
     };
     let Some(protocol) = protocol else { return };
-    match (protocol, door.http2, door.http1) {
+    match (protocol, services.http2, services.http1) {
         // Nobody takes it when the server stops.
         (Protocol::Http2, Some(grpc), _) => {
-            let connection = connection.gather(door.ctx.metrics.traffic.clone());
+            let connection = connection.batch_writes(services.ctx.metrics.traffic.clone());
             drop(grpc.send(Ok(connection)).await);
         }
         (Protocol::Http1, _, Some(service)) => {
-            serve_http1(connection, service, head_timeout, &door.ctx).await;
+            serve_http1(connection, service, head_timeout, &services.ctx).await;
         }
         (Protocol::Http2, None, _) | (Protocol::Http1, _, None) => {
             tracing::debug!(?protocol, "a client speaks what this socket does not serve");
@@ -125,30 +125,30 @@ async fn serve_http1(
     head_timeout: Duration,
     ctx: &Arc<Context>,
 ) {
-    let connection = connection.with_patience(ctx.config.unread_answer_timeout);
-    let (place, server) = (connection.place().clone(), ctx.clone());
+    let connection = connection.with_write_timeout(ctx.config.unread_answer_timeout);
+    let (slot, server) = (connection.slot().clone(), ctx.clone());
     let peer = connection.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
-        let (service, place, server) = (service.clone(), place.clone(), server.clone());
+        let (service, slot, server) = (service.clone(), slot.clone(), server.clone());
         async move {
-            let came_to_reserve = place.is_reserve();
+            let came_to_reserve = slot.is_reserve();
             if !http::is_monitoring(request.uri().path()) {
-                let has_place = tokio::select! {
+                let has_slot = tokio::select! {
                     biased;
-                    has_place = place.become_clients() => has_place,
+                    has_slot = slot.wait_for_client_slot() => has_slot,
                     () = server.stop.stopped() => false,
                 };
-                if !has_place {
+                if !has_slot {
                     return Ok(http::too_many_connections());
                 }
             }
-            let mut answer = service.answer(request).await;
-            if came_to_reserve && !place.is_reserve() {
+            let mut response = service.respond(request).await;
+            if came_to_reserve && !slot.is_reserve() {
                 // The next connection has the time between requests that clients have.
-                http::close_after(&mut answer);
+                http::close_after(&mut response);
             }
-            Ok::<_, Infallible>(answer)
+            Ok::<_, Infallible>(response)
         }
     });
     let serving = http1::Builder::new()

@@ -10,7 +10,7 @@ use crate::errors;
 
 /// The room that there is. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Room(Arc<Account>);
+pub(crate) struct MemoryBudget(Arc<Account>);
 
 #[derive(Debug)]
 struct Account {
@@ -25,14 +25,14 @@ pub(crate) struct ConnectionBytes(AtomicUsize);
 /// What one call takes of the room, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Share {
-    room: Room,
+    budget: MemoryBudget,
     connection: Arc<ConnectionBytes>,
     bytes: AtomicUsize,
 }
 
-impl Room {
-    pub fn new(limit: usize) -> Room {
-        Room(Arc::new(Account {
+impl MemoryBudget {
+    pub fn new(limit: usize) -> MemoryBudget {
+        MemoryBudget(Arc::new(Account {
             taken: AtomicUsize::new(0),
             limit,
         }))
@@ -46,7 +46,7 @@ impl Room {
     /// For a call that takes nothing yet.
     pub fn share(&self, connection: Arc<ConnectionBytes>) -> Arc<Share> {
         Arc::new(Share {
-            room: self.clone(),
+            budget: self.clone(),
             connection,
             bytes: AtomicUsize::new(0),
         })
@@ -60,7 +60,7 @@ impl Share {
     /// ResourceExhausted if there is no room for them. They count all the same, until this is dropped.
     pub fn hold(&self, bytes: usize) -> Result<(), Status> {
         let before = self.bytes.swap(bytes, Relaxed);
-        let Account { taken, limit } = &*self.room.0;
+        let Account { taken, limit } = &*self.budget.0;
         if bytes <= before {
             taken.fetch_sub(before - bytes, Relaxed);
             self.connection.0.fetch_sub(before - bytes, Relaxed);
@@ -69,7 +69,7 @@ impl Share {
         let more = bytes - before;
         let of_all = taken.fetch_add(more, Relaxed) + more;
         let of_connection = self.connection.0.fetch_add(more, Relaxed) + more;
-        if of_all > *limit || of_connection > self.room.half() {
+        if of_all > *limit || of_connection > self.budget.half() {
             return Err(errors::too_many_requests());
         }
         Ok(())
@@ -93,15 +93,15 @@ mod tests {
 
     #[test]
     fn one_connection_leaves_half_to_the_others() {
-        let room = Room::new(20);
+        let budget = MemoryBudget::new(20);
         let connection = Arc::<ConnectionBytes>::default();
-        let shares = [(); 2].map(|()| room.share(connection.clone()));
+        let shares = [(); 2].map(|()| budget.share(connection.clone()));
         shares[0].hold(10).unwrap();
         assert!(shares[1].hold(1).is_err());
-        room.share(Arc::default()).hold(9).unwrap();
+        budget.share(Arc::default()).hold(9).unwrap();
         shares[0].hold(9).unwrap();
         drop(shares);
         assert_eq!(connection.0.load(Relaxed), 0);
-        assert_eq!(room.0.taken.load(Relaxed), 0);
+        assert_eq!(budget.0.taken.load(Relaxed), 0);
     }
 }

@@ -17,7 +17,7 @@ use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
 use crate::net::local_stream::{LocalReading, LocalStream};
 use crate::net::outgoing::Outgoing;
-use crate::net::slots::Place;
+use crate::net::slots::Slot;
 
 /// Bytes read at once while the filter is at work.
 const FILTERED_READ_BYTES: usize = 4_096;
@@ -34,9 +34,9 @@ pub(crate) struct Connection {
     traffic: Option<Arc<Traffic>>,
     peer: Peer,
     /// Ends it when its client takes nothing of what is sent; `None` where many answers share it.
-    patience: Option<Patience>,
+    write_timeout: Option<WriteTimeout>,
     /// Its place among the connections that may be open at once.
-    place: Arc<Place>,
+    slot: Arc<Slot>,
 }
 
 #[derive(Debug)]
@@ -50,13 +50,13 @@ enum Socket {
 
 /// How long nothing may be taken of what is sent.
 #[derive(Debug)]
-struct Patience {
+struct WriteTimeout {
     limit: Duration,
     /// Runs while the client takes nothing.
     running: Option<Pin<Box<Sleep>>>,
 }
 
-impl Patience {
+impl WriteTimeout {
     /// What became of a write, or an error when too many in a row could not be made.
     fn bound(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if written.is_ready() {
@@ -82,35 +82,35 @@ struct Filtered {
 }
 
 impl Connection {
-    pub fn tcp(stream: TcpStream, place: Place) -> Connection {
+    pub fn tcp(stream: TcpStream, slot: Slot) -> Connection {
         let address = stream.peer_addr().ok().map(|address| address.to_string().into());
-        Connection::new(Socket::Tcp(stream), address, place)
+        Connection::new(Socket::Tcp(stream), address, slot)
     }
 
-    pub fn unix(stream: LocalStream, place: Place) -> Connection {
+    pub fn unix(stream: LocalStream, slot: Slot) -> Connection {
         let user = stream.peer_user.map(|id| format!("unix:uid={id}").into());
-        Connection::new(Socket::Unix(stream), user, place)
+        Connection::new(Socket::Unix(stream), user, slot)
     }
 
-    fn new(socket: Socket, address: Option<Arc<str>>, place: Place) -> Connection {
+    fn new(socket: Socket, address: Option<Arc<str>>, slot: Slot) -> Connection {
         Connection {
             socket,
             filter: Some(Box::default()),
             outgoing: None,
             traffic: None,
-            patience: None,
+            write_timeout: None,
             peer: Peer {
                 address,
                 waiting: Arc::default(),
                 requests: Arc::default(),
                 answers: Arc::default(),
             },
-            place: Arc::new(place),
+            slot: Arc::new(slot),
         }
     }
 
     /// Counts bytes from here on, and gathers what is sent: for a client that has many answers ready at a time.
-    pub fn gather(mut self, traffic: Arc<Traffic>) -> Connection {
+    pub fn batch_writes(mut self, traffic: Arc<Traffic>) -> Connection {
         let (socket, outgoing) = match self.socket {
             Socket::Tcp(stream) => {
                 let (reading, writing) = stream.into_split();
@@ -135,15 +135,15 @@ impl Connection {
 
     /// Ends it with an error when its client takes nothing of what is sent for so long. For HTTP/1, where nothing else would end an
     /// answer.
-    pub fn with_patience(self, limit: Duration) -> Connection {
+    pub fn with_write_timeout(self, limit: Duration) -> Connection {
         Connection {
-            patience: Some(Patience { limit, running: None }),
+            write_timeout: Some(WriteTimeout { limit, running: None }),
             ..self
         }
     }
 
-    pub fn place(&self) -> &Arc<Place> {
-        &self.place
+    pub fn slot(&self) -> &Arc<Slot> {
+        &self.slot
     }
 
     fn count_sent(&self, written: &Poll<io::Result<usize>>) {
@@ -190,7 +190,7 @@ impl Filtered {
     }
 
     /// Moves what has passed into `buf`; `false` if there was nothing.
-    fn give(&mut self, buf: &mut ReadBuf<'_>) -> bool {
+    fn copy_to(&mut self, buf: &mut ReadBuf<'_>) -> bool {
         let rest = &self.passed[self.taken..];
         let count = rest.len().min(buf.remaining());
         buf.put_slice(&rest[..count]);
@@ -227,7 +227,7 @@ impl Socket {
     }
 }
 
-fn gone<T>() -> Poll<io::Result<T>> {
+fn broken_pipe<T>() -> Poll<io::Result<T>> {
     Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()))
 }
 
@@ -250,7 +250,7 @@ impl Connection {
         let Some(filtered) = &mut self.filter else {
             return self.socket.poll_read(cx, buf);
         };
-        while !filtered.give(buf) && buf.remaining() > 0 {
+        while !filtered.copy_to(buf) && buf.remaining() > 0 {
             if !ready!(filtered.read_more(&mut self.socket, cx))? {
                 return Poll::Ready(Ok(()));
             }
@@ -276,11 +276,11 @@ impl AsyncWrite for Connection {
         let written = match (&mut this.outgoing, this.socket.writing()) {
             (Some(outgoing), _) => outgoing.poll_write(cx, bufs),
             (None, Some(socket)) => Pin::new(socket).poll_write_vectored(cx, bufs),
-            (None, None) => gone(),
+            (None, None) => broken_pipe(),
         };
         this.count_sent(&written);
-        match &mut this.patience {
-            Some(patience) => patience.bound(cx, written),
+        match &mut this.write_timeout {
+            Some(write_timeout) => write_timeout.bound(cx, written),
             None => written,
         }
     }
@@ -294,7 +294,7 @@ impl AsyncWrite for Connection {
         match (&mut this.outgoing, this.socket.writing()) {
             (Some(outgoing), _) => outgoing.poll_flush(),
             (None, Some(socket)) => Pin::new(socket).poll_flush(cx),
-            (None, None) => gone(),
+            (None, None) => broken_pipe(),
         }
     }
 
@@ -303,7 +303,7 @@ impl AsyncWrite for Connection {
         match (&mut this.outgoing, this.socket.writing()) {
             (Some(outgoing), _) => outgoing.poll_shutdown(cx),
             (None, Some(socket)) => Pin::new(socket).poll_shutdown(cx),
-            (None, None) => gone(),
+            (None, None) => broken_pipe(),
         }
     }
 }

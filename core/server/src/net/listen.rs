@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use crate::config::ListenAddress;
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
-use crate::net::slots::Places;
+use crate::net::slots::ConnectionSlots;
 use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
 
 /// Whoever may use the socket may change the configuration: the owner and the group.
@@ -23,7 +23,7 @@ const MONITORING_SOCKET_MODE: u32 = 0o666;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A client on TCP that sends nothing for so long is looked after, by so many questions to its host.
-const SILENCE: Duration = Duration::from_secs(30);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 const PROBES: u32 = 4;
 
@@ -71,7 +71,7 @@ impl Listener {
     }
 
     /// Lets every user of the host connect to a unix socket. For addresses that serve nothing but metrics and health.
-    pub fn open_to_everybody(&self) -> Result<(), StartError> {
+    pub fn allow_all_users(&self) -> Result<(), StartError> {
         let Listener::Unix(socket) = self else {
             return Ok(());
         };
@@ -192,14 +192,14 @@ pub(crate) enum Acceptor {
 
 impl Acceptor {
     /// Waits for the next connection, and before that for a place for it. A failed accept is logged and tried again.
-    pub async fn accept(&self, places: &Arc<Places>) -> Connection {
-        let place = places.next().await;
+    pub async fn accept(&self, slots: &Arc<ConnectionSlots>) -> Connection {
+        let slot = slots.next().await;
         let connection = match self {
             Acceptor::Tcp(listener) => loop {
                 let stream = retry(|| listener.accept()).await;
                 // A failure says that the client is gone already.
                 if prepare(&stream).is_ok() {
-                    break Connection::tcp(stream, place);
+                    break Connection::tcp(stream, slot);
                 }
             },
             Acceptor::Unix(listener) => {
@@ -208,11 +208,11 @@ impl Acceptor {
                     LocalStream::new(stream).map(|stream| (stream, address))
                 })
                 .await;
-                Connection::unix(stream, place)
+                Connection::unix(stream, slot)
             }
         };
         // A client may have left since.
-        connection.place().improve();
+        connection.slot().try_upgrade();
         connection
     }
 }
@@ -222,7 +222,7 @@ impl Acceptor {
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, SILENCE)?;
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
     Ok(sockopt::set_tcp_keepcnt(stream, PROBES)?)
 }
@@ -293,7 +293,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("m");
         let mut listener = Listener::bind(&ListenAddress::Unix(path.clone())).await.unwrap();
-        listener.open_to_everybody().unwrap();
+        listener.allow_all_users().unwrap();
         listener.publish().unwrap();
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, MONITORING_SOCKET_MODE);
@@ -306,7 +306,7 @@ mod tests {
         let (stream, _) = listener.accept().await.unwrap();
         prepare(&stream).unwrap();
         assert!(sockopt::socket_keepalive(&stream).unwrap());
-        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), SILENCE);
+        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), KEEPALIVE_IDLE);
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ pub(crate) struct LocalReading(AsyncFd<Arc<OwnedFd>>);
 pub(crate) struct LocalWriting {
     socket: Arc<OwnedFd>,
     /// Another descriptor of the socket, while a write waits for room.
-    room: Option<AsyncFd<Arc<OwnedFd>>>,
+    writable: Option<AsyncFd<Arc<OwnedFd>>>,
 }
 
 impl LocalStream {
@@ -45,7 +45,10 @@ impl LocalStream {
         let socket = Arc::new(OwnedFd::from(stream.into_std()?));
         Ok(LocalStream {
             reading: LocalReading(sys::registered(socket.clone(), Interest::READABLE)?),
-            writing: LocalWriting { socket, room: None },
+            writing: LocalWriting {
+                socket,
+                writable: None,
+            },
             peer_user,
         })
     }
@@ -55,9 +58,9 @@ impl AsyncRead for LocalReading {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         loop {
             let mut ready = ready!(self.0.poll_read_ready(cx))?;
-            let room = buf.initialize_unfilled();
-            let wanted = room.len();
-            match ready.try_io(|socket| Ok(rustix::io::read(socket.get_ref(), &mut *room)?)) {
+            let unfilled = buf.initialize_unfilled();
+            let wanted = unfilled.len();
+            match ready.try_io(|socket| Ok(rustix::io::read(socket.get_ref(), &mut *unfilled)?)) {
                 Ok(read) => {
                     let count = read?;
                     // There is no more than that (epoll(7), question 9); what comes later is reported anew.
@@ -94,20 +97,20 @@ impl AsyncWrite for LocalWriting {
                 Err(Errno::AGAIN) => {}
                 Err(Errno::INTR) => continue,
                 sent => {
-                    this.room = None;
+                    this.writable = None;
                     return Poll::Ready(Ok(sent?));
                 }
             }
-            let room = match &mut this.room {
-                Some(room) => {
+            let writable = match &mut this.writable {
+                Some(writable) => {
                     // Reported since it was last looked for, or else this waits.
-                    ready!(room.poll_write_ready(cx))?.clear_ready();
+                    ready!(writable.poll_write_ready(cx))?.clear_ready();
                     continue;
                 }
                 none => none,
             };
             let second = Arc::new(this.socket.try_clone()?);
-            *room = Some(sys::registered(second, Interest::WRITABLE)?);
+            *writable = Some(sys::registered(second, Interest::WRITABLE)?);
         }
     }
 
@@ -190,7 +193,7 @@ mod tests {
         let expected = sent.clone();
         let writes = tokio::spawn(async move {
             writing.write_all(&sent).await.unwrap();
-            assert!(writing.room.is_none(), "nothing waits for room any more");
+            assert!(writing.writable.is_none(), "nothing waits for room any more");
             writing.shutdown().await.unwrap();
         });
         let mut read = vec![0; BYTES];

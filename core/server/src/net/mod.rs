@@ -16,6 +16,7 @@ pub(crate) mod budget;
 pub(crate) mod caller;
 pub(crate) mod connection;
 pub(crate) mod framing;
+pub(crate) mod interruptible;
 pub(crate) mod listen;
 mod local_stream;
 pub(crate) mod open_files;

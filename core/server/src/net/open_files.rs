@@ -4,31 +4,31 @@ use std::sync::OnceLock;
 
 use tokio::process::Command;
 
-use crate::net::slots::MAX_BEYOND;
+use crate::net::slots::MAX_EXTRA_CONNECTIONS;
 use crate::sys;
 
 /// Open files that are no connections of clients, at most: those of the log, the snapshots, the checkpoint and the mirror, and
 /// connections with other members. A member that can't open these can't go on, so clients never get them.
 const RESERVE: u64 = 256;
 /// Fewer connections than this are worth a warning.
-const FEW: usize = 1_000;
+const WARN_BELOW_CONNECTIONS: usize = 1_000;
 
 /// The soft limit that this process was started with, once it was raised.
-static BEFORE: OnceLock<u64> = OnceLock::new();
+static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
 
 /// Raises the soft limit on open files to the hard one, as the usual soft limit of 1,024 is for programs that use `select`. For
 /// programs that are a server: whoever embeds one decides for their own process.
 pub fn raise_open_files_limit() {
     match sys::raise_max_open_files() {
         // The first call knows the limit from before.
-        Ok(before) => drop(BEFORE.set(before)),
+        Ok(before) => drop(ORIGINAL_LIMIT.set(before)),
         Err(error) => tracing::warn!(%error, "the limit on open files can't be raised to the hard limit"),
     }
 }
 
 /// Gives a child process the soft limit that this one was started with.
 pub(crate) fn restore_limit(command: &mut Command) {
-    if let Some(before) = BEFORE.get() {
+    if let Some(before) = ORIGINAL_LIMIT.get() {
         sys::limit_open_files_of(command, *before);
     }
 }
@@ -38,7 +38,7 @@ pub(crate) fn restore_limit(command: &mut Command) {
 pub(crate) fn max_connections(allowed: usize) -> usize {
     let limit = sys::max_open_files();
     let connections = within(allowed, limit);
-    if connections < allowed.min(FEW) {
+    if connections < allowed.min(WARN_BELOW_CONNECTIONS) {
         tracing::warn!(
             connections,
             open_files_limit = limit,
@@ -49,7 +49,7 @@ pub(crate) fn max_connections(allowed: usize) -> usize {
 }
 
 fn within(allowed: usize, limit: u64) -> usize {
-    let reserve = RESERVE + 2 * MAX_BEYOND as u64;
+    let reserve = RESERVE + 2 * MAX_EXTRA_CONNECTIONS as u64;
     let for_clients = limit - reserve.min(limit / 2);
     let each = usize::try_from(for_clients / 2).unwrap_or(usize::MAX);
     allowed.min(each.max(1))

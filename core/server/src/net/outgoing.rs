@@ -7,7 +7,7 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
 
 use cfgstore_common::IgnorePoison;
@@ -64,13 +64,13 @@ impl Outgoing {
 
     /// Takes what there is room for.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock().ignore_poison();
         state.check()?;
         if state.stage != Stage::Open {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let mut room = MAX_WAITING_BYTES - state.waiting();
-        if room == 0 {
+        let mut capacity = MAX_WAITING_BYTES - state.waiting();
+        if capacity == 0 {
             state.connection = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -79,27 +79,27 @@ impl Outgoing {
             let written = std::mem::take(&mut state.written);
             state.waiting.drain(..written);
         }
-        let before = room;
+        let before = capacity;
         for buf in bufs {
-            let count = buf.len().min(room);
+            let count = buf.len().min(capacity);
             state.waiting.extend_from_slice(&buf[..count]);
-            room -= count;
+            capacity -= count;
         }
         // If there were bytes before, it has been woken, or waits for the socket.
         if before == MAX_WAITING_BYTES {
             state.wake_writer();
         }
-        Poll::Ready(Ok(before - room))
+        Poll::Ready(Ok(before - capacity))
     }
 
     /// Succeeds at once: what waits is on its way.
     pub fn poll_flush(&mut self) -> Poll<io::Result<()>> {
-        Poll::Ready(lock(&self.0).check())
+        Poll::Ready(self.0.lock().ignore_poison().check())
     }
 
     /// Waits until everything is written and the socket shut down.
     pub fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock().ignore_poison();
         if state.stage == Stage::Ended {
             return Poll::Ready(state.check());
         }
@@ -112,7 +112,7 @@ impl Outgoing {
 
 impl Drop for Outgoing {
     fn drop(&mut self) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock().ignore_poison();
         if state.stage != Stage::Ended {
             state.stage = Stage::Dropped;
             state.wake_writer();
@@ -166,7 +166,7 @@ impl State {
 
 async fn write(state: Arc<Mutex<State>>, mut socket: impl AsyncWrite + Unpin) {
     let result = poll_fn(|cx| {
-        let mut state = lock(&state);
+        let mut state = state.lock().ignore_poison();
         let written = state.poll_write_all(cx, &mut socket)?;
         // While it waits for the socket too: the connection may be dropped meanwhile.
         state.writer = Some(cx.waker().clone());
@@ -177,14 +177,10 @@ async fn write(state: Arc<Mutex<State>>, mut socket: impl AsyncWrite + Unpin) {
         }
     })
     .await;
-    let mut state = lock(&state);
+    let mut state = state.lock().ignore_poison();
     state.failed = result.err().map(|error: io::Error| error.kind());
     state.stage = Stage::Ended;
     state.wake_connection();
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().ignore_poison()
 }
 
 #[cfg(test)]
@@ -228,7 +224,7 @@ mod tests {
         tokio::spawn(writer);
         assert!(fits(&mut outgoing, &vec![7; MAX_WAITING_BYTES]));
         assert!(!fits(&mut outgoing, b"x"));
-        assert!(lock(&outgoing.0).waiting.capacity() <= 2 * MAX_WAITING_BYTES);
+        assert!(outgoing.0.lock().ignore_poison().waiting.capacity() <= 2 * MAX_WAITING_BYTES);
         // It goes on when the peer reads, and nothing is lost or doubled.
         let more = vec![8; 10 * MAX_WAITING_BYTES];
         let (written, read) = tokio::join!(write_all(&mut outgoing, &more), async {
@@ -239,7 +235,7 @@ mod tests {
         written.unwrap();
         assert!(read[..MAX_WAITING_BYTES].iter().all(|byte| *byte == 7));
         assert!(read[MAX_WAITING_BYTES..].iter().all(|byte| *byte == 8));
-        assert!(lock(&outgoing.0).waiting.capacity() <= 3 * MAX_WAITING_BYTES);
+        assert!(outgoing.0.lock().ignore_poison().waiting.capacity() <= 3 * MAX_WAITING_BYTES);
     }
 
     #[tokio::test]

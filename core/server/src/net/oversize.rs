@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 /// How tonic begins its refusal; the sizes follow.
-const TONIC_WORDS: &str = "Error, decoded message length too large: found ";
+const TONIC_ERROR_PREFIX: &str = "Error, decoded message length too large: found ";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OversizeLayer;
@@ -68,7 +68,7 @@ fn reword<B>(mut response: Response<B>) -> Response<B> {
 }
 
 fn sizes(message: &str) -> Option<(u64, u64)> {
-    let rest = message.strip_prefix(TONIC_WORDS)?;
+    let rest = message.strip_prefix(TONIC_ERROR_PREFIX)?;
     let (found, rest) = rest.split_once(' ')?;
     let limit = rest.split(' ').find_map(|word| word.parse().ok())?;
     Some((found.parse().ok()?, limit))

@@ -139,7 +139,7 @@ mod tests {
     use http_body_util::{BodyExt, Full};
 
     use super::*;
-    use crate::net::budget::Room;
+    use crate::net::budget::MemoryBudget;
 
     fn code(error: &StdError) -> tonic::Code {
         error.downcast_ref::<Status>().unwrap().code()
@@ -147,9 +147,9 @@ mod tests {
 
     #[tokio::test]
     async fn requests_have_room_again_when_others_are_answered() {
-        let room = Room::new(20);
+        let budget = MemoryBudget::new(20);
         let read = |bytes: usize| {
-            let share = room.share(Arc::default());
+            let share = budget.share(Arc::default());
             let body = Counted::new(Full::new(Bytes::from(vec![0; bytes])), share.clone());
             async move { (body.collect().await, share) }
         };
@@ -167,10 +167,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn messages_of_a_stream_count_while_they_arrive_and_must_arrive() {
         const TIMEOUT: Duration = Duration::from_secs(7);
-        let room = Room::new(20);
+        let budget = MemoryBudget::new(20);
         let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
         let frames = tokio_stream::wrappers::UnboundedReceiverStream::new(receiver);
-        let share = room.share(Arc::default());
+        let share = budget.share(Arc::default());
         let body = http_body_util::StreamBody::new(frames);
         let mut body = Counted::message_by_message(body, share.clone(), TIMEOUT);
         let message = [0, 0, 0, 0, 4, b'a', b'b', b'c', b'd'];

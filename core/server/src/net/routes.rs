@@ -12,16 +12,16 @@ use tonic::service::Routes;
 use tower::Layer;
 
 use crate::context::Context;
-use crate::host::member_source::Mirror;
+use crate::host::mirror::Mirror;
 use crate::http::HttpService;
 use crate::metrics::CallMetricsLayer;
-use crate::net::accept::{ARRIVALS, Door, serve};
-use crate::net::budget::Room;
+use crate::net::accept::{ARRIVALS, ListenerServices, serve};
+use crate::net::budget::MemoryBudget;
 use crate::net::connection::Connection;
 use crate::net::listen::{Acceptor, Listener, UnixSocket};
 use crate::net::open_files;
 use crate::net::oversize::OversizeLayer;
-use crate::net::slots::Places;
+use crate::net::slots::ConnectionSlots;
 use crate::service;
 
 /// Connections at once to the addresses for metrics and health.
@@ -59,33 +59,36 @@ impl Serving {
     pub fn start(ctx: &Arc<Context>, listeners: Listeners, mirror: &Mirror) -> Serving {
         let mut serving = Serving::default();
         let max_connections = open_files::max_connections(ctx.config.max_connections);
-        let (tcp_places, unix_places) = (Places::new(max_connections), Places::new(max_connections));
-        let monitoring_places = Places::without_reserve(MAX_MONITORS);
+        let (tcp_slots, unix_slots) = (
+            ConnectionSlots::new(max_connections),
+            ConnectionSlots::new(max_connections),
+        );
+        let monitoring_slots = ConnectionSlots::without_reserve(MAX_MONITORS);
         // The kernel tells when the other end of a unix socket is gone. To ping there would only lose clients that have
         // no thread to answer between calls: PHP workers, with the locks they hold.
-        let tcp = serving.answering(ctx, mirror, false, Some(ctx.config.grpc_keepalive_interval));
-        let unix = serving.answering(ctx, mirror, true, None);
+        let tcp = serving.handlers(ctx, mirror, false, Some(ctx.config.grpc_keepalive_interval));
+        let unix = serving.handlers(ctx, mirror, true, None);
         let split = !listeners.http.is_empty();
         let mut open = |listeners: Vec<Listener>, http2: bool, http1: bool, monitoring: bool| {
             for listener in listeners {
                 let (acceptor, socket) = listener.into_acceptor();
                 serving.sockets.extend(socket);
-                let (answering, places) = match acceptor {
-                    Acceptor::Tcp(_) => (&tcp, &tcp_places),
-                    Acceptor::Unix(_) => (&unix, &unix_places),
+                let (handlers, slots) = match acceptor {
+                    Acceptor::Tcp(_) => (&tcp, &tcp_slots),
+                    Acceptor::Unix(_) => (&unix, &unix_slots),
                 };
-                let places = if monitoring { &monitoring_places } else { places };
+                let slots = if monitoring { &monitoring_slots } else { slots };
                 let http = match monitoring {
                     true => HttpService::for_monitoring(ctx.clone()),
-                    false => answering.http.clone(),
+                    false => handlers.http.clone(),
                 };
-                let door = Door {
-                    http2: http2.then(|| answering.grpc.clone()),
+                let services = ListenerServices {
+                    http2: http2.then(|| handlers.grpc.clone()),
                     http1: http1.then_some(http),
-                    places: places.clone(),
+                    slots: slots.clone(),
                     ctx: ctx.clone(),
                 };
-                serving.tasks.spawn(serve(acceptor, door));
+                serving.tasks.spawn(serve(acceptor, services));
             }
         };
         open(listeners.clients, true, !split, false);
@@ -95,20 +98,20 @@ impl Serving {
     }
 
     /// Starts a server of gRPC for this host's clients (`local`) or for others.
-    fn answering(
+    fn handlers(
         &mut self,
         ctx: &Arc<Context>,
         mirror: &Mirror,
         local: bool,
         ping_interval: Option<Duration>,
-    ) -> Answering {
+    ) -> Handlers {
         // Not shared with the other kind: who fills one leaves the other alone.
-        let intake = Room::new(ctx.config.max_pending_bytes());
-        let routes = service::routes(ctx, &intake, mirror, local);
+        let request_budget = MemoryBudget::new(ctx.config.max_pending_bytes());
+        let routes = service::routes(ctx, &request_budget, mirror, local);
         let count = CallMetricsLayer(ctx.metrics.calls.clone());
         let http = HttpService::new(
             ctx.clone(),
-            intake,
+            request_budget,
             count.layer(OversizeLayer.layer(routes.clone())),
         );
         let with_http = Routes::from(routes.into_axum_router().fallback_service(http.clone())).prepare();
@@ -126,7 +129,7 @@ impl Serving {
                 tracing::warn!(%error, "serving ended with an error");
             }
         });
-        Answering { grpc, http }
+        Handlers { grpc, http }
     }
 
     /// Waits until every call has ended.
@@ -145,7 +148,7 @@ impl Serving {
 }
 
 /// Who answers the clients of one kind.
-struct Answering {
+struct Handlers {
     grpc: mpsc::Sender<Result<Connection, Infallible>>,
     http: HttpService,
 }

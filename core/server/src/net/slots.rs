@@ -16,11 +16,11 @@ const MAX_WAITING: usize = 32;
 /// How long one waits. Some clients that wait have long given up, which nobody sees before their requests are read.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Connections of both kinds.
-pub(crate) const MAX_BEYOND: usize = MAX_RESERVE + MAX_WAITING;
+pub(crate) const MAX_EXTRA_CONNECTIONS: usize = MAX_RESERVE + MAX_WAITING;
 
 /// The places of all sockets that share them.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct ConnectionSlots {
     clients: Arc<Semaphore>,
     reserve: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
@@ -28,30 +28,30 @@ pub(crate) struct Places {
 
 /// A connection's place.
 #[derive(Debug)]
-pub(crate) struct Place {
-    places: Arc<Places>,
-    held: Mutex<Held>,
+pub(crate) struct Slot {
+    slots: Arc<ConnectionSlots>,
+    current: Mutex<Permit>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct Permit {
     _permit: OwnedSemaphorePermit,
     is_client: bool,
 }
 
-impl Places {
+impl ConnectionSlots {
     /// So many for clients, and the reserve.
-    pub fn new(clients: usize) -> Arc<Places> {
-        Places::with_reserve(clients, MAX_RESERVE)
+    pub fn new(clients: usize) -> Arc<ConnectionSlots> {
+        ConnectionSlots::with_reserve(clients, MAX_RESERVE)
     }
 
     /// For sockets on which nobody asks for metrics and health, or everybody does.
-    pub fn without_reserve(clients: usize) -> Arc<Places> {
-        Places::with_reserve(clients, 0)
+    pub fn without_reserve(clients: usize) -> Arc<ConnectionSlots> {
+        ConnectionSlots::with_reserve(clients, 0)
     }
 
-    fn with_reserve(clients: usize, reserve: usize) -> Arc<Places> {
-        Arc::new(Places {
+    fn with_reserve(clients: usize, reserve: usize) -> Arc<ConnectionSlots> {
+        Arc::new(ConnectionSlots {
             clients: Arc::new(Semaphore::new(clients)),
             reserve: Arc::new(Semaphore::new(reserve)),
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
@@ -59,15 +59,15 @@ impl Places {
     }
 
     /// Waits for a place for the next connection, in the reserve if clients have taken all others.
-    pub async fn next(self: &Arc<Places>) -> Place {
+    pub async fn next(self: &Arc<ConnectionSlots>) -> Slot {
         let (permit, is_client) = tokio::select! {
             biased;
             permit = self.clients.clone().acquire_owned() => (permit, true),
             permit = self.reserve.clone().acquire_owned() => (permit, false),
         };
-        Place {
-            places: self.clone(),
-            held: Mutex::new(Held {
+        Slot {
+            slots: self.clone(),
+            current: Mutex::new(Permit {
                 _permit: permit.expect("nobody closes the semaphore"),
                 is_client,
             }),
@@ -75,32 +75,32 @@ impl Places {
     }
 }
 
-impl Place {
+impl Slot {
     /// Whether it is none for a client.
     pub fn is_reserve(&self) -> bool {
-        !self.held.lock().ignore_poison().is_client
+        !self.current.lock().ignore_poison().is_client
     }
 
     /// Makes it a client's if one is free.
-    pub fn improve(&self) {
+    pub fn try_upgrade(&self) {
         if self.is_reserve()
-            && let Ok(permit) = self.places.clients.clone().try_acquire_owned()
+            && let Ok(permit) = self.slots.clients.clone().try_acquire_owned()
         {
             self.hold(permit, true);
         }
     }
 
     /// Makes it a client's, and waits for that. `false`: none became free, or so many wait already that this one can't.
-    pub async fn become_clients(&self) -> bool {
+    pub async fn wait_for_client_slot(&self) -> bool {
         if !self.is_reserve() {
             return true;
         }
-        let Ok(waiting) = self.places.waiting.clone().try_acquire_owned() else {
+        let Ok(waiting) = self.slots.waiting.clone().try_acquire_owned() else {
             return false;
         };
         // What it has in the reserve is the next one's.
         self.hold(waiting, false);
-        let free = self.places.clients.clone().acquire_owned();
+        let free = self.slots.clients.clone().acquire_owned();
         let Ok(permit) = tokio::time::timeout(MAX_WAIT, free).await else {
             return false;
         };
@@ -109,11 +109,11 @@ impl Place {
     }
 
     fn hold(&self, permit: OwnedSemaphorePermit, is_client: bool) {
-        let held = Held {
+        let current = Permit {
             _permit: permit,
             is_client,
         };
-        *self.held.lock().ignore_poison() = held;
+        *self.current.lock().ignore_poison() = current;
     }
 }
 
@@ -125,38 +125,38 @@ mod tests {
 
     #[tokio::test]
     async fn who_waits_for_a_place_leaves_the_reserve_to_others() {
-        let places = Places::new(1);
-        let client = places.next().await;
+        let slots = ConnectionSlots::new(1);
+        let client = slots.next().await;
         assert!(!client.is_reserve());
         let mut waiting = Vec::new();
         for _ in 0..MAX_WAITING {
-            let place = places.next().await;
-            let mut wait = Box::pin(async move { (place.become_clients().await, place) });
+            let slot = slots.next().await;
+            let mut wait = Box::pin(async move { (slot.wait_for_client_slot().await, slot) });
             assert!((&mut wait).now_or_never().is_none());
             waiting.push(wait);
         }
-        assert!(!places.next().await.become_clients().await, "too many wait");
+        assert!(!slots.next().await.wait_for_client_slot().await, "too many wait");
         // Nobody who wants anything else keeps these out.
-        let monitors: Vec<Place> = (0..MAX_RESERVE)
-            .map(|_| places.next().now_or_never().expect("the reserve is free"))
+        let monitors: Vec<Slot> = (0..MAX_RESERVE)
+            .map(|_| slots.next().now_or_never().expect("the reserve is free"))
             .collect();
-        assert!(places.next().now_or_never().is_none());
+        assert!(slots.next().now_or_never().is_none());
         drop(client);
-        let (became_clients, first) = waiting.remove(0).await;
-        assert!(became_clients && !first.is_reserve());
+        let (upgraded, first) = waiting.remove(0).await;
+        assert!(upgraded && !first.is_reserve());
         drop((waiting, first));
-        monitors[0].improve();
+        monitors[0].try_upgrade();
         assert!(!monitors[0].is_reserve());
     }
 
     #[tokio::test(start_paused = true)]
     async fn nobody_waits_for_ever() {
-        let places = Places::new(1);
-        let _client = places.next().await;
+        let slots = ConnectionSlots::new(1);
+        let _client = slots.next().await;
         // More than may wait at a time.
         for _ in 0..=MAX_WAITING {
-            let place = places.next().await;
-            assert!(!place.become_clients().await);
+            let slot = slots.next().await;
+            assert!(!slot.wait_for_client_slot().await);
         }
     }
 }

@@ -12,11 +12,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::context::Context;
 use crate::errors;
-use crate::host::hold::{self, Answers, End, HoldStream, Holder};
-use crate::host::member_source::Mirror;
+use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
+use crate::host::mirror::Mirror;
 use crate::net::caller;
 use crate::service::kv::mismatch;
-use crate::service::lock_queue::{self, Place};
+use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::session;
 
 pub(super) struct AgentService {
@@ -30,30 +30,22 @@ pub(super) struct AgentService {
 impl agent_server::Agent for AgentService {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         // Whoever asks here is about to read it.
-        let asked = if self.local {
-            self.mirror.ask().await
+        let opened = if self.local {
+            self.mirror.ensure_open().await
         } else {
             Ok(())
         };
-        let mirror = *self.mirror.progress().borrow();
-        Ok(Response::new(pb::StatusResponse {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            data_dir: self.ctx.config.data_dir.display().to_string(),
-            mirror_dir: self
-                .mirror
-                .folder()
-                .map_or_else(String::new, |folder| folder.display().to_string()),
-            revision: self.ctx.member.state().revision(),
-            mirror_generation: mirror.generation,
-            member_id: self.ctx.member_id,
-            pid: std::process::id(),
-            mirror_revision: mirror.revision,
-            publish_failed: asked.is_err() || mirror.publish_failed,
-            last_error: asked.err().or(mirror.last_error()).unwrap_or_default(),
-        }))
+        let mut status = self.mirror.status(&self.ctx.config.data_dir);
+        status.revision = self.ctx.member.state().revision();
+        status.member_id = self.ctx.member_id;
+        if let Err(error) = opened {
+            status.publish_failed = true;
+            status.last_error = error;
+        }
+        Ok(Response::new(status))
     }
 
-    type HoldStream = Answers;
+    type HoldStream = HoldResponses;
 
     async fn hold(
         &self,
@@ -77,23 +69,23 @@ struct MemberHolder {
 }
 
 impl Holder for MemberHolder {
-    async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> End {
+    async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
         let asked_at = Instant::now();
         let (lease, ttl) = match self.grant(acquire.ttl_ms).await {
             Ok(granted) => granted,
-            Err(status) => return End::Failed(status),
+            Err(status) => return HoldEnd::Failed(status),
         };
         self.lease = Some(lease);
         let renew = || self.ctx.member.lease_keep_alive(lease);
         tokio::select! {
             // First, so that nobody is told that he has a lock whose lease may have ended.
             biased;
-            reason = keep_alive(ttl, asked_at + ttl, renew) => End::Lost(reason),
+            reason = keep_alive(ttl, asked_at + ttl, renew) => HoldEnd::Lost(reason),
             end = self.wait_and_keep(lease, &acquire, stream) => end,
         }
     }
 
-    async fn give_up(self) -> Result<(), Status> {
+    async fn release(self) -> Result<(), Status> {
         match self.lease {
             Some(lease) => session::revoke(&self.ctx, self.caller, lease).await,
             None => Ok(()),
@@ -114,41 +106,41 @@ impl MemberHolder {
         }
     }
 
-    async fn wait_and_keep(&self, lease: i64, acquire: &pb::Acquire, stream: &mut HoldStream) -> End {
+    async fn wait_and_keep(&self, lease: i64, acquire: &pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
         let ctx = &self.ctx;
-        let place = match lock_queue::enqueue(ctx, self.caller.clone(), &acquire.name, lease, None).await {
-            Ok(place) => place,
-            Err(status) => return End::Failed(status),
+        let entry = match lock_queue::enqueue(ctx, self.caller.clone(), &acquire.name, lease, None).await {
+            Ok(entry) => entry,
+            Err(status) => return HoldEnd::Failed(status),
         };
         let turn = tokio::select! {
             // First, so that a free lock is had with no time to wait.
             biased;
-            turn = lock_queue::wait_for_turn(ctx, &place) => turn,
-            end = stream.asked_to_end() => return end,
-            () = tokio::time::sleep(Duration::from_millis(acquire.wait_ms)) => return End::TimedOut,
+            turn = lock_queue::wait_for_turn(ctx, &entry) => turn,
+            end = stream.released_or_closed() => return end,
+            () = tokio::time::sleep(Duration::from_millis(acquire.wait_ms)) => return HoldEnd::TimedOut,
         };
         if let Err(status) = turn {
-            return End::Failed(status);
+            return HoldEnd::Failed(status);
         }
         let acquired = pb::Acquired {
-            key: place.key.clone(),
-            token: place.create_revision,
+            key: entry.key.clone(),
+            token: entry.create_revision,
             lease,
         };
         stream.acquired(acquired).await;
         tokio::select! {
-            () = gone(ctx, &place) => End::deleted(),
-            end = stream.asked_to_end() => end,
-            () = ctx.stop.stopped() => End::Failed(errors::stopped()),
+            () = gone(ctx, &entry) => HoldEnd::deleted(),
+            end = stream.released_or_closed() => end,
+            () = ctx.stop.stopped() => HoldEnd::Failed(errors::stopped()),
         }
     }
 }
 
 /// Waits until the place is no longer in the queue.
-async fn gone(ctx: &Context, place: &Place) {
+async fn gone(ctx: &Context, entry: &QueueEntry) {
     loop {
-        let deletion = ctx.hub.deletion(&place.key);
-        if !lock_queue::exists(&ctx.member.state(), place) {
+        let deletion = ctx.hub.deletion(&entry.key);
+        if !lock_queue::exists(&ctx.member.state(), entry) {
             return;
         }
         deletion.await;

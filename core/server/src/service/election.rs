@@ -89,8 +89,8 @@ impl election_server::Election for Elections {
         request.lease = session::lease_or_orphan(&self.0, caller.clone(), request.lease).await?;
         // A task of its own: when the client goes away, this call is dropped wherever it stands, and the candidacy must be
         // given up all the same.
-        let (answer, waiting) = oneshot::channel();
-        tokio::spawn(campaign(self.0.clone(), caller, request, answer));
+        let (reply, waiting) = oneshot::channel();
+        tokio::spawn(campaign(self.0.clone(), caller, request, reply));
         waiting
             .await
             .unwrap_or_else(|_| Err(errors::stopped()))
@@ -154,32 +154,32 @@ async fn campaign(
     ctx: Arc<Context>,
     caller: Caller,
     request: pb::CampaignRequest,
-    mut answer: oneshot::Sender<Result<pb::CampaignResponse, Status>>,
+    mut reply: oneshot::Sender<Result<pb::CampaignResponse, Status>>,
 ) {
     let pb::CampaignRequest { name, lease, value } = request;
-    let place = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, Some(value)).await {
-        Ok(place) => place,
-        Err(status) => return drop(answer.send(Err(status))),
+    let entry = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, Some(value)).await {
+        Ok(entry) => entry,
+        Err(status) => return drop(reply.send(Err(status))),
     };
     let leader = pb::LeaderKey {
         name,
-        key: place.key.clone(),
-        rev: place.create_revision,
+        key: entry.key.clone(),
+        rev: entry.create_revision,
         lease,
     };
     let turn = tokio::select! {
-        turn = lock_queue::turn(&ctx, &place) => turn,
-        () = answer.closed() => return lock_queue::withdraw_later(ctx, caller, place),
+        turn = lock_queue::turn(&ctx, &entry) => turn,
+        () = reply.closed() => return lock_queue::withdraw_later(ctx, caller, entry),
     };
     let result = turn.and_then(|turn| match turn {
         Some(_) => Ok(pb::CampaignResponse {
-            header: Some(place.header),
+            header: Some(entry.header),
             leader: Some(leader),
         }),
         None if ctx.member.state().lease(lease).is_none() => Err(errors::lease_not_found(lease)),
         None => Err(not_leader()),
     });
-    if answer.send(result).is_err() {
-        lock_queue::withdraw_later(ctx, caller, place);
+    if reply.send(result).is_err() {
+        lock_queue::withdraw_later(ctx, caller, entry);
     }
 }

@@ -14,7 +14,7 @@ use crate::context::Context;
 
 pub(super) struct Health(pub Arc<Context>);
 
-fn answer(status: ServingStatus) -> pb::HealthCheckResponse {
+fn response(status: ServingStatus) -> pb::HealthCheckResponse {
     pb::HealthCheckResponse {
         status: status.into(),
     }
@@ -27,7 +27,7 @@ impl health_server::Health for Health {
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<pb::HealthCheckResponse>, Status> {
         if request.get_ref().service.is_empty() {
-            Ok(Response::new(answer(ServingStatus::Serving)))
+            Ok(Response::new(response(ServingStatus::Serving)))
         } else {
             Err(Status::not_found("unknown service"))
         }
@@ -37,7 +37,7 @@ impl health_server::Health for Health {
         &self,
         _: Request<pb::HealthListRequest>,
     ) -> Result<Response<pb::HealthListResponse>, Status> {
-        let statuses = HashMap::from([(String::new(), answer(ServingStatus::Serving))]);
+        let statuses = HashMap::from([(String::new(), response(ServingStatus::Serving))]);
         Ok(Response::new(pb::HealthListResponse { statuses }))
     }
 
@@ -55,9 +55,9 @@ impl health_server::Health for Health {
         let stopped = self.0.stop.stopped();
         let end = stream::once(async move {
             stopped.await;
-            Ok(answer(then))
+            Ok(response(then))
         });
-        let answers = stream::once(async move { Ok(answer(now)) }).chain(end);
-        Ok(Response::new(Box::pin(answers)))
+        let responses = stream::once(async move { Ok(response(now)) }).chain(end);
+        Ok(Response::new(Box::pin(responses)))
     }
 }

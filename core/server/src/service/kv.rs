@@ -71,8 +71,8 @@ impl Kv {
         let Outcome::Txn(outcome) = outcome else {
             return Err(mismatch(&outcome));
         };
-        let answer = move || bounded(convert::txn_response(header, &outcome), false);
-        answer_write(keys > INLINE_KEYS, answer).await
+        let response = move || bounded(convert::txn_response(header, &outcome), false);
+        build_write_response(keys > INLINE_KEYS, response).await
     }
 
     /// Runs `read`, on another thread if it is long.
@@ -91,14 +91,14 @@ impl Kv {
 
 /// Puts together what a write answers, on another thread if that is long. Unlike a read it waits for a thread for as long as it takes: a
 /// refusal would say that nothing was written.
-async fn answer_write<T: Send + 'static>(
+async fn build_write_response<T: Send + 'static>(
     is_long: bool,
-    answer: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    response: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     if !is_long {
-        return answer();
+        return response();
     }
-    tokio::task::spawn_blocking(answer)
+    tokio::task::spawn_blocking(response)
         .await
         .map_err(|_| errors::stopped())?
 }
@@ -215,8 +215,8 @@ impl kv_server::Kv for Kv {
             return Err(mismatch(&outcome));
         };
         let is_long = outcome.prev.len() > INLINE_KEYS;
-        let answer = move || bounded(convert::delete_response(header, &outcome), false);
-        answer_write(is_long, answer).await
+        let response = move || bounded(convert::delete_response(header, &outcome), false);
+        build_write_response(is_long, response).await
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {

@@ -95,14 +95,14 @@ impl lease_server::Lease for Leases {
             ctx: self.0.clone(),
             requests: request.into_inner(),
         };
-        let answers = stream::unfold(Some(renewals), |renewals| async move {
+        let responses = stream::unfold(Some(renewals), |renewals| async move {
             let mut renewals = renewals?;
-            let answer = renewals.next().await?;
+            let response = renewals.next().await?;
             // An error ends the stream.
-            let rest = answer.is_ok().then_some(renewals);
-            Some((answer, rest))
+            let rest = response.is_ok().then_some(renewals);
+            Some((response, rest))
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn lease_time_to_live(
@@ -124,7 +124,7 @@ impl lease_server::Lease for Leases {
                 ..Default::default()
             }));
         };
-        let answer = pb::LeaseTimeToLiveResponse {
+        let response = pb::LeaseTimeToLiveResponse {
             header,
             id: lease.id,
             ttl,
@@ -132,14 +132,14 @@ impl lease_server::Lease for Leases {
             keys: Vec::new(),
         };
         if !request.keys {
-            return Ok(Response::new(answer));
+            return Ok(Response::new(response));
         }
         // It may have any number.
         let lease = lease.clone();
         let copy = |key: &Key| Bytes::copy_from_slice(key.as_bytes());
         let keys = self.0.short_work.run(move || lease.keys().map(copy).collect());
         let keys = keys.await?;
-        Ok(Response::new(pb::LeaseTimeToLiveResponse { keys, ..answer }))
+        Ok(Response::new(pb::LeaseTimeToLiveResponse { keys, ..response }))
     }
 
     async fn lease_leases(

@@ -26,8 +26,8 @@ impl lock_server::Lock for Locks {
             .map_err(errors::without_code)?;
         // A task of its own: when the client goes away, this call is dropped wherever it stands, and the
         // place in the queue must be given up all the same.
-        let (answer, waiting) = oneshot::channel();
-        tokio::spawn(lock(self.0.clone(), caller, name, lease, answer));
+        let (reply, waiting) = oneshot::channel();
+        tokio::spawn(lock(self.0.clone(), caller, name, lease, reply));
         waiting
             .await
             .unwrap_or_else(|_| Err(errors::stopped()))
@@ -55,21 +55,21 @@ async fn lock(
     caller: Caller,
     name: bytes::Bytes,
     lease: i64,
-    mut answer: oneshot::Sender<Result<pb::LockResponse, Status>>,
+    mut reply: oneshot::Sender<Result<pb::LockResponse, Status>>,
 ) {
-    let place = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, None).await {
-        Ok(place) => place,
-        Err(status) => return drop(answer.send(Err(status))),
+    let entry = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, None).await {
+        Ok(entry) => entry,
+        Err(status) => return drop(reply.send(Err(status))),
     };
     let turn = tokio::select! {
-        turn = lock_queue::wait_for_turn(&ctx, &place) => turn,
-        () = answer.closed() => return lock_queue::withdraw_later(ctx, caller, place),
+        turn = lock_queue::wait_for_turn(&ctx, &entry) => turn,
+        () = reply.closed() => return lock_queue::withdraw_later(ctx, caller, entry),
     };
     let result = turn.map(|revision| pb::LockResponse {
         header: Some(ctx.header(revision)),
-        key: place.key.clone(),
+        key: entry.key.clone(),
     });
-    if answer.send(result).is_err() {
-        lock_queue::withdraw_later(ctx, caller, place);
+    if reply.send(result).is_err() {
+        lock_queue::withdraw_later(ctx, caller, entry);
     }
 }

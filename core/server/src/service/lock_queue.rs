@@ -25,7 +25,7 @@ use crate::service::session;
 
 /// A place in the queue for a lock, first or not.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct QueueEntry {
     /// The key that holds the place as long as it exists.
     pub key: Bytes,
     /// The key's create revision: order in the queue, and fencing token.
@@ -51,7 +51,7 @@ pub(crate) async fn enqueue(
     name: &[u8],
     lease: i64,
     value: Option<Bytes>,
-) -> Result<Place, Status> {
+) -> Result<QueueEntry, Status> {
     let key = key_of(name, lease);
     let ignore_value = value.is_none();
     let first = Put {
@@ -79,7 +79,7 @@ pub(crate) async fn enqueue(
     let Some(TxnOpOutcome::Put(put)) = outcome.responses.first() else {
         return Err(mismatch(&Outcome::Txn(outcome)));
     };
-    Ok(Place {
+    Ok(QueueEntry {
         header,
         name: Bytes::copy_from_slice(name),
         key,
@@ -101,34 +101,34 @@ fn is_equal(key: &Bytes, target: CompareTarget) -> Compare {
 ///
 /// # Errors
 /// When the place itself is gone: its lease has ended, or somebody deleted the key. When the server stops.
-pub(crate) async fn wait_for_turn(ctx: &Context, place: &Place) -> Result<i64, Status> {
-    turn(ctx, place).await?.ok_or_else(errors::session_expired)
+pub(crate) async fn wait_for_turn(ctx: &Context, entry: &QueueEntry) -> Result<i64, Status> {
+    turn(ctx, entry).await?.ok_or_else(errors::session_expired)
 }
 
 /// As [`wait_for_turn`]; `None` says that the place is gone.
-pub(crate) async fn turn(ctx: &Context, place: &Place) -> Result<Option<i64>, Status> {
+pub(crate) async fn turn(ctx: &Context, entry: &QueueEntry) -> Result<Option<i64>, Status> {
     // To begin with, the state holds the entry that took the place.
     let mut is_current = true;
     loop {
-        let (before, create_revision) = match look(&ctx.member.state(), place) {
-            Look::Gone => return Ok(None),
-            Look::First { revision } if is_current => return Ok(Some(revision)),
-            Look::First { .. } => {
+        let (before, create_revision) = match position(&ctx.member.state(), entry) {
+            Position::Gone => return Ok(None),
+            Position::First { revision } if is_current => return Ok(Some(revision)),
+            Position::First { .. } => {
                 // This member may be behind: the turn may have come and gone, and be another's now.
-                session::until_done(&ctx.stop, || ctx.linearizable()).await?;
+                session::retry_until_stopped(&ctx.stop, || ctx.linearizable()).await?;
                 is_current = true;
                 continue;
             }
-            Look::Behind { key, create_revision } => (key, create_revision),
+            Position::Behind { key, create_revision } => (key, create_revision),
         };
         is_current = false;
         let before_gone = ctx.hub.deletion(&before);
-        let own_gone = ctx.hub.deletion(&place.key);
+        let own_gone = ctx.hub.deletion(&entry.key);
         // A deletion between the look and the watch is in the state by now, and would not be reported. Other changes do not
         // matter: with many writes there is always one.
         let both_live = {
             let state = ctx.member.state();
-            is_live(&state, &before, create_revision) && exists(&state, place)
+            is_live(&state, &before, create_revision) && exists(&state, entry)
         };
         if !both_live {
             tokio::task::yield_now().await;
@@ -144,7 +144,7 @@ pub(crate) async fn turn(ctx: &Context, place: &Place) -> Result<Option<i64>, St
 
 /// What a look at the queue shows. It keeps no state: a wait may be long, and would keep the memory of all that is deleted
 /// meanwhile.
-enum Look {
+enum Position {
     Gone,
     First {
         revision: i64,
@@ -156,15 +156,15 @@ enum Look {
     },
 }
 
-fn look(state: &State, place: &Place) -> Look {
-    if !exists(state, place) {
-        return Look::Gone;
+fn position(state: &State, entry: &QueueEntry) -> Position {
+    if !exists(state, entry) {
+        return Position::Gone;
     }
-    match state.next_before_in_queue(&place.name, place.create_revision) {
-        None => Look::First {
+    match state.next_before_in_queue(&entry.name, entry.create_revision) {
+        None => Position::First {
             revision: state.revision(),
         },
-        Some(before) => Look::Behind {
+        Some(before) => Position::Behind {
             key: before.key_bytes(),
             create_revision: before.create_revision(),
         },
@@ -172,8 +172,8 @@ fn look(state: &State, place: &Place) -> Look {
 }
 
 /// Whether the place is still in the queue.
-pub(crate) fn exists(state: &State, place: &Place) -> bool {
-    is_live(state, &place.key, place.create_revision)
+pub(crate) fn exists(state: &State, entry: &QueueEntry) -> bool {
+    is_live(state, &entry.key, entry.create_revision)
 }
 
 fn is_live(state: &State, key: &[u8], create_revision: i64) -> bool {
@@ -183,28 +183,28 @@ fn is_live(state: &State, key: &[u8], create_revision: i64) -> bool {
 }
 
 /// Gives the place up, unless it is gone or belongs to another call.
-pub(crate) async fn withdraw(ctx: &Context, caller: Caller, place: &Place) -> Result<(), Status> {
+pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) -> Result<(), Status> {
     let txn = Txn {
-        compare: vec![is_equal(&place.key, CompareTarget::Mod(place.mod_revision))],
+        compare: vec![is_equal(&entry.key, CompareTarget::Mod(entry.mod_revision))],
         success: vec![TxnOp::DeleteRange(cfgstore_store::DeleteRange {
-            key: place.key.clone(),
+            key: entry.key.clone(),
             ..Default::default()
         })],
         failure: Vec::new(),
     };
-    let is_taken = |record: &Record| record.mod_revision() == place.mod_revision;
+    let is_taken = |record: &Record| record.mod_revision() == entry.mod_revision;
     match ctx.propose(caller, Command::Txn(txn)).await {
-        Err(status) if ctx.member.state().get(&place.key).is_some_and(is_taken) => Err(status),
+        Err(status) if ctx.member.state().get(&entry.key).is_some_and(is_taken) => Err(status),
         _ => Ok(()),
     }
 }
 
 /// Gives the place up for a client that is gone, however often that has to be tried.
-pub(crate) fn withdraw_later(ctx: Arc<Context>, caller: Caller, place: Place) {
+pub(crate) fn withdraw_later(ctx: Arc<Context>, caller: Caller, entry: QueueEntry) {
     tokio::spawn(async move {
-        let withdraw = || withdraw(&ctx, caller.clone(), &place);
-        if session::until_done(&ctx.stop, withdraw).await.is_err() {
-            tracing::warn!(key = %place.key.escape_ascii(), "a place in a lock's queue was not given up");
+        let withdraw = || withdraw(&ctx, caller.clone(), &entry);
+        if session::retry_until_stopped(&ctx.stop, withdraw).await.is_err() {
+            tracing::warn!(key = %entry.key.escape_ascii(), "a place in a lock's queue was not given up");
         }
     });
 }
@@ -221,16 +221,16 @@ mod tests {
     async fn a_turn_that_was_waited_for_is_confirmed() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
-        let mut places = Vec::new();
+        let mut entries = Vec::new();
         for _ in 0..2 {
             let lease = session::lease_or_orphan(&ctx, Caller::default(), 0)
                 .await
                 .unwrap();
-            places.push(enqueue(&ctx, Caller::default(), b"l", lease, None).await.unwrap());
+            entries.push(enqueue(&ctx, Caller::default(), b"l", lease, None).await.unwrap());
         }
-        let mut waiting = Box::pin(wait_for_turn(&ctx, &places[1]));
+        let mut waiting = Box::pin(wait_for_turn(&ctx, &entries[1]));
         assert!((&mut waiting).now_or_never().is_none());
-        withdraw(&ctx, Caller::default(), &places[0]).await.unwrap();
+        withdraw(&ctx, Caller::default(), &entries[0]).await.unwrap();
         ctx.member.shutdown().await.unwrap();
         ctx.hub.dispatch(&ctx.member.state());
         assert!(

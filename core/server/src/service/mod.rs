@@ -48,23 +48,23 @@ pub(crate) use maintenance::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use unread::LargeMessage;
 
 use crate::context::Context;
-use crate::host::member_source::Mirror;
-use crate::net::budget::Room;
+use crate::host::mirror::Mirror;
+use crate::net::budget::MemoryBudget;
 use crate::watch::WatchService;
 
 /// The largest answer that is sent as one message.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// The response of one message, unless that is too large. That of a read can be refused for want of room: see [`LargeMessage`].
-fn bounded<M: Message>(answer: M, is_read: bool) -> Result<Response<M>, Status> {
-    let bytes = answer.encoded_len();
-    if bytes > MAX_ANSWER_BYTES {
+fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status> {
+    let bytes = response.encoded_len();
+    if bytes > MAX_RESPONSE_BYTES {
         return Err(Status::resource_exhausted(format!(
-            "cfgstore: the answer has {bytes} bytes, and at most {MAX_ANSWER_BYTES} are sent in one message: ask for fewer keys at a time, \
+            "cfgstore: the answer has {bytes} bytes, and at most {MAX_RESPONSE_BYTES} are sent in one message: ask for fewer keys at a time, \
              or use RangeStream; writes of the same request were carried out"
         )));
     }
-    let mut response = Response::new(answer);
+    let mut response = Response::new(response);
     if let Some(large) = LargeMessage::of(bytes, is_read) {
         response.extensions_mut().insert(large);
     }
@@ -73,7 +73,12 @@ fn bounded<M: Message>(answer: M, is_read: bool) -> Result<Response<M>, Status> 
 
 /// Every service of this server, for clients of this host (`local`) or for others. What is not among them answers
 /// Unimplemented.
-pub(crate) fn routes(ctx: &Arc<Context>, intake: &Room, mirror: &Mirror, local: bool) -> Routes {
+pub(crate) fn routes(
+    ctx: &Arc<Context>,
+    request_budget: &MemoryBudget,
+    mirror: &Mirror,
+    local: bool,
+) -> Routes {
     let limit = ctx.config.max_wire_bytes();
     let kv = kv::Kv {
         ctx: ctx.clone(),
@@ -113,7 +118,7 @@ pub(crate) fn routes(ctx: &Arc<Context>, intake: &Room, mirror: &Mirror, local: 
         .into_axum_router()
         .layer(gate::GateLayer {
             ctx: ctx.clone(),
-            intake: intake.clone(),
+            request_budget: request_budget.clone(),
         })
         .into()
 }

@@ -179,9 +179,16 @@ impl Notifications {
             return Ok(false);
         }
         let revisions = (letter.from_revision, letter.to_revision);
-        let (state, cluster_id, told) = (self.0.member.state(), self.0.cluster_id(), rule.clone());
-        let search =
-            move || notify::messages_between(&state, cluster_id, &told, revisions, MAX_MESSAGES_PER_LETTER);
+        let (state, cluster_id, owned_rule) = (self.0.member.state(), self.0.cluster_id(), rule.clone());
+        let search = move || {
+            notify::messages_between(
+                &state,
+                cluster_id,
+                &owned_rule,
+                revisions,
+                MAX_MESSAGES_PER_LETTER,
+            )
+        };
         let messages = self.0.short_work.run(search).await;
         let messages = messages.map_err(|status| Failure::transient(status.message()))?;
         if messages.is_empty() {

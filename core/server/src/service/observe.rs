@@ -25,24 +25,24 @@ const MAX_WAITING_BYTES: usize = 1 << 20;
 
 /// The stream begins with the present leader, if there is one.
 pub(super) fn observe(ctx: Arc<Context>, name: Bytes) -> Result<Observed, Status> {
-    let places = [&name[..], b"/"].concat();
-    let interest = ctx.hub.interest(&places, &prefix_range_end(&places));
+    let queue_prefix = [&name[..], b"/"].concat();
+    let interest = ctx.hub.interest(&queue_prefix, &prefix_range_end(&queue_prefix));
     let observer = Observer {
         interest: interest.map_err(|limit| Status::resource_exhausted(errors::too_many_watches(limit)))?,
         stopped: Box::pin(ctx.stop.stopped()),
         ctx,
         name,
-        seen: Seen::Nothing,
+        leadership: Leadership::Unknown,
         next_revision: 0,
         waiting: VecDeque::new(),
         waiting_bytes: 0,
     };
     Ok(Box::pin(stream::unfold(Some(observer), |observer| async move {
         let mut observer = observer?;
-        let answer = observer.next().await;
+        let response = observer.next().await;
         // An error ends the stream.
-        let rest = answer.is_ok().then_some(observer);
-        Some((answer, rest))
+        let rest = response.is_ok().then_some(observer);
+        Some((response, rest))
     })))
 }
 
@@ -51,7 +51,7 @@ struct Observer {
     name: Bytes,
     interest: Interest,
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
-    seen: Seen,
+    leadership: Leadership,
     /// Everything before it was looked at.
     next_revision: i64,
     waiting: VecDeque<LeaderResponse>,
@@ -59,10 +59,10 @@ struct Observer {
 }
 
 /// What is known of the election before `next_revision`.
-enum Seen {
-    Nothing,
+enum Leadership {
+    Unknown,
     /// Nobody led.
-    Nobody,
+    NoLeader,
     Leader {
         key: Bytes,
         create_revision: i64,
@@ -78,7 +78,7 @@ impl Observer {
             self.waiting_bytes = 0;
             let has_more = {
                 let state = self.ctx.member.state();
-                self.look(&state)
+                self.scan(&state)
             };
             if !self.waiting.is_empty() {
                 continue;
@@ -95,18 +95,18 @@ impl Observer {
     }
 
     /// Looks at some of what is new. `true` says that there may be more.
-    fn look(&mut self, state: &State) -> bool {
-        if let Seen::Nothing = self.seen {
+    fn scan(&mut self, state: &State) -> bool {
+        if let Leadership::Unknown = self.leadership {
             self.next_revision = state.revision() + 1;
             match state.first_in_queue(&self.name) {
                 Some(leader) => self.found(leader, state.revision()),
-                None => self.seen = Seen::Nobody,
+                None => self.leadership = Leadership::NoLeader,
             }
             return false;
         }
         let Ok(changes) = state.changes(self.next_revision) else {
             // Compacted meanwhile: what was proclaimed between is gone, so go on with what is.
-            self.seen = Seen::Nothing;
+            self.leadership = Leadership::Unknown;
             return true;
         };
         let mut revision = self.next_revision;
@@ -118,14 +118,14 @@ impl Observer {
                     return true;
                 }
             }
-            match &self.seen {
+            match &self.leadership {
                 // It may be gone again.
-                Seen::Nobody if !record.is_tombstone() && record.is_in_queue(&self.name) => {
+                Leadership::NoLeader if !record.is_tombstone() && record.is_in_queue(&self.name) => {
                     self.found(&record, revision);
                 }
-                Seen::Leader { key, create_revision } if record.key() == &key[..] => {
+                Leadership::Leader { key, create_revision } if record.key() == &key[..] => {
                     if record.is_tombstone() || record.create_revision() != *create_revision {
-                        self.seen = Seen::Nothing;
+                        self.leadership = Leadership::Unknown;
                         return true;
                     }
                     self.push(&record, revision);
@@ -138,7 +138,7 @@ impl Observer {
     }
 
     fn found(&mut self, leader: &Record, revision: i64) {
-        self.seen = Seen::Leader {
+        self.leadership = Leadership::Leader {
             key: leader.key_bytes(),
             create_revision: leader.create_revision(),
         };

@@ -10,7 +10,7 @@ use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
 use cfgstore_store::{Command, CommandError, Range, SchemaRule, SetSchema, State};
 use tonic::{Request, Response, Status};
 
-use crate::context::{Context, PROPOSALS};
+use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::net::caller;
 use crate::service::validation;
@@ -27,17 +27,17 @@ impl SchemaService {
         dry_run: bool,
     ) -> Result<(), Status> {
         let rule = Arc::new(self.checked(schema).await?);
-        for _ in 0..PROPOSALS {
+        for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.0.linearizable().await?;
             let state = self.0.member.state();
             let checked_revision = state.revision();
-            let judged = {
+            let validated = {
                 let rule = rule.clone();
                 self.0
                     .long_work
-                    .run_cancellable(move |call| judge_existing(&state, &rule, call))
+                    .run_cancellable(move |call| validate_existing(&state, &rule, call))
             };
-            judged.await??;
+            validated.await??;
             if dry_run {
                 return Ok(());
             }
@@ -49,7 +49,11 @@ impl SchemaService {
                 }),
                 checked_revision,
             });
-            match self.0.propose_as_is(self.0.limits(), caller.clone(), set).await? {
+            match self
+                .0
+                .propose_unvalidated(self.0.limits(), caller.clone(), set)
+                .await?
+            {
                 Err(CommandError::ValuesChanged) => {}
                 applied => return applied.map(|_| ()).map_err(errors::of_command),
             }
@@ -139,7 +143,7 @@ impl schemas_server::Schemas for SchemaService {
         }
         self.0.linearizable().await?;
         let state = self.0.member.state();
-        let violations = self.0.judge.check(&state, key, value).await?;
+        let violations = self.0.validator.check(&state, key, value).await?;
         Ok(Response::new(pb::CheckValueResponse {
             violations: Some(violations),
         }))
@@ -154,7 +158,7 @@ struct Checked {
 }
 
 /// Refuses, and names the values, if some under the pattern violate the schema.
-fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Result<(), Status> {
+fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> Result<(), Status> {
     let (key, range_end) = checked.pattern.range();
     let range = Range {
         key: key.into(),
@@ -170,11 +174,11 @@ fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Resu
     let schemas = Schemas::new(std::iter::once(rule), &Schemas::default());
     let mut left = Steps::PER_BIND;
     let mut all = pb::Violations::default();
-    let judged = found
+    let validated = found
         .records
         .iter()
         .filter(|record| !record.key().starts_with(RESERVED_PREFIX));
-    for record in judged {
+    for record in validated {
         if call.is_cancelled() {
             return Err(Status::cancelled("the client is gone"));
         }
@@ -182,8 +186,9 @@ fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Resu
         let refusals = schemas.judge(record.key(), record.value(), &mut steps);
         let of_value = validation::violations(record.key(), refusals);
         all.count += of_value.count;
-        let room = MAX_VIOLATIONS - all.violations.len();
-        all.violations.extend(of_value.violations.into_iter().take(room));
+        let capacity = MAX_VIOLATIONS - all.violations.len();
+        all.violations
+            .extend(of_value.violations.into_iter().take(capacity));
         left = left.saturating_sub(Steps::PER_WRITE - steps.left());
         if left == 0 {
             return Err(Status::resource_exhausted(format!(
@@ -229,7 +234,7 @@ mod tests {
             schema: r#"{"type": "string"}"#.into(),
             sealed: false,
         };
-        let judged = judge_existing(&store.state(), &checked, &Cancellation::cancelled());
-        assert_eq!(judged.unwrap_err().code(), Code::Cancelled);
+        let validated = validate_existing(&store.state(), &checked, &Cancellation::cancelled());
+        assert_eq!(validated.unwrap_err().code(), Code::Cancelled);
     }
 }

@@ -43,14 +43,14 @@ pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64)
         let grant = Command::LeaseGrant(LeaseGrant { id, ttl_secs });
         match ctx.propose(caller.clone(), grant).await {
             Err(status) if status.message() == lease_exists().message() => {}
-            answer => return answer,
+            response => return response,
         }
     }
     Err(lease_exists())
 }
 
 /// How long to wait before another try.
-const TRY_AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Ends a lease, and with it all that is bound to it. Fails only because the server stops.
 pub(crate) async fn revoke(ctx: &Context, caller: Caller, id: i64) -> Result<(), Status> {
@@ -62,11 +62,11 @@ pub(crate) async fn revoke(ctx: &Context, caller: Caller, id: i64) -> Result<(),
             _ => Ok(()),
         }
     };
-    until_done(&ctx.stop, revoke).await
+    retry_until_stopped(&ctx.stop, revoke).await
 }
 
 /// Repeats the attempt until it succeeds or the server stops.
-pub(crate) async fn until_done<F>(stop: &Stop, attempt: impl Fn() -> F) -> Result<(), Status>
+pub(crate) async fn retry_until_stopped<F>(stop: &Stop, attempt: impl Fn() -> F) -> Result<(), Status>
 where
     F: Future<Output = Result<(), Status>>,
 {
@@ -76,7 +76,7 @@ where
         };
         tracing::debug!(%error, "what a lock needs of the cluster has failed, and is tried again");
         tokio::select! {
-            () = tokio::time::sleep(TRY_AGAIN) => {}
+            () = tokio::time::sleep(RETRY_DELAY) => {}
             () = stop.stopped() => return Err(error),
         }
     }

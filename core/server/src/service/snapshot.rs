@@ -28,12 +28,12 @@ const PIECES_AHEAD: usize = 4;
 /// # Errors
 /// ResourceExhausted if no place has become free.
 pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>, Status> {
-    let place = ctx.snapshots.clone().acquire_owned();
-    let place = tokio::select! {
-        place = tokio::time::timeout(3 * ctx.config.unread_answer_timeout, place) => place,
+    let permit = ctx.snapshots.clone().acquire_owned();
+    let permit = tokio::select! {
+        permit = tokio::time::timeout(3 * ctx.config.unread_answer_timeout, permit) => permit,
         () = ctx.stop.stopped() => return Err(errors::stopped()),
     };
-    let Ok(Ok(place)) = place else {
+    let Ok(Ok(permit)) = permit else {
         return Err(errors::too_many_requests());
     };
     let status = ctx.member.status();
@@ -54,7 +54,7 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
     };
     let (pieces, stream) = mpsc::channel(PIECES_AHEAD);
     tokio::task::spawn_blocking(move || {
-        let _place = place;
+        let _permit = permit;
         let snapshot = EtcdSnapshot::new((*state).clone(), source);
         let mut pieces = Pieces {
             remaining: snapshot.database_bytes(),
@@ -85,7 +85,7 @@ struct Pieces {
 
 impl Pieces {
     /// How much more goes into the present piece.
-    fn room(&self) -> usize {
+    fn capacity(&self) -> usize {
         let end = match self.remaining {
             0 => PIECE_BYTES,
             remaining => usize::try_from(remaining).map_or(PIECE_BYTES, |end| end.min(PIECE_BYTES)),
@@ -96,9 +96,9 @@ impl Pieces {
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(self.room());
+        let taken = bytes.len().min(self.capacity());
         self.piece.extend_from_slice(&bytes[..taken]);
-        if self.room() == 0 {
+        if self.capacity() == 0 {
             self.flush()?;
         }
         Ok(taken)

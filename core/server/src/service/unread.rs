@@ -5,7 +5,7 @@
 //! [`Room`]: a read is refused when there is none for its answer, and an answer that is taken too slowly is dropped.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
 use crate::errors;
-use crate::net::budget::{ConnectionBytes, Room, Share};
+use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 
 /// What leaves at once. A piece is a copy, so that the whole does not stay in memory for as long as its last byte waits
 /// to be sent.
@@ -37,9 +37,9 @@ pub(super) struct LargeMessage {
 
 /// What a large message takes, from before it is encoded until its client has it.
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct Reservation {
     message: LargeMessage,
-    _room: Arc<Share>,
+    _share: Arc<Share>,
 }
 
 impl LargeMessage {
@@ -52,20 +52,24 @@ impl LargeMessage {
     ///
     /// # Errors
     /// If there is none, and the message answers a read. What a write answers is sent all the same: it was carried out.
-    pub fn take_room(self, room: &Room, connection: Arc<ConnectionBytes>) -> Result<Taken, Status> {
-        let share = room.share(connection);
-        if share.hold(self.bytes.min(room.half())).is_err() && self.is_read {
-            return Err(errors::too_many_large_answers());
+    pub fn reserve(
+        self,
+        budget: &MemoryBudget,
+        connection: Arc<ConnectionBytes>,
+    ) -> Result<Reservation, Status> {
+        let share = budget.share(connection);
+        if share.hold(self.bytes.min(budget.half())).is_err() && self.is_read {
+            return Err(errors::too_many_large_responses());
         }
-        Ok(Taken {
+        Ok(Reservation {
             message: self,
-            _room: share,
+            _share: share,
         })
     }
 
     /// How long the client may take for all of it.
-    fn time(self, patience: Duration) -> Duration {
-        patience + Duration::from_secs((self.bytes / MIN_BYTES_PER_SECOND) as u64)
+    fn time(self, idle_timeout: Duration) -> Duration {
+        idle_timeout + Duration::from_secs((self.bytes / MIN_BYTES_PER_SECOND) as u64)
     }
 }
 
@@ -75,11 +79,11 @@ impl LargeMessage {
 pub(super) struct Finite;
 
 /// The body of an answer.
-pub(super) enum Unread<B> {
+pub(super) enum DeadlineBody<B> {
     /// Nothing is known to be large about it.
     Small {
         body: Option<B>,
-        patience: Duration,
+        idle_timeout: Duration,
     },
     Large(Watched<B>),
 }
@@ -92,41 +96,46 @@ pub(super) struct Watched<B> {
 
 struct Source<B> {
     /// With the room it takes. `None` once it was dropped.
-    body: Option<(B, Option<Taken>)>,
+    body: Option<(B, Option<Reservation>)>,
     /// What is left of a large piece of the body.
     rest: Bytes,
     /// How often something was given out.
-    given: u64,
+    frames_sent: u64,
     /// Whether nothing was asked for since something was given out, or at all: it is the client that takes its time.
     waits_for_client: bool,
 }
 
-impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Unread<B> {
+impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
     /// `patience` is how long a client may take nothing.
-    pub fn new(body: B, taken: Option<Taken>, finite: Option<Finite>, patience: Duration) -> Unread<B> {
+    pub fn new(
+        body: B,
+        taken: Option<Reservation>,
+        finite: Option<Finite>,
+        idle_timeout: Duration,
+    ) -> DeadlineBody<B> {
         if finite.is_some() || taken.is_some() {
-            return Unread::Large(Watched::new((body, taken), Bytes::new(), patience));
+            return DeadlineBody::Large(Watched::new((body, taken), Bytes::new(), idle_timeout));
         }
-        Unread::Small {
+        DeadlineBody::Small {
             body: Some(body),
-            patience,
+            idle_timeout,
         }
     }
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Watched<B> {
-    fn new(body: (B, Option<Taken>), rest: Bytes, patience: Duration) -> Watched<B> {
+    fn new(body: (B, Option<Reservation>), rest: Bytes, idle_timeout: Duration) -> Watched<B> {
         let time = match &body.1 {
-            Some(taken) => taken.message.time(patience),
+            Some(taken) => taken.message.time(idle_timeout),
             None => Duration::MAX,
         };
         let source = Arc::new(Mutex::new(Source {
             body: Some(body),
             rest,
-            given: 0,
+            frames_sent: 0,
             waits_for_client: true,
         }));
-        let watchdog = tokio::spawn(watch(Arc::downgrade(&source), patience, time));
+        let watchdog = tokio::spawn(watch(Arc::downgrade(&source), idle_timeout, time));
         Watched { source, watchdog }
     }
 }
@@ -138,11 +147,11 @@ impl<B> Drop for Watched<B> {
 }
 
 /// Drops the body when its client has taken nothing of it for `patience`, or not all of it within `time`.
-async fn watch<B>(source: Weak<Mutex<Source<B>>>, patience: Duration, time: Duration) {
+async fn watch<B>(source: Weak<Mutex<Source<B>>>, idle_timeout: Duration, time: Duration) {
     // Whichever comes first.
-    let _ = timeout(time, untaken(&source, patience)).await;
+    let _ = timeout(time, stalled(&source, idle_timeout)).await;
     let Some(source) = source.upgrade() else { return };
-    let mut source = lock(&source);
+    let mut source = source.lock().ignore_poison();
     source.rest = Bytes::new();
     let body = source.body.take();
     drop(source);
@@ -151,21 +160,17 @@ async fn watch<B>(source: Weak<Mutex<Source<B>>>, patience: Duration, time: Dura
 }
 
 /// Returns once nothing was taken between two looks.
-async fn untaken<B>(source: &Weak<Mutex<Source<B>>>, patience: Duration) {
+async fn stalled<B>(source: &Weak<Mutex<Source<B>>>, idle_timeout: Duration) {
     let mut seen = None;
     loop {
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(idle_timeout).await;
         let Some(source) = source.upgrade() else { return };
-        let source = lock(&source);
-        if source.waits_for_client && seen == Some(source.given) {
+        let source = source.lock().ignore_poison();
+        if source.waits_for_client && seen == Some(source.frames_sent) {
             return;
         }
-        seen = Some(source.given);
+        seen = Some(source.frames_sent);
     }
-}
-
-fn lock<T>(source: &Mutex<T>) -> MutexGuard<'_, T> {
-    source.lock().ignore_poison()
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Source<B> {
@@ -173,7 +178,7 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
         self.waits_for_client = false;
         if self.rest.is_empty() {
             let Some((body, _)) = &mut self.body else {
-                return Poll::Ready(self.given_up());
+                return Poll::Ready(self.timeout_trailers());
             };
             let frame = ready!(Pin::new(body).poll_frame(cx));
             match frame.map(|frame| frame.map(Frame::into_data)) {
@@ -183,7 +188,7 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
                 None => return Poll::Ready(None),
             }
         }
-        self.given += 1;
+        self.frames_sent += 1;
         self.waits_for_client = true;
         Poll::Ready(Some(Ok(Frame::data(self.next_piece()))))
     }
@@ -196,7 +201,7 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
     }
 
     /// The end of an answer whose body was dropped.
-    fn given_up(&self) -> Option<Result<Frame<Bytes>, B::Error>> {
+    fn timeout_trailers(&self) -> Option<Result<Frame<Bytes>, B::Error>> {
         let mut trailers = HeaderMap::new();
         // Unavailable, as etcd's clients open a watch again that ends so, where it was.
         let status = Status::unavailable(
@@ -207,7 +212,7 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
     }
 }
 
-impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for Unread<B> {
+impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for DeadlineBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
@@ -216,9 +221,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for Unread<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = &mut *self;
-        let (body, patience) = match this {
-            Unread::Large(watched) => return lock(&watched.source).poll(cx),
-            Unread::Small { body, patience } => (body, *patience),
+        let (body, idle_timeout) = match this {
+            DeadlineBody::Large(watched) => return watched.source.lock().ignore_poison().poll(cx),
+            DeadlineBody::Small { body, idle_timeout } => (body, *idle_timeout),
         };
         let Some(small) = body else {
             return Poll::Ready(None);
@@ -229,9 +234,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for Unread<B> {
         match (frame, body.take()) {
             (Some(Ok(frame)), Some(small)) if is_large(&frame) => {
                 let data = frame.into_data().unwrap_or_default();
-                let watched = Watched::new((small, None), data, patience);
-                let first = lock(&watched.source).poll(cx);
-                *this = Unread::Large(watched);
+                let watched = Watched::new((small, None), data, idle_timeout);
+                let first = watched.source.lock().ignore_poison().poll(cx);
+                *this = DeadlineBody::Large(watched);
                 first
             }
             (frame, small) => {
@@ -243,9 +248,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for Unread<B> {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Unread::Small { body, .. } => body.as_ref().is_none_or(Body::is_end_stream),
-            Unread::Large(watched) => {
-                let source = lock(&watched.source);
+            DeadlineBody::Small { body, .. } => body.as_ref().is_none_or(Body::is_end_stream),
+            DeadlineBody::Large(watched) => {
+                let source = watched.source.lock().ignore_poison();
                 source.rest.is_empty() && source.body.as_ref().is_some_and(|(body, _)| body.is_end_stream())
             }
         }
@@ -253,7 +258,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for Unread<B> {
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Unread::Small { body: Some(body), .. } => body.size_hint(),
+            DeadlineBody::Small { body: Some(body), .. } => body.size_hint(),
             _ => SizeHint::default(),
         }
     }
@@ -268,7 +273,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
     /// A body of these pieces that holds something until it is dropped.
     fn body(
@@ -300,14 +305,14 @@ mod tests {
             sent.clone().into(),
             Bytes::from_static(b"last"),
         ]);
-        let mut unread = Unread::new(whole, None, None, PATIENCE);
+        let mut unread = DeadlineBody::new(whole, None, None, IDLE_TIMEOUT);
         let mut read = Vec::new();
         while let Some(frame) = next(&mut unread).await {
             let data = frame.into_data().unwrap();
             assert!(data.len() <= PIECE_BYTES);
             read.extend_from_slice(&data);
             // Slow, but not too slow.
-            tokio::time::sleep(PATIENCE / 2).await;
+            tokio::time::sleep(IDLE_TIMEOUT / 2).await;
         }
         assert_eq!(read, [b"first", &sent[..], b"last"].concat());
     }
@@ -317,62 +322,62 @@ mod tests {
         let piece = || Bytes::from(vec![7; 2 * MAX_WHOLE_BYTES]);
         for finite in [None, Some(Finite)] {
             let (whole, holds) = body(vec![piece(), piece()]);
-            let mut unread = Unread::new(whole, None, finite, PATIENCE);
+            let mut unread = DeadlineBody::new(whole, None, finite, IDLE_TIMEOUT);
             next(&mut unread).await.unwrap();
-            tokio::time::sleep(PATIENCE * 3).await;
+            tokio::time::sleep(IDLE_TIMEOUT * 3).await;
             assert_eq!(holds.strong_count(), 0);
             let trailers = next(&mut unread).await.unwrap().into_trailers().unwrap();
             assert_eq!(trailers["grpc-status"], "14");
         }
     }
 
-    fn take(room: &Room, bytes: usize, is_read: bool) -> Result<Taken, Status> {
+    fn take(budget: &MemoryBudget, bytes: usize, is_read: bool) -> Result<Reservation, Status> {
         let message = LargeMessage::of(bytes, is_read).unwrap();
-        message.take_room(room, Arc::default())
+        message.reserve(budget, Arc::default())
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_is_taken_too_slowly_gives_its_room_back() {
         const BYTES: usize = 5 << 20;
-        let room = Room::new(2 * BYTES);
-        let other = take(&room, BYTES, true).unwrap();
+        let budget = MemoryBudget::new(2 * BYTES);
+        let other = take(&budget, BYTES, true).unwrap();
         let (whole, holds) = body(vec![vec![7; BYTES].into()]);
-        let taken = take(&room, BYTES, true).unwrap();
-        let mut unread = Unread::new(whole, Some(taken), None, PATIENCE);
-        assert!(take(&room, BYTES, true).is_err());
+        let taken = take(&budget, BYTES, true).unwrap();
+        let mut unread = DeadlineBody::new(whole, Some(taken), None, IDLE_TIMEOUT);
+        assert!(take(&budget, BYTES, true).is_err());
         // Some of it again and again, but never enough.
         let started = tokio::time::Instant::now();
         while next(&mut unread).await.unwrap().is_data() {
-            tokio::time::sleep(PATIENCE / 3).await;
+            tokio::time::sleep(IDLE_TIMEOUT / 3).await;
         }
-        assert!(started.elapsed() < 3 * PATIENCE);
+        assert!(started.elapsed() < 3 * IDLE_TIMEOUT);
         assert_eq!(holds.strong_count(), 0);
-        take(&room, BYTES, true).unwrap();
+        take(&budget, BYTES, true).unwrap();
         drop(other);
     }
 
     #[test]
     fn only_a_read_is_refused_for_want_of_room() {
-        let room = Room::new(1 << 20);
+        let budget = MemoryBudget::new(1 << 20);
         // Larger than the room, and so half of it.
-        let taken = [(); 2].map(|()| take(&room, 5 << 20, true).unwrap());
+        let taken = [(); 2].map(|()| take(&budget, 5 << 20, true).unwrap());
         assert_eq!(
-            take(&room, 1 << 20, true).unwrap_err().code(),
+            take(&budget, 1 << 20, true).unwrap_err().code(),
             tonic::Code::Unavailable
         );
-        take(&room, 1 << 20, false).unwrap();
+        take(&budget, 1 << 20, false).unwrap();
         drop(taken);
-        take(&room, 1 << 20, true).unwrap();
+        take(&budget, 1 << 20, true).unwrap();
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_is_not_ready_is_waited_for() {
         let late = async {
-            tokio::time::sleep(PATIENCE * 10).await;
+            tokio::time::sleep(IDLE_TIMEOUT * 10).await;
             Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"late")))
         };
         let late = StreamBody::new(Box::pin(futures_util::stream::once(late)));
-        let collected = Unread::new(late, None, Some(Finite), PATIENCE)
+        let collected = DeadlineBody::new(late, None, Some(Finite), IDLE_TIMEOUT)
             .collect()
             .await
             .unwrap();

@@ -26,14 +26,14 @@ const MAX_REPORT_BYTES: usize = 4_096;
 /// Reports on one command; further ones only say that there is something wrong.
 const MAX_REPORTED_BYTES: usize = 64 * 1024;
 /// The violations that a refusal's text tells.
-const TOLD: usize = 3;
+const MAX_VIOLATIONS_IN_MESSAGE: usize = 3;
 /// Steps for which judging is not worth another thread: about a millisecond.
 const STEPS_INLINE: u64 = 50_000;
 /// Bytes of values that are read on this thread.
 const BYTES_INLINE: usize = 64 * 1024;
 
 /// The schemas of the state, compiled.
-pub(crate) struct Judge {
+pub(crate) struct Validator {
     short_work: Workers,
     /// For rollbacks, which may put every key.
     long_work: Workers,
@@ -47,9 +47,9 @@ struct Compiled {
     schemas: Schemas,
 }
 
-impl Judge {
-    pub fn new(short_work: Workers, long_work: Workers) -> Judge {
-        Judge {
+impl Validator {
+    pub fn new(short_work: Workers, long_work: Workers) -> Validator {
+        Validator {
             short_work,
             long_work,
             compiled: Mutex::default(),
@@ -57,7 +57,7 @@ impl Judge {
     }
 
     /// `command` with the judgement of its values by the schemas of `state`, or as it is where there never were schemas.
-    pub async fn judged(&self, state: &State, command: Command) -> Result<Command, Status> {
+    pub async fn validated(&self, state: &State, command: Command) -> Result<Command, Status> {
         let schema_revision = state.schema_revision();
         if schema_revision == 0 || !command.has_puts() {
             return Ok(command);
@@ -66,15 +66,16 @@ impl Judge {
         let violations = if let Command::Rollback(rollback) = &command {
             let (state, rollback) = (state.clone(), rollback.clone());
             self.long_work
-                .run_cancellable(move |call| judge_rollback(&state, &rollback, &compiled.schemas, call))
+                .run_cancellable(move |call| validate_rollback(&state, &rollback, &compiled.schemas, call))
                 .await??
         } else {
             let puts = Puts::of(&command).under(&compiled.schemas);
-            match judge_here(&compiled.schemas, &puts) {
+            match validate_inline(&compiled.schemas, &puts) {
                 Some(violations) => violations,
                 None => {
-                    let judge = move || judge(&compiled.schemas, &puts, &mut Steps::new(Steps::PER_WRITE));
-                    self.short_work.run(judge).await?
+                    let validate =
+                        move || validate(&compiled.schemas, &puts, &mut Steps::new(Steps::PER_WRITE));
+                    self.short_work.run(validate).await?
                 }
             }
         };
@@ -87,10 +88,10 @@ impl Judge {
 
     /// Refuses what `command` would be refused for if each of its puts ran, without proposing it.
     pub async fn allow(&self, state: &State, command: Command) -> Result<(), Status> {
-        let Command::Judged(judged) = self.judged(state, command).await? else {
+        let Command::Judged(validated) = self.validated(state, command).await? else {
             return Ok(());
         };
-        match judged.violations.into_iter().next() {
+        match validated.violations.into_iter().next() {
             Some(violation) => Err(refusal_of(violation.report)),
             None => Ok(()),
         }
@@ -99,13 +100,13 @@ impl Judge {
     /// What a put of the value would be refused for.
     pub async fn check(&self, state: &State, key: Bytes, value: Bytes) -> Result<pb::Violations, Status> {
         let compiled = self.compiled(state);
-        let judge = move || {
+        let validate = move || {
             let refusals = compiled
                 .schemas
                 .judge(&key, &value, &mut Steps::new(Steps::PER_WRITE));
             violations(&key, refusals)
         };
-        self.short_work.run(judge).await
+        self.short_work.run(validate).await
     }
 
     /// The schemas of `state`. Those that are new are compiled when they are needed.
@@ -167,7 +168,7 @@ impl Puts {
 }
 
 /// The values of a rollback are not in the command but in the history, and may be as many as there are keys.
-fn judge_rollback(
+fn validate_rollback(
     state: &State,
     rollback: &Rollback,
     schemas: &Schemas,
@@ -184,7 +185,7 @@ fn judge_rollback(
         }
         if !old.key().starts_with(RESERVED_PREFIX) && schemas.apply_to(old.key()) {
             // All puts of a rollback are made, so the first that violates a schema is what the answer tells.
-            let violation = judge_put(schemas, number, (old.key(), old.value()), &mut steps);
+            let violation = validate_put(schemas, number, (old.key(), old.value()), &mut steps);
             if let Some(violation) = violation {
                 return Ok(vec![violation]);
             }
@@ -194,22 +195,22 @@ fn judge_rollback(
 }
 
 /// Judges on this thread, unless that would keep other calls waiting.
-fn judge_here(schemas: &Schemas, puts: &Puts) -> Option<Vec<PutViolation>> {
+fn validate_inline(schemas: &Schemas, puts: &Puts) -> Option<Vec<PutViolation>> {
     let bytes: usize = puts.0.iter().map(|(_, _, value)| value.len()).sum();
     if bytes > BYTES_INLINE || puts.0.iter().any(|(_, key, _)| !schemas.are_compiled_for(key)) {
         return None;
     }
     let mut steps = Steps::new(STEPS_INLINE);
-    let violations = judge(schemas, puts, &mut steps);
+    let violations = validate(schemas, puts, &mut steps);
     (steps.left() > 0).then_some(violations)
 }
 
-fn judge(schemas: &Schemas, puts: &Puts, steps: &mut Steps) -> Vec<PutViolation> {
+fn validate(schemas: &Schemas, puts: &Puts, steps: &mut Steps) -> Vec<PutViolation> {
     let mut reported = 0;
-    let judged = puts.0.iter();
-    judged
+    let validated = puts.0.iter();
+    validated
         .filter_map(|(put, key, value)| {
-            let mut violation = judge_put(schemas, *put, (key, value), steps)?;
+            let mut violation = validate_put(schemas, *put, (key, value), steps)?;
             if reported > MAX_REPORTED_BYTES {
                 violation.report = Bytes::new();
             }
@@ -219,7 +220,7 @@ fn judge(schemas: &Schemas, puts: &Puts, steps: &mut Steps) -> Vec<PutViolation>
         .collect()
 }
 
-fn judge_put(
+fn validate_put(
     schemas: &Schemas,
     put: u32,
     (key, value): (&[u8], &[u8]),
@@ -237,8 +238,8 @@ pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
     let mut all = pb::Violations::default();
     for Refusal { pattern, violations } in refusals {
         all.count += violations.count;
-        let room = cfgstore_schema::MAX_VIOLATIONS - all.violations.len();
-        let listed = violations.list.into_iter().take(room);
+        let capacity = cfgstore_schema::MAX_VIOLATIONS - all.violations.len();
+        let listed = violations.list.into_iter().take(capacity);
         all.violations.extend(listed.map(|violation| pb::Violation {
             key: Bytes::copy_from_slice(key),
             path: violation.path,
@@ -278,33 +279,33 @@ pub(crate) fn refusal_of(report: Bytes) -> Status {
 
 /// The first violations in words: `cfgstore: /shop/db: /password is required (schema of /shop/*)`.
 fn text(violations: &pb::Violations) -> String {
-    let told: Vec<String> = violations
+    let listed: Vec<String> = violations
         .violations
         .iter()
-        .take(TOLD)
+        .take(MAX_VIOLATIONS_IN_MESSAGE)
         .map(|violation| {
-            let key = cut(violation.key.escape_ascii().to_string());
+            let key = truncate(violation.key.escape_ascii().to_string());
             let subject = match violation.path.as_str() {
                 "" => Cow::Borrowed("the value"),
-                path => Cow::Owned(cut(path.to_owned())),
+                path => Cow::Owned(truncate(path.to_owned())),
             };
             format!(
                 "{key}: {subject} {} (schema of {})",
                 violation.message,
-                cut(violation.pattern.clone())
+                truncate(violation.pattern.clone())
             )
         })
         .collect();
-    let more = violations.count.saturating_sub(told.len() as u64);
-    match (told.is_empty(), more) {
+    let more = violations.count.saturating_sub(listed.len() as u64);
+    match (listed.is_empty(), more) {
         (true, _) => "cfgstore: the value violates its schema".to_owned(),
-        (false, 0) => format!("cfgstore: {}", told.join("; ")),
-        (false, more) => format!("cfgstore: {}; and {more} more", told.join("; ")),
+        (false, 0) => format!("cfgstore: {}", listed.join("; ")),
+        (false, more) => format!("cfgstore: {}; and {more} more", listed.join("; ")),
     }
 }
 
 /// What is long is cut: the text goes into a header.
-fn cut(text: String) -> String {
+fn truncate(text: String) -> String {
     const LIMIT: usize = 200;
     if text.len() <= LIMIT {
         return text;

@@ -87,15 +87,15 @@ impl CompactionHashes {
     /// Sets the hash of a compaction, or forgets it; returns what was known.
     fn replace(&self, revision: i64, hash: Option<KvHash>) -> Option<CompactionHash> {
         let mut compactions = self.0.lock();
-        let place = compactions
+        let position = compactions
             .iter()
             .position(|compaction| compaction.revision == revision)?;
         match hash {
             Some(hash) => Some(std::mem::replace(
-                &mut compactions[place].hash,
+                &mut compactions[position].hash,
                 CompactionHash::Known(hash),
             )),
-            None => compactions.remove(place).map(|compaction| compaction.hash),
+            None => compactions.remove(position).map(|compaction| compaction.hash),
         }
     }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_store::{Command, Compact, State};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use crate::config::duration;
 use crate::context::Context;
+use crate::tasks::ticks;
 
 /// What compacts history by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +86,7 @@ pub(crate) async fn run(ctx: Arc<Context>, what: AutoCompaction) {
             loop {
                 ticks.tick().await;
                 while let Some(revision) = beyond_bounds(&ctx.member.state(), max_history_bytes(&ctx))
-                    && compact_for_room(&ctx, revision).await
+                    && compact_to_free_space(&ctx, revision).await
                 {}
             }
         }
@@ -109,12 +110,6 @@ pub(crate) async fn run(ctx: Arc<Context>, what: AutoCompaction) {
             }
         }
     }
-}
-
-fn ticks(period: Duration) -> tokio::time::Interval {
-    let mut ticks = tokio::time::interval(period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }
 
 /// The part of the room on the disk that history may take. What is kept is there several times: in the log, in snapshots, and in the
@@ -148,9 +143,9 @@ fn newer_half(state: &State) -> Option<i64> {
 }
 
 /// Forgets history, the oldest first, until `fits`, or none is left.
-pub(crate) async fn make_room(ctx: &Context, fits: impl Fn(&State) -> bool) {
+pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) {
     // One at a time: whoever waited finds the room that the one before made.
-    let _compacting = ctx.making_room.lock().await;
+    let _compacting = ctx.quota_compaction.lock().await;
     loop {
         let state = ctx.member.state();
         if fits(&state) || state.history_bytes() == 0 {
@@ -159,7 +154,7 @@ pub(crate) async fn make_room(ctx: &Context, fits: impl Fn(&State) -> bool) {
         let Some(revision) = newer_half(&state) else {
             return;
         };
-        if !compact_for_room(ctx, revision).await {
+        if !compact_to_free_space(ctx, revision).await {
             return;
         }
     }
@@ -167,7 +162,7 @@ pub(crate) async fn make_room(ctx: &Context, fits: impl Fn(&State) -> bool) {
 
 /// Compacts to `revision`; not at once beyond what the watches that keep up were handed, or they would be told that they
 /// missed something. Answers whether anything was compacted.
-async fn compact_for_room(ctx: &Context, revision: i64) -> bool {
+async fn compact_to_free_space(ctx: &Context, revision: i64) -> bool {
     let before = ctx.member.state().compact_revision();
     let handed_out = ctx.hub.dispatched();
     let revision = if handed_out > before {

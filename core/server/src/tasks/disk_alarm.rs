@@ -5,30 +5,30 @@ use std::time::Duration;
 
 use cfgstore_replica::Mandate;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command};
-use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::context::Context;
+use crate::tasks::ticks;
 
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Looks as long as the server lives, for the first time when the member has had time to find out whose disks are full. The leader
 /// decides. What fails is tried again at the next look.
 pub(crate) async fn watch(ctx: Arc<Context>) {
-    let mut ticks = tokio::time::interval_at(Instant::now() + EVERY, EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks(CHECK_INTERVAL);
+    ticks.reset();
     let mut before = None;
     loop {
         ticks.tick().await;
-        before = look(&ctx, before).await;
+        before = check(&ctx, before).await;
     }
 }
 
 /// What one look shows: the voters whose disks are full, and by which mandate this member leads. `None` where it does not lead.
-type Seen = Option<(Mandate, Vec<u64>)>;
+type Observation = Option<(Mandate, Vec<u64>)>;
 
 /// Looks once, and has the alarms follow if the look before, of the same mandate, showed the same: members may be making room for
 /// themselves just now, and a new leader has not heard from all of them.
-async fn look(ctx: &Context, before: Seen) -> Seen {
+async fn check(ctx: &Context, before: Observation) -> Observation {
     let (mandate, full) = (ctx.member.mandate()?, ctx.member.full_voters());
     let seen = Some((mandate, full.clone()));
     if seen == before {
@@ -121,14 +121,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
         set_alarms(&ctx, ctx.member.mandate().unwrap(), &[7]).await;
-        let of_last_term = look(&ctx, None).await;
+        let of_last_term = check(&ctx, None).await;
         assert!(of_last_term.is_some());
         ctx.member.shutdown().await.unwrap();
 
         let ctx = open(&dir).await;
-        let first = look(&ctx, of_last_term).await;
+        let first = check(&ctx, of_last_term).await;
         assert_eq!(ctx.member.state().alarms().len(), 1);
-        look(&ctx, first).await;
+        check(&ctx, first).await;
         assert!(ctx.member.state().alarms().is_empty());
         ctx.member.shutdown().await.unwrap();
     }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use crate::context::Context;
+use crate::tasks::ticks;
 
 /// Election timeouts without a leader after which streams are cut (etcd's number).
-const PATIENCE: u32 = 3;
+const MAX_ELECTION_TIMEOUTS: u32 = 3;
 
 /// Whether this member is cut off: it has had no leader for [`PATIENCE`] election timeouts.
 #[derive(Debug)]
@@ -34,13 +34,12 @@ impl LeaderLoss {
 
 /// Counts as long as the server lives.
 pub(crate) async fn watch(ctx: Arc<Context>) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(ctx.config.election_timeout_ms));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks(Duration::from_millis(ctx.config.election_timeout_ms));
     let mut without = 0;
     loop {
         ticks.tick().await;
         without = if ctx.member.has_leader() { 0 } else { without + 1 };
-        let lost = without >= PATIENCE;
+        let lost = without >= MAX_ELECTION_TIMEOUTS;
         ctx.leader_loss
             .0
             .send_if_modified(|known| std::mem::replace(known, lost) != lost);
@@ -92,7 +91,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let ctx = context(&dir, &[]).await;
         let watching = tokio::spawn(watch(ctx.clone()));
-        let ticks = Duration::from_millis(100 * u64::from(PATIENCE) * 2);
+        let ticks = Duration::from_millis(100 * u64::from(MAX_ELECTION_TIMEOUTS) * 2);
         let lost = tokio::time::timeout(ticks, ctx.leader_loss.lost());
         assert!(lost.await.is_err(), "it was cut off");
         watching.abort();

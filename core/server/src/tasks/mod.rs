@@ -12,3 +12,14 @@ pub(crate) mod compactor;
 pub(crate) mod disk_alarm;
 pub(crate) mod leader_loss;
 pub(crate) mod notify;
+
+use std::time::Duration;
+
+use tokio::time::{Interval, MissedTickBehavior};
+
+/// Returns a timer that ticks immediately and then once per `period`, without a burst after a delay.
+pub(crate) fn ticks(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}

@@ -35,14 +35,14 @@ pub(super) struct Backlog {
 
 /// Room for some events, free again when this is dropped.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct Reservation {
     backlog: Backlog,
     bytes: usize,
 }
 
 impl Backlog {
     /// `None` if there is no room for so many bytes.
-    pub fn take(&self, bytes: usize) -> Option<Room> {
+    pub fn take(&self, bytes: usize) -> Option<Reservation> {
         // Only the hub's task takes, so nothing comes between the look and the step.
         let fits = |waiting: &WaitingBytes, limit| waiting.0.load(Relaxed) + bytes <= limit;
         if !fits(&self.connection, MAX_CONNECTION_BYTES) || !fits(&self.member, MAX_MEMBER_BYTES) {
@@ -50,20 +50,20 @@ impl Backlog {
         }
         self.connection.0.fetch_add(bytes, Relaxed);
         self.member.0.fetch_add(bytes, Relaxed);
-        Some(Room {
+        Some(Reservation {
             backlog: self.clone(),
             bytes,
         })
     }
 }
 
-impl Room {
+impl Reservation {
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.backlog.connection.0.fetch_sub(self.bytes, Relaxed);
         self.backlog.member.0.fetch_sub(self.bytes, Relaxed);
@@ -82,11 +82,14 @@ mod tests {
             member: member.clone(),
         };
         let one = connection();
-        let rooms: Vec<Room> = std::iter::from_fn(|| one.take(MAX_STREAM_BYTES)).collect();
-        assert_eq!(rooms.len(), MAX_CONNECTION_BYTES / MAX_STREAM_BYTES);
-        let others: Vec<Room> = std::iter::from_fn(|| connection().take(MAX_STREAM_BYTES)).collect();
-        assert_eq!(rooms.len() + others.len(), MAX_MEMBER_BYTES / MAX_STREAM_BYTES);
-        drop(rooms);
+        let reservations: Vec<Reservation> = std::iter::from_fn(|| one.take(MAX_STREAM_BYTES)).collect();
+        assert_eq!(reservations.len(), MAX_CONNECTION_BYTES / MAX_STREAM_BYTES);
+        let others: Vec<Reservation> = std::iter::from_fn(|| connection().take(MAX_STREAM_BYTES)).collect();
+        assert_eq!(
+            reservations.len() + others.len(),
+            MAX_MEMBER_BYTES / MAX_STREAM_BYTES
+        );
+        drop(reservations);
         assert!(one.take(MAX_STREAM_BYTES).is_some());
     }
 }

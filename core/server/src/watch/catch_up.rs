@@ -80,7 +80,7 @@ impl Reader {
                 let next = self.next_revision.max(walk.state.revision() + 1);
                 return self.end(walk.events, next);
             };
-            walk.look_at(&record, spec);
+            walk.visit(&record, spec);
         }
         match walk.next_revision() {
             Some(next) => self.end(walk.events, next),
@@ -123,7 +123,7 @@ impl Walk {
         self.revisions >= MAX_REVISIONS || self.events.len() >= MAX_EVENTS || self.bytes >= MAX_BYTES
     }
 
-    fn look_at(&mut self, record: &Record, spec: &Spec) {
+    fn visit(&mut self, record: &Record, spec: &Spec) {
         self.revision = record.mod_revision();
         if !spec.keys().contains(record.key()) || !spec.wants(record) {
             return;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::mvccpb::Event;
 use cfgstore_store::{Changes, KeyRange, Record, State};
 use tokio::sync::oneshot;
@@ -14,7 +15,6 @@ use tokio::sync::oneshot;
 use super::backlog::{MAX_STREAM_BYTES, WaitingBytes, event_bytes};
 use super::index::Index;
 use super::interest::{Interest, Touched};
-use super::lock;
 use super::queue::{Item, MAX_QUEUED_EVENTS, Queue};
 use super::spec::{self, Spec};
 
@@ -134,7 +134,7 @@ impl Hub {
 
     /// Counts one more watch, unless there are as many as allowed: that number is the error.
     pub(super) fn admit(&self) -> Result<Admission, usize> {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         if inner.watches >= inner.max_watches {
             return Err(inner.max_watches);
         }
@@ -156,7 +156,7 @@ impl Hub {
             range_end: Bytes::copy_from_slice(range_end),
             touched: touched.clone(),
         };
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         inner.index.insert(KeyRange::new(key, range_end), admission.id);
         inner.interested.insert(admission.id, interested);
         drop(inner);
@@ -173,7 +173,7 @@ impl Hub {
         min_revision: i64,
         queue: &Arc<Queue>,
     ) -> bool {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         let begun = inner.walk.as_ref().map_or(0, |walk| walk.revision);
         if min_revision <= inner.dispatched.max(begun) {
             return false;
@@ -194,7 +194,7 @@ impl Hub {
     /// Whether the watch is up to date at the revision handed out so far, and wants to hear of that revision.
     /// Answers that revision.
     pub(super) fn progress(&self, id: &Admission) -> Option<i64> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock().ignore_poison();
         let synced = inner.synced.get(&id.id)?;
         // A watch from a future revision hears of nothing before it.
         let from = synced.spec.start_revision.max(synced.min_revision - 1);
@@ -203,12 +203,12 @@ impl Hub {
 
     /// The revision up to which all events were handed to the watches that keep up.
     pub fn dispatched(&self) -> i64 {
-        lock(&self.inner).dispatched
+        self.inner.lock().ignore_poison().dispatched
     }
 
     /// Resolves when `key` is deleted after this call.
     pub fn deletion(&self, key: &Bytes) -> Deletion {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         inner.last_id += 1;
         let id = inner.last_id;
         let (deleted, waiting) = oneshot::channel();
@@ -228,7 +228,7 @@ impl Hub {
 
     /// What there is at this moment.
     pub fn counts(&self) -> Counts {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock().ignore_poison();
         Counts {
             watches: inner.watches,
             behind: inner.watches - inner.synced.len() - inner.interested.len(),
@@ -238,7 +238,7 @@ impl Hub {
 
     /// Takes note of the state before a compaction to `revision`: watches that keep up get what it forgets all the same.
     pub fn compacting(&self, before: &State, revision: i64) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         // Else nothing is forgotten that was not handed out.
         if revision > inner.dispatched + 1 {
             inner.uncompacted.push(before.clone());
@@ -247,7 +247,7 @@ impl Hub {
 
     /// Hands out the events up to `state`, or some thousand of them: `true` says that there are more.
     pub fn dispatch(&self, state: &State) -> bool {
-        lock(&self.inner).dispatch(state)
+        self.inner.lock().ignore_poison().dispatch(state)
     }
 }
 
@@ -396,7 +396,7 @@ impl Inner {
 
     /// Leaves the watch to its stream, which goes on with it at `next_revision`.
     fn fall_behind(&mut self, id: u64, next_revision: i64) {
-        if let Some(synced) = self.forget(id) {
+        if let Some(synced) = self.remove_synced(id) {
             let next_revision = next_revision.max(synced.min_revision);
             synced.queue.push(Item::Behind {
                 watch_id: synced.watch_id,
@@ -406,7 +406,7 @@ impl Inner {
         }
     }
 
-    fn forget(&mut self, id: u64) -> Option<Synced> {
+    fn remove_synced(&mut self, id: u64) -> Option<Synced> {
         let synced = self.synced.remove(&id)?;
         self.index.remove(synced.spec.keys(), id);
         Some(synced)
@@ -428,9 +428,9 @@ impl Admission {
 
 impl Drop for Admission {
     fn drop(&mut self) {
-        let mut inner = lock(&self.hub.inner);
+        let mut inner = self.hub.inner.lock().ignore_poison();
         inner.watches -= 1;
-        inner.forget(self.id);
+        inner.remove_synced(self.id);
         if let Some(interested) = inner.interested.remove(&self.id) {
             let keys = KeyRange::new(&interested.key, &interested.range_end);
             inner.index.remove(keys, self.id);
@@ -458,7 +458,7 @@ impl Future for Deletion {
 
 impl Drop for Deletion {
     fn drop(&mut self) {
-        let mut inner = lock(&self.hub.inner);
+        let mut inner = self.hub.inner.lock().ignore_poison();
         if let Some(waiting) = inner.deletions.get_mut(&self.key) {
             waiting.remove(&self.id);
             if waiting.is_empty() {

@@ -439,9 +439,9 @@ fn a_jump_of_the_state_leaves_no_watch_with_a_gap() {
                         assert!(compact <= first, "{context}: it had no notice");
                         assert_eq!(follower.seen, (2..=last).collect::<Vec<_>>(), "{context}");
                     }
-                    Some(told) => {
+                    Some(reported) => {
                         assert!(compact > first, "{context}: nothing that it needed was compacted");
-                        assert_eq!(told, compact, "{context}");
+                        assert_eq!(reported, compact, "{context}");
                         assert_eq!(follower.seen, (2..first).collect::<Vec<_>>(), "{context}");
                     }
                 }
@@ -482,20 +482,20 @@ fn who_follows_a_range_is_woken_by_its_changes_alone() {
     let mut store = Store::new();
     let hub = Hub::new(store.state().revision(), 2);
     let interest = hub.interest(b"a/", b"a0").unwrap();
-    let told = |interest: &Interest| interest.changed().now_or_never();
+    let reported = |interest: &Interest| interest.changed().now_or_never();
     put(&mut store, "b");
     hub.dispatch(&store.state());
-    assert_eq!(told(&interest), None);
+    assert_eq!(reported(&interest), None);
     put(&mut store, "a/1");
     put(&mut store, "a/2");
     hub.dispatch(&store.state());
-    assert_eq!((told(&interest), told(&interest)), (Some(3), None));
+    assert_eq!((reported(&interest), reported(&interest)), (Some(3), None));
     // Of what was compacted meanwhile nobody knows whether it was in the range.
     put(&mut store, "b");
     put(&mut store, "b");
     apply(&mut store, Command::Compact(Compact { revision: 6 }));
     hub.dispatch(&store.state());
-    assert_eq!(told(&interest), Some(5));
+    assert_eq!(reported(&interest), Some(5));
 
     let _watch = hub.admit().unwrap();
     assert_eq!(hub.interest(b"a", b"").unwrap_err(), 2);

@@ -31,9 +31,7 @@ pub(crate) use hub::Hub;
 pub(crate) use interest::Interest;
 pub(crate) use service::WatchService;
 
-use std::sync::{Arc, Mutex, MutexGuard};
-
-use cfgstore_common::IgnorePoison;
+use std::sync::Arc;
 
 use crate::context::Context;
 
@@ -48,9 +46,4 @@ pub(crate) async fn run(ctx: Arc<Context>) {
             return;
         }
     }
-}
-
-/// Locks; a panic elsewhere while it was held is not made worse by another one here.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().ignore_poison()
 }

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::task::Waker;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb::WatchResponse;
 use cfgstore_proto::mvccpb::Event;
 
-use super::backlog::{Backlog, MAX_STREAM_BYTES, Room};
-use super::lock;
+use super::backlog::{Backlog, MAX_STREAM_BYTES, Reservation};
 
 /// Events that may wait on one stream. Their bytes are bounded too (`backlog`).
 pub(super) const MAX_QUEUED_EVENTS: usize = 1_024;
@@ -43,7 +43,7 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct Inner {
     /// Events have room in the backlog.
-    items: VecDeque<(Item, Option<Room>)>,
+    items: VecDeque<(Item, Option<Reservation>)>,
     events: usize,
     bytes: usize,
     waker: Option<Waker>,
@@ -63,42 +63,42 @@ impl Queue {
             Item::Events { events, .. } => events.len(),
             _ => 0,
         };
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         if inner.events + count > MAX_QUEUED_EVENTS || inner.bytes + bytes > MAX_STREAM_BYTES {
             return false;
         }
-        let Some(room) = self.backlog.take(bytes) else {
+        let Some(reservation) = self.backlog.take(bytes) else {
             return false;
         };
         inner.events += count;
         inner.bytes += bytes;
-        inner.push(item, Some(room));
+        inner.push(item, Some(reservation));
         true
     }
 
     /// Adds what is bounded by other means: one per request, or one per watch.
     pub fn push(&self, item: Item) {
         assert!(!matches!(item, Item::Events { .. }));
-        lock(&self.inner).push(item, None);
+        self.inner.lock().ignore_poison().push(item, None);
     }
 
     pub fn pop(&self) -> Option<Item> {
-        let mut inner = lock(&self.inner);
-        let (item, room) = inner.items.pop_front()?;
+        let mut inner = self.inner.lock().ignore_poison();
+        let (item, reservation) = inner.items.pop_front()?;
         if let Item::Events { events, .. } = &item {
             inner.events -= events.len();
         }
-        inner.bytes -= room.map_or(0, |room| room.bytes());
+        inner.bytes -= reservation.map_or(0, |reservation| reservation.bytes());
         Some(item)
     }
 
     pub fn is_empty(&self) -> bool {
-        lock(&self.inner).items.is_empty()
+        self.inner.lock().ignore_poison().items.is_empty()
     }
 
     /// Has `waker` woken by the next item; `false` if there is one already.
     pub fn wait(&self, waker: &Waker) -> bool {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock().ignore_poison();
         if !inner.items.is_empty() {
             return false;
         }
@@ -111,8 +111,8 @@ impl Queue {
 }
 
 impl Inner {
-    fn push(&mut self, item: Item, room: Option<Room>) {
-        self.items.push_back((item, room));
+    fn push(&mut self, item: Item, reservation: Option<Reservation>) {
+        self.items.push_back((item, reservation));
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }

@@ -15,7 +15,7 @@ use futures_util::Stream;
 use pb::watch_request::RequestUnion;
 use pb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rand::Rng;
-use tokio::time::{Interval, MissedTickBehavior};
+use tokio::time::Interval;
 use tonic::{Status, Streaming};
 
 use super::catch_up::{Reader, Step};
@@ -25,6 +25,7 @@ use super::queue::{Item, Queue};
 use super::spec::Spec;
 use crate::context::Context;
 use crate::errors;
+use crate::tasks::ticks;
 
 /// In place of the id of a watch that was refused, and of one when all watches are meant.
 const NO_WATCH_ID: i64 = -1;
@@ -132,7 +133,7 @@ impl WatchStream {
             });
         }
         if spec.progress_notify && self.progress.is_none() {
-            self.progress = Some(ticks(self.ctx.config.watch_progress_notify_interval));
+            self.progress = Some(progress_timer(self.ctx.config.watch_progress_notify_interval));
         }
         self.watches.insert(
             watch_id,
@@ -398,10 +399,10 @@ impl WatchStream {
 }
 
 /// As long as asked for, and up to a tenth more, so that streams opened together do not all speak at once.
-fn ticks(interval: Duration) -> Interval {
+fn progress_timer(interval: Duration) -> Interval {
     let period = interval.mul_f64(1.0 + rand::rng().random_range(0.0..0.1));
-    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks(period);
+    ticks.reset();
     ticks
 }
 

@@ -10,7 +10,7 @@ use crate::workers::Workers;
 /// What is larger is turned into a message, or into JSON, on another thread, so that other calls go on meanwhile.
 const INLINE_BYTES: usize = 16 * 1024;
 /// The largest answer that is turned into JSON: that takes many times its size in memory.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The message that `json` describes; nothing at all describes an empty one. Names of fields may be written as in the
 /// `.proto` file or in camel case; unknown ones, and what follows the first value, are ignored, as etcd does.
@@ -61,9 +61,9 @@ pub(super) async fn decode_off_thread(
     if message.len() <= INLINE_BYTES {
         return decode(kind, message);
     }
-    if message.len() > MAX_ANSWER_BYTES {
+    if message.len() > MAX_RESPONSE_BYTES {
         return Err(Status::resource_exhausted(format!(
-            "cfgstore: the answer has {} bytes, and at most {MAX_ANSWER_BYTES} are written as JSON: ask for less at a time, or use gRPC",
+            "cfgstore: the answer has {} bytes, and at most {MAX_RESPONSE_BYTES} are written as JSON: ask for less at a time, or use gRPC",
             message.len()
         )));
     }
@@ -73,11 +73,11 @@ pub(super) async fn decode_off_thread(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::gateway::paths;
+    use crate::rpc;
     use cfgstore_proto::etcdserverpb as pb;
 
     fn message(name: &str) -> MessageDescriptor {
-        paths::descriptors().get_message_by_name(name).unwrap()
+        rpc::descriptors().get_message_by_name(name).unwrap()
     }
 
     #[track_caller]

@@ -12,7 +12,6 @@ mod paths;
 mod stream;
 mod values;
 
-use cfgstore_client::upstream::is_read;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use prost_reflect::MethodDescriptor;
 use std::collections::HashMap;
@@ -29,10 +28,11 @@ use tonic::{Code, Status};
 use super::response::{json, text};
 use crate::context::Context;
 use crate::metrics::CallMetrics;
-use crate::net::budget::{Room, Share};
+use crate::net::budget::{MemoryBudget, Share};
 use crate::net::caller::Peer;
 use crate::net::oversize::Oversize;
 use crate::net::request_body::Counted;
+use crate::rpc;
 use crate::workers::Workers;
 use codec::RawCodec;
 use error::{refusal, too_large};
@@ -54,7 +54,7 @@ pub(super) struct Gateway {
     calls: HashMap<String, Call>,
     max_body_bytes: usize,
     workers: Workers,
-    intake: Room,
+    request_budget: MemoryBudget,
 }
 
 /// What a path stands for.
@@ -65,19 +65,19 @@ struct Call {
 }
 
 impl Gateway {
-    pub fn new(grpc: GrpcStack, intake: Room, ctx: &Context) -> Gateway {
+    pub fn new(grpc: GrpcStack, request_budget: MemoryBudget, ctx: &Context) -> Gateway {
         Gateway {
             grpc,
             calls: paths::calls(),
             // In base64, and with room for the names of fields.
             max_body_bytes: 2 * ctx.config.max_wire_bytes(),
             workers: ctx.short_work.clone(),
-            intake,
+            request_budget,
         }
     }
 
     /// Answers a request to a path below `/v3/`.
-    pub async fn answer(&self, head: &request::Parts, body: Body) -> Response<Body> {
+    pub async fn respond(&self, head: &request::Parts, body: Body) -> Response<Body> {
         let Some(call) = self.calls.get(head.uri.path()) else {
             return text(StatusCode::NOT_FOUND, "Not Found\n");
         };
@@ -90,10 +90,10 @@ impl Gateway {
             return refusal(&Status::unavailable("the server is ending"));
         }
         if call.method.is_client_streaming() || call.method.is_server_streaming() {
-            return stream::answer(self, grpc, call, head, body).await;
+            return stream::respond(self, grpc, call, head, body).await;
         }
         match self.unary(grpc, call, head, body).await {
-            Ok(answer) => json(StatusCode::OK, answer),
+            Ok(response) => json(StatusCode::OK, response),
             Err(refused) => *refused,
         }
     }
@@ -106,7 +106,7 @@ impl Gateway {
         body: Body,
     ) -> Result<String, Box<Response<Body>>> {
         // Its bytes count until it is answered.
-        let share = self.intake.share(Arc::default());
+        let share = self.request_budget.share(Arc::default());
         let body = read_all(body, &share, self.max_body_bytes).await?;
         let message = messages::encode_off_thread(&self.workers, call.method.input(), body)
             .await
@@ -119,14 +119,14 @@ impl Gateway {
             .map_err(|status| refusal(&status))?;
         let output = call.method.output();
         let json = messages::decode_off_thread(&self.workers, output, response.into_inner()).await;
-        json.map_err(|status| Box::new(refusal(&unanswerable(call.path.path(), status))))
+        json.map_err(|status| Box::new(refusal(&conversion_failure(call.path.path(), status))))
     }
 }
 
 /// Why there is no answer to a call that was carried out. A write must not look like one that was refused: its client would make it
 /// again.
-fn unanswerable(path: &str, status: Status) -> Status {
-    if is_read(path) {
+fn conversion_failure(path: &str, status: Status) -> Status {
+    if rpc::properties(path).retryable {
         return status;
     }
     let reason = status.message();
@@ -168,11 +168,13 @@ async fn read_all(mut body: Body, share: &Arc<Share>, limit: usize) -> Result<By
             Err(Box::new(too_large(limit)))
         }
         Ok(Err(error)) => {
-            let no_room = error.downcast_ref::<Status>();
-            let no_room = no_room.filter(|status| status.code() == Code::ResourceExhausted);
+            let over_budget = error.downcast_ref::<Status>();
+            let over_budget = over_budget.filter(|status| status.code() == Code::ResourceExhausted);
             let unreadable =
                 || Status::invalid_argument(format!("the request's body cannot be read: {error}"));
-            Err(Box::new(refusal(&no_room.cloned().unwrap_or_else(unreadable))))
+            Err(Box::new(refusal(
+                &over_budget.cloned().unwrap_or_else(unreadable),
+            )))
         }
         Err(_) => {
             let text = format!("the request's body did not arrive within {BODY_TIMEOUT:?}");
@@ -193,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_write_without_an_answer_does_not_look_refused() {
-        let of = |path| unanswerable(path, Status::resource_exhausted("too large")).code();
+        let of = |path| conversion_failure(path, Status::resource_exhausted("too large")).code();
         assert_eq!(of("/etcdserverpb.KV/Range"), Code::ResourceExhausted);
         assert_eq!(of("/etcdserverpb.KV/DeleteRange"), Code::Unknown);
     }

@@ -24,7 +24,7 @@ use crate::workers::Workers;
 
 /// Makes the call and answers with its messages as they come. The answer begins with the first one, so that a refusal
 /// before it has its HTTP status.
-pub(super) async fn answer(
+pub(super) async fn respond(
     gateway: &Gateway,
     mut grpc: Grpc<GrpcStack>,
     call: &Call,
@@ -36,7 +36,7 @@ pub(super) async fn answer(
         kind: call.method.input(),
         body,
         values: Values::new(gateway.max_body_bytes),
-        share: gateway.intake.share(Arc::default()),
+        share: gateway.request_budget.share(Arc::default()),
         has_begun: false,
         workers: workers.clone(),
     };
@@ -58,13 +58,13 @@ pub(super) async fn answer(
         let request = with_head(tonic::Request::new(first.unwrap_or_default()), head);
         grpc.server_streaming(request, call.path.clone(), RawCodec).await
     };
-    let mut answers = match result {
+    let mut responses = match result {
         Ok(response) => response.into_inner(),
         Err(status) => return refused(&status),
     };
     let kind = call.method.output();
-    match answers.message().await {
-        Ok(Some(first)) => streamed(lines(workers.clone(), kind, first, answers)),
+    match responses.message().await {
+        Ok(Some(first)) => streamed(lines(workers.clone(), kind, first, responses)),
         Ok(None) => response::json(StatusCode::OK, ""),
         Err(status) => refused(&status),
     }
@@ -86,9 +86,9 @@ fn lines(
     workers: Workers,
     kind: MessageDescriptor,
     first: Bytes,
-    answers: Streaming<Bytes>,
+    responses: Streaming<Bytes>,
 ) -> impl Stream<Item = String> + Send + 'static {
-    let messages = stream::once(async { Ok(first) }).chain(answers);
+    let messages = stream::once(async { Ok(first) }).chain(responses);
     stream::unfold(Some((messages.boxed(), kind, workers)), async |state| {
         let (mut messages, kind, workers) = state?;
         let json = match messages.next().await? {
@@ -151,8 +151,8 @@ impl Requests {
                 Some(Ok(frame)) => {
                     if let Some(data) = frame.data_ref() {
                         self.values.push(data);
-                        let room = self.share.hold(self.values.len());
-                        room.map_err(|full| full.message().to_owned())?;
+                        let reserved = self.share.hold(self.values.len());
+                        reserved.map_err(|full| full.message().to_owned())?;
                     }
                 }
                 Some(Err(error)) => return Err(format!("the request's body cannot be read: {error}")),
@@ -175,18 +175,18 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::http::gateway::paths;
-    use crate::net::budget::Room;
+    use crate::net::budget::MemoryBudget;
+    use crate::rpc;
 
     fn requests(body: impl Stream<Item = &'static str> + Send + 'static) -> Requests {
         let frames = body.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))));
         Requests {
-            kind: paths::descriptors()
+            kind: rpc::descriptors()
                 .get_message_by_name("etcdserverpb.WatchRequest")
                 .unwrap(),
             body: Body::new(StreamBody::new(frames)),
             values: Values::new(1_000),
-            share: Room::new(10_000).share(Arc::default()),
+            share: MemoryBudget::new(10_000).share(Arc::default()),
             has_begun: false,
             workers: Workers::for_short_work(),
         }

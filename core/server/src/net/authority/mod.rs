@@ -39,7 +39,7 @@ pub(crate) enum Protocol {
 pub(crate) struct Filter {
     /// Bytes that came in and are held back: the header of a frame, or the header frames of a request that are not
     /// complete.
-    held: Vec<u8>,
+    buffered: Vec<u8>,
     /// The whole frames in `held`: their number and their bytes. What follows them is the present frame.
     whole_frames: usize,
     whole_bytes: usize,
@@ -65,10 +65,10 @@ impl Filter {
             }
             let missing = self.missing();
             let count = missing.min(input.len());
-            self.held.extend_from_slice(&input[..count]);
+            self.buffered.extend_from_slice(&input[..count]);
             input = &input[count..];
             if self.protocol.is_none() {
-                self.look_at_preface(out);
+                self.check_preface(out);
             } else if count == missing {
                 self.step(out);
             }
@@ -89,38 +89,38 @@ impl Filter {
     /// How many more bytes are needed to go on. Never 0.
     fn missing(&self) -> usize {
         if self.protocol.is_none() {
-            return PREFACE.len() - self.held.len();
+            return PREFACE.len() - self.buffered.len();
         }
-        let present = &self.held[self.whole_bytes..];
+        let present = &self.buffered[self.whole_bytes..];
         let length = FrameHeader::of(present).map_or(0, |header| header.length);
         FRAME_HEADER_BYTES + length - present.len()
     }
 
     /// The first byte that differs decides: a request of HTTP/1 may be shorter than the preface.
-    fn look_at_preface(&mut self, out: &mut Vec<u8>) {
-        if self.held == PREFACE {
+    fn check_preface(&mut self, out: &mut Vec<u8>) {
+        if self.buffered == PREFACE {
             self.protocol = Some(Protocol::Http2);
-        } else if !PREFACE.starts_with(&self.held) {
+        } else if !PREFACE.starts_with(&self.buffered) {
             self.protocol = Some(Protocol::Http1);
             self.done = true;
         } else {
             return;
         }
-        out.append(&mut self.held);
+        out.append(&mut self.buffered);
     }
 
     /// Goes on when the present frame's header is there, and again when the whole frame is. Each byte is looked at once,
     /// however many frames a request's header comes in.
     fn step(&mut self, out: &mut Vec<u8>) {
-        let present = &self.held[self.whole_bytes..];
+        let present = &self.buffered[self.whole_bytes..];
         let Some(header) = FrameHeader::of(present) else {
-            return self.give_up(out);
+            return self.disable(out);
         };
         let is_first = self.whole_frames == 0;
         if is_first && header.kind != HEADERS {
             // Of other frames only the header is held.
             self.pass = header.length;
-            return out.append(&mut self.held);
+            return out.append(&mut self.buffered);
         }
         let end = self.whole_bytes + FRAME_HEADER_BYTES + header.length;
         let expected = if is_first { HEADERS } else { CONTINUATION };
@@ -129,9 +129,9 @@ impl Filter {
             || end > MAX_HEADERS_BYTES
             || self.whole_frames == MAX_HEADER_FRAMES
         {
-            return self.give_up(out);
+            return self.disable(out);
         }
-        if self.held.len() < end {
+        if self.buffered.len() < end {
             return;
         }
         if header.flags & END_HEADERS == 0 {
@@ -140,22 +140,22 @@ impl Filter {
             return;
         }
         (self.whole_frames, self.whole_bytes) = (0, 0);
-        match amended(&self.held) {
+        match amended(&self.buffered) {
             Some(frame) => {
                 self.amends = true;
-                self.held.clear();
+                self.buffered.clear();
                 out.extend_from_slice(&frame);
             }
             None => {
                 self.done = !self.amends;
-                out.append(&mut self.held);
+                out.append(&mut self.buffered);
             }
         }
     }
 
-    fn give_up(&mut self, out: &mut Vec<u8>) {
+    fn disable(&mut self, out: &mut Vec<u8>) {
         self.done = true;
-        out.append(&mut self.held);
+        out.append(&mut self.buffered);
     }
 }
 
@@ -192,8 +192,8 @@ fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (FrameHeader, &[u8])> {
 
 /// The header frames in `held` as one frame with a proper authority; `None` if they are well as they are, or
 /// beyond help.
-fn amended(held: &[u8]) -> Option<Vec<u8>> {
-    let mut frames = frames(held);
+fn amended(buffered: &[u8]) -> Option<Vec<u8>> {
+    let mut frames = frames(buffered);
     let (header, payload) = frames.next()?;
     let (before, first_part) = without_padding(header, payload)?;
     let mut block = first_part.to_vec();
@@ -204,7 +204,7 @@ fn amended(held: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let mut fixed = block[..authority.at.start].to_vec();
-    hpack::encode_string(&proper(&authority.value), &mut fixed);
+    hpack::encode_string(&sanitized(&authority.value), &mut fixed);
     fixed.extend_from_slice(&block[authority.at.end..]);
 
     let length = before.len() + fixed.len();
@@ -237,7 +237,7 @@ fn without_padding(header: FrameHeader, payload: &[u8]) -> Option<(&[u8], &[u8])
 }
 
 /// A name of the same length: what no host name has is a dash.
-fn proper(authority: &[u8]) -> Vec<u8> {
+fn sanitized(authority: &[u8]) -> Vec<u8> {
     let keep = |byte: &u8| {
         if byte.is_ascii_alphanumeric() || *byte == b'.' {
             *byte

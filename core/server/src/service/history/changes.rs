@@ -46,7 +46,7 @@ pub(super) async fn stream(
     let state = ctx.member.state();
     let request = Arc::new(request);
     if !request.follow {
-        let mut response = Response::new(Kept::new(ctx, state, request).into_stream());
+        let mut response = Response::new(RetainedChanges::new(ctx, state, request).into_stream());
         response.extensions_mut().insert(Finite);
         return Ok(response);
     }
@@ -67,14 +67,14 @@ pub(super) async fn stream(
         request,
         next_revision,
     };
-    let answers = stream::unfold(Some(follower), |follower| async move {
+    let responses = stream::unfold(Some(follower), |follower| async move {
         let mut follower = follower?;
-        let answer = follower.next().await;
+        let response = follower.next().await;
         // An error ends the stream.
-        let rest = answer.is_ok().then_some(follower);
-        Some((answer, rest))
+        let rest = response.is_ok().then_some(follower);
+        Some((response, rest))
     });
-    Ok(Response::new(answers.boxed()))
+    Ok(Response::new(responses.boxed()))
 }
 
 /// An error, if changes of the keys that are asked for may no longer all be kept from a revision on.
@@ -82,19 +82,19 @@ fn check_kept(state: &State, request: &pb::ChangesRequest, from_revision: i64) -
     if state.forgotten_upto() < from_revision {
         return Ok(());
     }
-    let gone_upto = last_forgotten(state, request, from_revision);
-    if from_revision > gone_upto.min(state.revision()) {
+    let pruned_upto = last_pruned(state, request, from_revision);
+    if from_revision > pruned_upto.min(state.revision()) {
         return Ok(());
     }
     Err(errors::of_command(cfgstore_store::CommandError::NotKept {
         requested: from_revision,
-        kept_from: gone_upto + 1,
+        kept_from: pruned_upto + 1,
     }))
 }
 
 /// The last revision whose changes may not all be kept, of those that are asked for: of whole keys the floor tells, of other
 /// keys their oldest kept change, by naming one before it, or that there is none.
-fn last_forgotten(state: &State, request: &pb::ChangesRequest, from_revision: i64) -> i64 {
+fn last_pruned(state: &State, request: &pb::ChangesRequest, from_revision: i64) -> i64 {
     let keys = KeyRange::new(&request.key, &request.range_end);
     let since = ChangeFilter {
         from_revision,
@@ -110,7 +110,7 @@ fn last_forgotten(state: &State, request: &pb::ChangesRequest, from_revision: i6
 }
 
 /// The changes in one state.
-struct Kept {
+struct RetainedChanges {
     ctx: Arc<Context>,
     state: Arc<State>,
     request: Arc<pb::ChangesRequest>,
@@ -123,13 +123,13 @@ struct Kept {
     is_first: bool,
 }
 
-impl Kept {
-    fn new(ctx: Arc<Context>, state: Arc<State>, request: Arc<pb::ChangesRequest>) -> Kept {
+impl RetainedChanges {
+    fn new(ctx: Arc<Context>, state: Arc<State>, request: Arc<pb::ChangesRequest>) -> RetainedChanges {
         let left = match request.limit {
             0 => usize::MAX,
             limit => usize::try_from(limit).unwrap_or(usize::MAX),
         };
-        Kept {
+        RetainedChanges {
             ctx,
             state,
             request,
@@ -179,13 +179,13 @@ impl Kept {
         } else {
             self.left - wanted
         };
-        self.last = found.last().map(place);
+        self.last = found.last().map(position);
         self.found = found.into_iter();
         Ok(())
     }
 }
 
-fn place(change: &LoggedChange) -> (i64, u32) {
+fn position(change: &LoggedChange) -> (i64, u32) {
     (change.record.mod_revision(), change.record.sub())
 }
 
@@ -204,8 +204,8 @@ fn find(
     }
     let is_found = |change: &&LoggedChange| {
         last.is_some_and(|last| match request.descending {
-            true => place(change) >= last,
-            false => place(change) <= last,
+            true => position(change) >= last,
+            false => position(change) <= last,
         })
     };
     let changes = state.logged_changes(filter, request.descending);

@@ -102,7 +102,7 @@ fn before(present: Option<&Record>) -> pb::Change {
 }
 
 /// Whether everything was as it was planned on.
-pub(super) fn was_made(outcome: &Outcome) -> Result<bool, Status> {
+pub(super) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
     match outcome {
         Outcome::Txn(outcome) => Ok(outcome.succeeded),
         Outcome::Rollback => Ok(true),
@@ -185,20 +185,20 @@ fn wanted(request: &pb::ApplyRequest) -> Result<BTreeMap<Bytes, &Bytes>, Status>
 fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) -> Vec<Vec<Record>> {
     let mut runs: Vec<Vec<Record>> = Vec::new();
     let mut wanted = wanted.keys().peekable();
-    let mut goes_on = false;
+    let mut extends_run = false;
     state.each_key(keys, |record| {
         while wanted.next_if(|key| key.as_ref() < record.key()).is_some() {
-            goes_on = false;
+            extends_run = false;
         }
         if record.lease() != 0 || wanted.peek().is_some_and(|key| key.as_ref() == record.key()) {
-            goes_on = false;
+            extends_run = false;
             return ControlFlow::Continue(());
         }
-        match runs.last_mut().filter(|_| goes_on) {
+        match runs.last_mut().filter(|_| extends_run) {
             Some(run) => run.push(record.clone()),
             None => runs.push(vec![record.clone()]),
         }
-        goes_on = true;
+        extends_run = true;
         ControlFlow::Continue(())
     });
     runs
@@ -283,8 +283,8 @@ mod tests {
 
     /// Two of six are not below the prefix.
     fn key(index: usize) -> Bytes {
-        let folder = ["app", "app", "app", "app", "other", "ap"][index];
-        format!("{folder}/{index}").into()
+        let directory = ["app", "app", "app", "app", "other", "ap"][index];
+        format!("{directory}/{index}").into()
     }
 
     fn keys(state: &State) -> Keys {

@@ -14,7 +14,7 @@ use cfgstore_store::{
 use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};
 
-use super::{MAX_ANSWER_BYTES, bounded};
+use super::{MAX_RESPONSE_BYTES, bounded};
 use crate::context::Context;
 use crate::errors;
 use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
@@ -116,7 +116,7 @@ impl HistoryService {
             let (planning, planned) = (plan.clone(), state.clone());
             let edit = self.ctx.short_work.run(move || planning(&planned)).await??;
             if dry_run {
-                self.ctx.judge.allow(&state, edit.command()).await?;
+                self.ctx.validator.allow(&state, edit.command()).await?;
             }
             if dry_run || edit.is_empty() {
                 return Ok(edit.into_response(self.ctx.header(state.revision())));
@@ -131,7 +131,7 @@ impl HistoryService {
                 Err(status) if status.code() == Code::Aborted => continue,
                 done => done?,
             };
-            if edit::was_made(&done.outcome)? {
+            if edit::was_applied(&done.outcome)? {
                 if let Some(mirror) = &self.mirror {
                     wait_until_mirrored(mirror, &done.header).await;
                 }
@@ -178,9 +178,9 @@ impl history_server::History for HistoryService {
                 &state,
                 KeyRange::new(&key, &range_end),
                 revision,
-                MAX_ANSWER_BYTES,
+                MAX_RESPONSE_BYTES,
             )
-            .and_then(|answer| bounded(answer, true))
+            .and_then(|response| bounded(response, true))
         };
         self.ctx.short_work.run(read).await?
     }

@@ -24,7 +24,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub fn forget_through(&mut self, revision: i64) {
+    pub fn discard_through(&mut self, revision: i64) {
         while self
             .messages
             .front()
@@ -41,7 +41,7 @@ impl Window {
 }
 
 /// What is looked for.
-pub(super) struct Looking {
+pub(super) struct WindowQuery {
     pub cluster_id: u64,
     pub rule: Arc<Rule>,
     pub after: i64,
@@ -49,7 +49,7 @@ pub(super) struct Looking {
     pub search_keys: bool,
 }
 
-impl Looking {
+impl WindowQuery {
     pub fn window(&self, state: &State) -> Window {
         let mut lost = Lost::new(state, &self.rule, self.after);
         if self.search_keys {
@@ -59,7 +59,7 @@ impl Looking {
         let (mut bytes, mut is_full) = (0, false);
         let mut building: Option<Message> = None;
         for change in state.logged_changes(filter(&self.rule, self.after + 1, 0), false) {
-            lost.look_at(state, change);
+            lost.visit(state, change);
             if is_full || !self.rule.matches(change.record.key(), kind(change)) {
                 continue;
             }
@@ -189,7 +189,7 @@ struct Lost<'a> {
     rule: &'a Rule,
     after: i64,
     /// Ranges that are dead letters already.
-    told: Vec<(i64, i64)>,
+    reported: Vec<(i64, i64)>,
     found: Option<(i64, i64)>,
 }
 
@@ -197,13 +197,13 @@ impl<'a> Lost<'a> {
     fn new(state: &State, rule: &'a Rule, after: i64) -> Lost<'a> {
         let known = state.notifications().find(|(name, _)| *name == rule.name);
         let letters = known.iter().flat_map(|(_, known)| &known.dead_letters);
-        let told = letters
+        let reported = letters
             .filter(|letter| letter.reason == LOST)
             .map(|letter| (letter.from_revision, letter.to_revision));
         let mut lost = Lost {
             rule,
             after,
-            told: told.collect(),
+            reported: reported.collect(),
             found: None,
         };
         // A key of which nothing is left was changed at the floor.
@@ -211,7 +211,7 @@ impl<'a> Lost<'a> {
         lost
     }
 
-    fn look_at(&mut self, state: &State, change: &LoggedChange) {
+    fn visit(&mut self, state: &State, change: &LoggedChange) {
         if change.previous_revision() > self.after && state.change_before(change).is_none() {
             self.add(change.previous_revision());
         }
@@ -226,11 +226,11 @@ impl<'a> Lost<'a> {
     }
 
     fn add(&mut self, revision: i64) {
-        let is_told = self
-            .told
+        let is_reported = self
+            .reported
             .iter()
             .any(|(from, to)| (*from..=*to).contains(&revision));
-        if revision <= self.after || is_told {
+        if revision <= self.after || is_reported {
             return;
         }
         let (from, to) = self.found.unwrap_or((revision, revision));
@@ -301,14 +301,14 @@ mod tests {
             }));
         }
 
-        fn look(&self, after: i64, search_keys: bool) -> Window {
-            let looking = Looking {
+        fn scan(&self, after: i64, search_keys: bool) -> Window {
+            let query = WindowQuery {
                 cluster_id: 7,
                 rule: self.rule.clone(),
                 after,
                 search_keys,
             };
-            looking.window(&self.store.state())
+            query.window(&self.store.state())
         }
     }
 
@@ -335,7 +335,7 @@ mod tests {
             ..Txn::default()
         }));
         let last = fixture.put("other", "2");
-        let window = fixture.look(1, true);
+        let window = fixture.scan(1, true);
         assert_eq!(revisions(&window), [first, second]);
         assert_eq!(
             (window.through, window.is_newest, window.lost),
@@ -344,7 +344,7 @@ mod tests {
         let message = &window.messages[1];
         assert_eq!((message.time_unix_ms, message.comment.as_str()), (7_000, "why"));
         assert_eq!(message.author.client, "test");
-        let told: Vec<_> = message
+        let reported: Vec<_> = message
             .changes
             .iter()
             .map(|change| {
@@ -356,11 +356,11 @@ mod tests {
             })
             .collect();
         assert_eq!(
-            told,
+            reported,
             [(&b"app/a"[..], Some(&b"1"[..]), 2), (&b"app/b"[..], None, 1)]
         );
-        assert_eq!(revisions(&fixture.look(first, true)), [second]);
-        assert!(fixture.look(last, true).messages.is_empty());
+        assert_eq!(revisions(&fixture.scan(first, true)), [second]);
+        assert!(fixture.scan(last, true).messages.is_empty());
     }
 
     #[test]
@@ -371,7 +371,7 @@ mod tests {
             key: "app/a".into(),
             ..DeleteRange::default()
         }));
-        let window = fixture.look(1, true);
+        let window = fixture.scan(1, true);
         assert_eq!(revisions(&window), [deleted]);
         let change = &window.messages[0].changes[0];
         assert_eq!((change.kind, change.version), (Kind::Delete, 0));
@@ -388,7 +388,7 @@ mod tests {
         let mut after = 1;
         let mut seen = Vec::new();
         loop {
-            let window = fixture.look(after, false);
+            let window = fixture.scan(after, false);
             assert!(window.messages.len() <= MAX_MESSAGES);
             seen.extend(revisions(&window));
             after = window.through;
@@ -403,7 +403,7 @@ mod tests {
         for n in 0..6 {
             fixture.put(&format!("app/{n}"), &"x".repeat(1 << 20));
         }
-        assert_eq!(fixture.look(1, false).messages.len(), 4);
+        assert_eq!(fixture.scan(1, false).messages.len(), 4);
     }
 
     #[test]
@@ -412,14 +412,14 @@ mod tests {
         fixture.retain(2);
         let made: Vec<i64> = (0..20).map(|n| fixture.put("app/a", &n.to_string())).collect();
         // The last ones are kept; of those before, the log knows the last one only.
-        let window = fixture.look(1, false);
+        let window = fixture.scan(1, false);
         let kept = window.messages.len();
         assert!((2..10).contains(&kept), "{kept}");
         let missing = made[made.len() - kept - 1];
         assert_eq!(window.lost, Some((missing, missing)));
         assert_eq!(revisions(&window), &made[made.len() - kept..]);
         // Told before it was forgotten.
-        assert_eq!(fixture.look(missing, false).lost, None);
+        assert_eq!(fixture.scan(missing, false).lost, None);
         // Told as lost.
         fixture.apply(Command::NotificationProgress(NotificationProgress {
             name: "ops".into(),
@@ -431,7 +431,7 @@ mod tests {
             }],
             ..NotificationProgress::default()
         }));
-        assert_eq!(fixture.look(1, false).lost, None);
+        assert_eq!(fixture.scan(1, false).lost, None);
     }
 
     #[test]
@@ -439,8 +439,8 @@ mod tests {
         let mut fixture = Fixture::new(&[], false);
         fixture.retain(0);
         let revision = fixture.put("app/a", "1");
-        let window = fixture.look(1, true);
+        let window = fixture.scan(1, true);
         assert_eq!(window.lost, Some((revision, revision)));
-        assert_eq!(fixture.look(revision, true).lost, None);
+        assert_eq!(fixture.scan(revision, true).lost, None);
     }
 }

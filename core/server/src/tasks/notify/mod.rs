@@ -16,15 +16,15 @@ use bytes::Bytes;
 use cfgstore_notify::{Policy, Rule, Secrets, Sender};
 use cfgstore_replica::Mandate;
 use tokio::task::JoinHandle;
-use tokio::time::MissedTickBehavior;
 
 pub(crate) use history::messages_between;
 pub(crate) use stats::{RuleStats, Stats};
 
 use crate::context::Context;
+use crate::tasks::ticks;
 
 /// How often it is looked whether this member leads, and whether rules were set.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What sending takes, and what is known of it.
 #[derive(Debug)]
@@ -62,8 +62,7 @@ impl Drop for Served {
 
 /// Sends as long as the server lives, whenever this member leads.
 pub(crate) async fn run(ctx: Arc<Context>) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks(POLL_INTERVAL);
     let mut served = HashMap::new();
     loop {
         ticks.tick().await;
@@ -71,7 +70,7 @@ pub(crate) async fn run(ctx: Arc<Context>) {
         let state = ctx.member.state();
         let Some(mandate) = mandate.filter(|_| state.notifications().next().is_some()) else {
             served.clear();
-            ctx.notifier.stats.forget_except(|_| false);
+            ctx.notifier.stats.retain(|_| false);
             continue;
         };
         let current: HashMap<&str, &Bytes> = state
@@ -85,9 +84,7 @@ pub(crate) async fn run(ctx: Arc<Context>) {
                 && served.mandate == mandate
                 && !served.task.is_finished()
         });
-        ctx.notifier
-            .stats
-            .forget_except(|name| current.contains_key(name));
+        ctx.notifier.stats.retain(|name| current.contains_key(name));
         for (name, rule) in current {
             if !served.contains_key(name) {
                 let served_now = Served {

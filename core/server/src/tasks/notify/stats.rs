@@ -34,7 +34,7 @@ impl Stats {
         rules.get(name).cloned().unwrap_or_default()
     }
 
-    pub fn forget_except(&self, keep: impl Fn(&str) -> bool) {
+    pub fn retain(&self, keep: impl Fn(&str) -> bool) {
         let mut rules = self.0.lock().ignore_poison();
         rules.retain(|name, _| keep(name));
     }

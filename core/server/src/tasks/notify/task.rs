@@ -9,7 +9,7 @@ use cfgstore_store::{Command, CommandError, DeadLetter, NotificationProgress};
 use rand::Rng;
 use tokio::sync::watch;
 
-use super::history::{Looking, Window};
+use super::history::{Window, WindowQuery};
 use super::now_unix_ms;
 use crate::context::Context;
 
@@ -17,7 +17,7 @@ use crate::context::Context;
 const INLINE_RECORDS: usize = 1_000;
 
 /// Changes of so long are looked at together: many rules would else look at each.
-const GATHER: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// A rule that has been behind for longer than this may have missed changes that left no trace in the change log.
 const MAY_HAVE_MISSED: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ pub(super) async fn run(ctx: Arc<Context>, mandate: Mandate, rule: Rule) {
         started,
         was_at_newest: false,
         behind_since: None,
-        looked_at: started,
+        window_read_at: started,
         ctx,
         mandate,
     };
@@ -60,7 +60,7 @@ struct Task {
     /// When there was first something new, since it last had.
     behind_since: Option<Instant>,
     /// When the state was taken that the window shows.
-    looked_at: Instant,
+    window_read_at: Instant,
 }
 
 impl Task {
@@ -69,7 +69,7 @@ impl Task {
         loop {
             match self.course.step(self.now()) {
                 Step::Look { after } => {
-                    let found = self.look(after, &mut applied).await;
+                    let found = self.scan(after, &mut applied).await;
                     self.course.found(found, self.now());
                 }
                 Step::Send { revision } => self.send(revision).await,
@@ -91,7 +91,7 @@ impl Task {
                         changed = applied.changed(), if or_changes => match changed {
                             Ok(()) => {
                                 self.behind_since.get_or_insert_with(Instant::now);
-                                tokio::time::sleep(GATHER).await;
+                                tokio::time::sleep(BATCH_DELAY).await;
                                 self.course.changed();
                             }
                             // The member has ended.
@@ -107,18 +107,18 @@ impl Task {
         self.started.elapsed()
     }
 
-    async fn look(&mut self, after: i64, applied: &mut watch::Receiver<i64>) -> Found {
-        self.window.forget_through(after);
+    async fn scan(&mut self, after: i64, applied: &mut watch::Receiver<i64>) -> Found {
+        self.window.discard_through(after);
         if self.window.is_exhausted(after) {
             // Before the state is taken, and only when one is: what a window does not show is told by `changed`.
             applied.borrow_and_update();
-            self.looked_at = Instant::now();
+            self.window_read_at = Instant::now();
             let state = self.ctx.member.state();
             let behind = self
                 .behind_since
                 .is_some_and(|since| since.elapsed() >= MAY_HAVE_MISSED);
             let search_keys = behind || !self.was_at_newest;
-            let looking = Looking {
+            let query = WindowQuery {
                 cluster_id: self.ctx.cluster_id(),
                 rule: self.rule.clone(),
                 after,
@@ -128,9 +128,9 @@ impl Task {
             let is_short =
                 !search_keys && records.is_some_and(|records| records.size_hint().0 <= INLINE_RECORDS);
             self.window = if is_short {
-                looking.window(&state)
+                query.window(&state)
             } else {
-                let making = tokio::task::spawn_blocking(move || looking.window(&state));
+                let making = tokio::task::spawn_blocking(move || query.window(&state));
                 // It ends early only with the runtime.
                 making.await.unwrap_or_default()
             };
@@ -147,7 +147,7 @@ impl Task {
             self.was_at_newest = true;
             // Its messages may have taken hours to deliver. Whatever came meanwhile may be as old.
             let is_behind = applied.has_changed().unwrap_or_default();
-            self.behind_since = is_behind.then_some(self.looked_at);
+            self.behind_since = is_behind.then_some(self.window_read_at);
         }
         Found::Nothing {
             through: self.window.through,

@@ -1,0 +1,104 @@
+//! Files from which an agent fills the mirror while no member is reachable: the last copy and the seed.
+
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::trust;
+use cfgstore_mirror::{Entry, Origin, ReadError, Snapshot};
+
+use crate::host::last_copy::LastCopy;
+use crate::host::mirror_writer::MirrorWriter;
+
+pub(super) struct StoredCopies {
+    pub last_copy: LastCopy,
+    seed: Option<PathBuf>,
+    /// The reason why the seed cannot be used.
+    pub seed_error: Option<String>,
+}
+
+impl StoredCopies {
+    pub fn new(last_copy: PathBuf, seed: Option<PathBuf>) -> StoredCopies {
+        StoredCopies {
+            last_copy: LastCopy::new(last_copy),
+            seed,
+            seed_error: None,
+        }
+    }
+
+    /// A host that has started while no member answers reads what it knew before, or a seed. False: there was nothing to do, or
+    /// nothing to serve.
+    pub fn publish_if_mirror_is_empty(&mut self, writer: &mut MirrorWriter) -> bool {
+        if writer.current().is_some() || !writer.may_try() {
+            return false;
+        }
+        let Some(stored) = self.choose() else {
+            return false;
+        };
+        let entries: Result<Vec<Entry<'_>>, _> = stored.iter().collect();
+        let Ok(entries) = entries else {
+            // It was read a moment ago.
+            return false;
+        };
+        let origin = Origin {
+            cluster_id: stored.cluster_id(),
+            revision: stored.revision(),
+            restored: true,
+        };
+        tracing::warn!(
+            revision = stored.revision(),
+            "no member answers: a stored copy is served"
+        );
+        let published = writer.publish(stored.revision(), |publisher, _| {
+            publisher.publish_full(origin, entries).map(Some)
+        });
+        writer.progress().send_modify(|progress| progress.failing = true);
+        published
+    }
+
+    /// The last copy, unless the seed is a newer one of the same store.
+    fn choose(&mut self) -> Option<Snapshot> {
+        let last = match open_stored(self.last_copy.path()) {
+            Ok(last) => Some(last),
+            Err(ReadError::NotFound { .. }) => None,
+            Err(error) => {
+                tracing::warn!(%error, "the last copy is unreadable");
+                None
+            }
+        };
+        let seed = match self.seed.as_deref().map(open_seed) {
+            None => None,
+            Some(Ok(seed)) => Some(seed),
+            Some(Err(reason)) => {
+                // Tried, and told of, once.
+                tracing::error!(%reason, "the seed is left out");
+                self.seed_error = Some(reason);
+                self.seed = None;
+                None
+            }
+        };
+        match (last, seed) {
+            (Some(last), Some(seed))
+                if seed.cluster_id() == last.cluster_id() && seed.revision() > last.revision() =>
+            {
+                Some(seed)
+            }
+            (last, seed) => last.or(seed),
+        }
+    }
+}
+
+/// A stored copy, all of which can be read.
+fn open_stored(path: &Path) -> Result<Snapshot, ReadError> {
+    let stored = Snapshot::open_file(path)?;
+    for entry in stored.iter() {
+        entry?;
+    }
+    Ok(stored)
+}
+
+fn open_seed(path: &Path) -> Result<Snapshot, String> {
+    trust::check(path).map_err(|error| format!("the seed is not trusted: {error}"))?;
+    // A container's orchestrator mounts files as links.
+    let file = std::fs::canonicalize(path)
+        .map_err(|error| format!("the seed {} cannot be read: {error}", path.display()))?;
+    open_stored(&file).map_err(|error| format!("the seed cannot be read: {error}"))
+}

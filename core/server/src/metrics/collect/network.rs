@@ -1,0 +1,110 @@
+//! Metrics about the traffic with clients and other members.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use cfgstore_replica::{MemberStats, MemberStatus, PeerStats, TransferStats};
+
+use crate::context::Context;
+use crate::metrics::page::Page;
+
+pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &MemberStats) {
+    let traffic = &ctx.metrics.traffic;
+    let help = "Bytes on connections of gRPC with clients.";
+    page.counter(
+        "etcd_network_client_grpc_sent_bytes_total",
+        help,
+        traffic.sent.load(Relaxed),
+    );
+    page.counter(
+        "etcd_network_client_grpc_received_bytes_total",
+        help,
+        traffic.received.load(Relaxed),
+    );
+    let local = format!("{:x}", status.member_id);
+    let peers: Vec<_> = stats
+        .peers
+        .iter()
+        .map(|peer| (format!("{:x}", peer.id), peer))
+        .collect();
+    let mut family = |name, kind, help| page.family(name, kind, help);
+    // A member on its own has no peers, and yet the names.
+    family(
+        "etcd_network_active_peers",
+        "gauge",
+        "Whether a peer answered lately.",
+    );
+    peers.iter().for_each(|(id, peer)| {
+        page.sample(
+            "etcd_network_active_peers",
+            &[("Local", &local), ("Remote", id)],
+            u8::from(peer.active),
+        );
+    });
+    page.family("etcd_network_known_peers", "gauge", "Peers that are known.");
+    peers.iter().for_each(|(id, _)| {
+        page.sample(
+            "etcd_network_known_peers",
+            &[("Local", &local), ("Remote", id)],
+            1,
+        )
+    });
+    for (name, help, label, value) in [
+        (
+            "etcd_network_peer_sent_bytes_total",
+            "Bytes sent to a peer.",
+            "To",
+            (|peer| peer.sent_bytes) as fn(&PeerStats) -> u64,
+        ),
+        (
+            "etcd_network_peer_received_bytes_total",
+            "Bytes received from a peer.",
+            "From",
+            |peer| peer.received_bytes,
+        ),
+        (
+            "etcd_network_peer_sent_failures_total",
+            "Calls of a peer that failed.",
+            "To",
+            |peer| peer.sent_failures,
+        ),
+    ] {
+        page.family(name, "counter", help);
+        peers
+            .iter()
+            .for_each(|(id, peer)| page.sample(name, &[(label, id)], value(peer)));
+    }
+    let name = "etcd_network_peer_round_trip_time_seconds";
+    page.family(name, "histogram", "How long a peer takes to answer.");
+    peers
+        .iter()
+        .for_each(|(id, peer)| page.histogram_sample(name, &[("To", id)], &peer.round_trip));
+    transfers(page, "send", "To", &peers, |peer| &peer.snapshots_sent);
+    transfers(page, "receive", "From", &peers, |peer| &peer.snapshots_received);
+}
+
+/// Snapshots that went one way between this member and its peers, by etcd's names.
+fn transfers(
+    page: &mut Page,
+    way: &str,
+    label: &str,
+    peers: &[(String, &PeerStats)],
+    stats: fn(&PeerStats) -> &TransferStats,
+) {
+    let mut family = |what, kind, which, count: fn(&TransferStats) -> u64| {
+        let name = format!("etcd_network_snapshot_{way}_{what}");
+        page.family(&name, kind, &format!("Transfers of snapshots {which}."));
+        for (id, peer) in peers {
+            page.sample(&name, &[(label, id)], count(stats(peer)));
+        }
+    };
+    family("success", "counter", "that went well", |stats| stats.succeeded);
+    family("failures", "counter", "that failed", |stats| stats.failed);
+    family("inflights_total", "gauge", "that are under way", |stats| {
+        stats.in_progress
+    });
+    let name = format!("etcd_network_snapshot_{way}_total_duration_seconds");
+    page.family(&name, "histogram", "How long transfers of snapshots took.");
+    for (id, peer) in peers {
+        page.histogram_sample(&name, &[(label, id)], &stats(peer).took);
+    }
+}

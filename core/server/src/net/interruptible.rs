@@ -1,0 +1,145 @@
+//! A gRPC response body that the server can end early with an error status.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http_body::{Body, Frame, SizeHint};
+use tonic::Status;
+use tonic::codegen::http::HeaderMap;
+
+/// Forwards a body until `interrupt` completes, and then ends with the status that it returned.
+pub(crate) struct Interruptible<B> {
+    /// `None` after the interruption, and for a response without a body.
+    body: Option<B>,
+    interrupt: Option<BoxFuture<'static, Status>>,
+}
+
+impl<B> Interruptible<B> {
+    pub fn new(body: B, interrupt: Option<BoxFuture<'static, Status>>) -> Interruptible<B> {
+        Interruptible {
+            body: Some(body),
+            interrupt,
+        }
+    }
+}
+
+impl<B> Default for Interruptible<B> {
+    fn default() -> Interruptible<B> {
+        Interruptible {
+            body: None,
+            interrupt: None,
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for Interruptible<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let this = &mut *self;
+        let Some(body) = &mut this.body else {
+            return Poll::Ready(None);
+        };
+        // What is ready goes out first: events that this member has are no worse for the lack of a leader.
+        if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
+            return Poll::Ready(frame);
+        }
+        let Some(interrupt) = &mut this.interrupt else {
+            return Poll::Pending;
+        };
+        let status = std::task::ready!(interrupt.as_mut().poll(cx));
+        this.body = None;
+        let mut trailers = HeaderMap::new();
+        match status.add_header(&mut trailers) {
+            Ok(()) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
+            Err(_) => Poll::Ready(None),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.body {
+            Some(body) if self.interrupt.is_none() => body.size_hint(),
+            _ => SizeHint::default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::task::noop_waker;
+    use tonic::codegen::http::HeaderMap;
+
+    use super::*;
+
+    /// A body that sends as many frames as asked for, and then waits for ever.
+    struct Endless(usize);
+
+    impl Body for Endless {
+        type Data = Bytes;
+        type Error = std::convert::Infallible;
+
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+            if self.0 == 0 {
+                return Poll::Pending;
+            }
+            self.0 -= 1;
+            Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(b"x")))))
+        }
+    }
+
+    fn poll(body: &mut Interruptible<Endless>) -> Poll<Option<Frame<Bytes>>> {
+        let waker = noop_waker();
+        let frame = Pin::new(body).poll_frame(&mut Context::from_waker(&waker));
+        frame.map(|frame| frame.map(|frame| frame.unwrap()))
+    }
+
+    fn status(trailers: HeaderMap) -> (String, String) {
+        let text = |name: &str| trailers[name].to_str().unwrap().to_owned();
+        (text("grpc-status"), text("grpc-message"))
+    }
+
+    #[test]
+    fn a_stream_ends_with_etcds_error_when_the_member_is_cut_off() {
+        let (cut_off, interrupt) = tokio::sync::oneshot::channel::<()>();
+        let mut body = Interruptible {
+            body: Some(Endless(2)),
+            interrupt: Some(Box::pin(async move {
+                drop(interrupt.await);
+                crate::errors::no_leader()
+            })),
+        };
+        assert!(matches!(poll(&mut body), Poll::Ready(Some(frame)) if frame.is_data()));
+        drop(cut_off);
+        // What is there already goes out before the end.
+        assert!(matches!(poll(&mut body), Poll::Ready(Some(frame)) if frame.is_data()));
+        let Poll::Ready(Some(end)) = poll(&mut body) else {
+            panic!("the stream goes on")
+        };
+        let (code, text) = status(end.into_trailers().unwrap());
+        assert_eq!((&code[..], &text[..]), ("14", "etcdserver:%20no%20leader"));
+        assert!(body.is_end_stream());
+        assert!(matches!(poll(&mut body), Poll::Ready(None)));
+    }
+
+    #[test]
+    fn who_did_not_ask_for_a_leader_waits() {
+        let mut body = Interruptible {
+            body: Some(Endless(0)),
+            interrupt: None,
+        };
+        assert!(poll(&mut body).is_pending());
+    }
+}
