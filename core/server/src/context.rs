@@ -1,4 +1,8 @@
-//! What every service works with.
+//! State that all services of a member share, and the path by which they propose commands.
+//!
+//! Limits that depend on this member's settings, such as `max_txn_ops` and the quota, are checked before a
+//! command is proposed and never when it is applied. Exceeding the quota raises an alarm. Alarms are
+//! replicated, so all members reject the same commands from the same log entry on.
 
 use std::sync::Arc;
 
@@ -23,16 +27,16 @@ use crate::tasks::notify::Notifier;
 use crate::watch::Hub;
 use crate::workers::Workers;
 
-/// How often a command is proposed that was judged by what has changed meanwhile.
+/// Maximum number of attempts when concurrent changes invalidate the validation of a command.
 pub(crate) const MAX_PROPOSAL_ATTEMPTS: usize = 10;
 
-/// What a put counts towards the quota besides its key and value, before it is known what it really takes (etcd's number).
+/// Estimated quota cost of a put in addition to its key and value (as in etcd).
 pub(crate) const PUT_COST_BYTES: usize = 256;
 
-/// Snapshots sent at once: each takes a thread, and keeps its version of the state.
+/// Maximum number of snapshots being sent. Each occupies a thread and keeps a version of the state in memory.
 const MAX_SNAPSHOTS: usize = 4;
 
-/// What every service of one server shares.
+/// State shared by all services of one server.
 pub(crate) struct Context {
     pub member: Member,
     pub hub: Hub,
@@ -43,20 +47,20 @@ pub(crate) struct Context {
     pub config: Config,
     pub validator: Validator,
     pub compaction_hashes: CompactionHashes,
-    /// For work of calls that takes well below a second.
+    /// Threads for work that takes well under a second.
     pub short_work: Workers,
-    /// For work of calls that takes seconds.
+    /// Threads for work that takes seconds.
     pub long_work: Workers,
-    /// What large answers may take together.
+    /// Memory budget for large responses.
     pub response_budget: MemoryBudget,
-    /// Snapshots that may be sent at once.
+    /// Limits the number of snapshots being sent.
     pub snapshots: Arc<Semaphore>,
-    /// Held by whoever compacts so that a write has room.
+    /// Locked while a write compacts history to stay within the quota.
     pub quota_compaction: Mutex<()>,
     pub member_id: u64,
 }
 
-/// A command that was applied and changed what it was meant to.
+/// The result of a command that was applied successfully.
 pub(crate) struct Done {
     pub outcome: Outcome,
     /// Header of the response.
@@ -87,12 +91,12 @@ impl Context {
         }
     }
 
-    /// Names the store to clients, in the header of every response and in the mirror: see [`Member::cluster_id`].
+    /// Returns the id that clients see in response headers and in the mirror. See [`Member::cluster_id`].
     pub fn cluster_id(&self) -> u64 {
         self.member.cluster_id()
     }
 
-    /// The header of a response that shows `revision`.
+    /// Returns a response header for `revision`.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         self.header_of_term(revision, self.member.term())
     }
@@ -106,17 +110,17 @@ impl Context {
         }
     }
 
-    /// The header of a response that shows the present revision of this member.
+    /// Returns a response header for this member's current revision.
     pub fn current_header(&self) -> ResponseHeader {
         self.header(self.member.state().revision())
     }
 
-    /// Checks `command`, has it judged by the schemas, committed and applied, and answers what became of it.
+    /// Checks `command` against the limits and schemas, proposes it, and waits until it is applied.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Done, Status> {
         self.propose_within(self.limits(), caller, command).await
     }
 
-    /// The same with other limits: for what this server has put together itself.
+    /// Like [`propose`](Context::propose), with custom limits for commands that the server built itself.
     pub async fn propose_within(
         &self,
         limits: CheckLimits,
@@ -137,26 +141,28 @@ impl Context {
                 .propose_unvalidated(limits, caller.clone(), validated)
                 .await?
             {
-                // The judgement was by others: this member has not applied the change of the schemas before it judged.
+                // The command was validated against outdated schemas. Validate it again.
                 Err(CommandError::SchemasChanged { .. }) => {}
                 applied => return applied.map_err(errors::of_command),
             }
         }
-        // Never applied, so that the caller may try again.
+        // This is the last attempt. If the schemas change again, nothing is applied and the client can safely
+        // retry.
         let validated = self.validator.validated(&self.member.state(), command).await?;
         self.propose_unvalidated(limits, caller, validated)
             .await?
             .map_err(errors::of_command)
     }
 
-    /// The limits of what clients send.
+    /// Returns the limits for commands from clients.
     pub fn limits(&self) -> CheckLimits {
         CheckLimits {
             max_txn_ops: self.config.max_txn_ops,
         }
     }
 
-    /// As [`propose_within`](Context::propose_within), without judging; the inner error is the store's.
+    /// Like [`propose_within`](Context::propose_within), without schema validation. The inner error comes
+    /// from the store.
     pub async fn propose_unvalidated(
         &self,
         limits: CheckLimits,
@@ -187,7 +193,8 @@ impl Context {
         }
     }
 
-    /// Whether this member hears from those it needs for a write: as the leader from a majority, else from the leader.
+    /// Returns whether the members needed for a write are reachable: a majority if this member leads,
+    /// otherwise the leader.
     fn is_connected(&self) -> bool {
         let status = self.member.status();
         let peers = self.member.stats().peers;
@@ -201,8 +208,8 @@ impl Context {
         }
     }
 
-    /// Refuses what would make the data larger by `cost_bytes` if its quota does not allow that, and raises the alarm
-    /// then: from there on every member refuses until the alarm is disarmed. Where history is bounded, it makes room first.
+    /// Checks that `cost_bytes` more bytes fit in the quota, compacting first if history is bounded. If they
+    /// do not fit, raises the alarm, which makes every member reject such writes until it is disarmed.
     pub async fn check_quota(&self, cost_bytes: usize) -> Result<(), Status> {
         let fits = |state: &State| {
             state.size_bytes().saturating_add(cost_bytes as u64) <= self.config.quota_backend_bytes
@@ -220,7 +227,7 @@ impl Context {
         Err(errors::no_space())
     }
 
-    /// A failure is only logged: the next write that finds no room tries again.
+    /// Raises the `NoSpace` alarm. A failure is only logged, because the next write over the quota retries.
     async fn raise_quota_alarm(&self) {
         let alarm = Alarm {
             kind: AlarmKind::NoSpace,
@@ -232,12 +239,12 @@ impl Context {
         let raise = Command::Alarm(AlarmChange { alarm, raised: true });
         match self.propose(Caller::default(), raise).await {
             Ok(_) => tracing::warn!("the data has reached its quota, and an alarm is raised"),
-            Err(error) => tracing::warn!(%error, "the alarm of the quota could not be raised"),
+            Err(error) => tracing::warn!(%error, "cannot raise the quota alarm"),
         }
     }
 }
 
-/// What the services of a member in this folder share, without the services.
+/// Opens a member in `dir` and returns its context, without starting any service.
 #[cfg(test)]
 pub(crate) async fn open(dir: &tempfile::TempDir) -> Arc<Context> {
     let config = Config::new(dir.path());

@@ -1,5 +1,5 @@
-//! The one table from what can go wrong to etcd's codes and texts. Clients compare the texts, so they are
-//! exact.
+//! Maps internal errors to etcd's status codes and messages. Clients compare the messages, so they must match
+//! exactly.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use crate::service::validation;
 
-/// Why the store refused a command or a read.
+/// Converts the store's rejection of a command or a read.
 pub(crate) fn of_command(error: CommandError) -> Status {
     use CommandError as E;
     let (code, text) = match error {
@@ -34,7 +34,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
             Code::OutOfRange,
             "etcdserver: mvcc: required revision is a future revision",
         ),
-        // What etcd has no word for.
+        // These errors have no equivalent in etcd.
         E::TooManyKeys { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
         E::NotKept { .. } => return cfgstore_error(Code::OutOfRange, &error),
         E::SchemaViolation { report } => return validation::refusal_of(report),
@@ -46,7 +46,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
         E::TooManyAlarms { .. } => return too_many_requests(),
         E::InvalidSortOption { .. } => (Code::InvalidArgument, "etcdserver: invalid sort option"),
-        // A mistake of this server, not of the client.
+        // This indicates a bug in the server, not a client error.
         E::NotReadOnly => (Code::Internal, "etcdserver: a transaction with writes was read"),
     };
     Status::new(code, text)
@@ -56,7 +56,7 @@ fn cfgstore_error(code: Code, error: &CommandError) -> Status {
     Status::new(code, format!("cfgstore: {error}"))
 }
 
-/// Why a command was not committed, or may not have been.
+/// Converts the error of a proposal that was not committed or whose outcome is unknown.
 pub(crate) fn of_propose(error: ProposeError) -> Status {
     use ProposeError as E;
     match error {
@@ -74,7 +74,7 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
     }
 }
 
-/// Why a read or a lease's renewal could not be confirmed.
+/// Converts the error of a linearizable read or a lease renewal.
 pub(crate) fn of_read(error: ReadError) -> Status {
     use ReadError as E;
     match error {
@@ -87,7 +87,7 @@ pub(crate) fn of_read(error: ReadError) -> Status {
     }
 }
 
-/// Why the membership, or the leader, was not changed.
+/// Converts the error of a membership change or a leadership transfer.
 pub(crate) fn of_membership(error: MembershipError) -> Status {
     use MembershipError as E;
     let (code, text) = match error {
@@ -111,7 +111,7 @@ pub(crate) fn of_membership(error: MembershipError) -> Status {
             Code::FailedPrecondition,
             "etcdserver: re-configuration failed due to not enough started members",
         ),
-        // A second change at once is refused by etcd for the same reason: the first is not settled.
+        // etcd reports a concurrent membership change with the same error.
         E::Unhealthy | E::Busy => (Code::Unavailable, "etcdserver: unhealthy cluster"),
         E::BadTransferee { .. } => (Code::FailedPrecondition, "etcdserver: bad leader transferee"),
         E::NoLeader => return no_leader(),
@@ -123,8 +123,8 @@ pub(crate) fn of_membership(error: MembershipError) -> Status {
     Status::new(code, text)
 }
 
-/// A refusal as etcd's Lock and Election services give it. They are clients of the other services there, and pass on the text of
-/// a refusal without its code. What may succeed at another try keeps its code here: clients decide by it.
+/// Replaces the status code with `Unknown`, like etcd's Lock and Election services, which forward only the
+/// message of an underlying error. Retryable errors keep their code, because clients depend on it.
 pub(crate) fn without_code(status: Status) -> Status {
     let is_refusal = matches!(
         status.code(),
@@ -158,7 +158,7 @@ pub(crate) fn empty_key() -> Status {
     of_command(CommandError::EmptyKey)
 }
 
-/// The lease under a lock has ended while its holder waited; in the words of etcd's concurrency package.
+/// Returns the error of etcd's concurrency package for a lease that ended while its client waited for a lock.
 pub(crate) fn session_expired() -> Status {
     Status::unknown("mutex: session is expired")
 }
@@ -183,12 +183,13 @@ pub(crate) fn timed_out() -> Status {
     Status::unavailable("etcdserver: request timed out")
 }
 
-/// As [`timed_out`], when the members that were needed could not be reached.
+/// Like [`timed_out`], when the required members were unreachable.
 pub(crate) fn timed_out_unconnected() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to connection lost")
 }
 
-/// A call that took longer than any should. Unavailable, as a write may have happened.
+/// Returns the error for an exceeded call timeout. The code is `Unavailable`, because a write may have been
+/// committed.
 pub(crate) fn call_timed_out(limit: Duration) -> Status {
     Status::unavailable(format!("cfgstore: the call was not complete within {limit:?}"))
 }
@@ -201,15 +202,15 @@ pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
-/// Why a watch is refused, or whatever counts as one.
+/// Returns the message for an exceeded watch limit.
 pub(crate) fn too_many_watches(limit: usize) -> String {
-    format!("cfgstore: this member serves {limit} watches, the most allowed; ask another member")
+    format!("cfgstore: this member serves {limit} watches, the most allowed; use another member")
 }
 
-/// Unavailable, as clients repeat a read that ends so.
+/// The code is `Unavailable`, so that clients retry the read.
 pub(crate) fn too_many_large_responses() -> Status {
     Status::unavailable(
-        "cfgstore: too many large answers wait for their clients to take them; ask again, for fewer keys at a time, or use RangeStream",
+        "cfgstore: too many large responses are waiting to be read; retry, request fewer keys at a time, or use RangeStream",
     )
 }
 
@@ -217,10 +218,10 @@ pub(crate) fn too_many_requests() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
-/// An error this table does not know, from a newer replica. It may hide a committed write, as Unavailable
-/// says.
+/// Converts an error variant that has no mapping yet. The code is `Unavailable`, because a write may have
+/// been committed.
 fn unexpected(error: &dyn std::error::Error) -> Status {
-    tracing::error!(%error, "an error without a place in the table of etcd's texts");
+    tracing::error!(%error, "the error has no mapping to an etcd status");
     Status::unavailable(error.to_string())
 }
 

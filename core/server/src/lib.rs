@@ -1,8 +1,22 @@
-//! What one `cfgstored` process serves.
+//! The server side of cfgstore: everything that a `cfgstored` process runs.
 //!
-//! A [`Server`] is one member and the agent of its host: it opens the member in its data folder, serves
-//! etcd's gRPC API and `cfgstore.v1` on TCP and on a unix socket, and publishes the host's mirror. The binary
-//! `cfgstored` is a thin shell around it; a program that embeds a member uses it through [`ServerThread`].
+//! A [`Server`] runs a member. It serves etcd's gRPC API and `cfgstore.v1` on TCP and on a unix socket, and
+//! publishes the host's mirror. An [`Agent`] provides the same socket and mirror for remote members. The
+//! `cfgstored` binary is a thin wrapper around both, and [`ServerThread`] embeds a member in another program.
+//!
+//! # Source layout
+//!
+//! - `flags`, `config`: the command line and the settings.
+//! - `server`, `context`: startup, shutdown and the state that the services share.
+//! - `net`: sockets, connections and their limits.
+//! - `rpc`: the table of RPC properties.
+//! - `service`, `watch`: the gRPC services.
+//! - `http`, `metrics`: the JSON gateway, health checks and Prometheus metrics.
+//! - `host`: the mirror, the data directory and lock streams.
+//! - `agent`: following remote members and forwarding calls to them.
+//! - `tasks`: compaction, alarms and notifications in the background.
+//! - `hooks`: local commands that run when keys change.
+//! - `embedded`: a member inside an application.
 
 mod agent;
 mod config;

@@ -1,4 +1,4 @@
-//! `cfgstored`: keeps the configuration of this host, or of a cluster, and serves it.
+//! `cfgstored`: stores and serves configuration for this host or for a cluster.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -47,7 +47,7 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
             runtime.block_on(serve(config, hooks))?;
         }
     }
-    // Waits for no thread: what had to be finished is.
+    // All required work is complete, so do not wait for background threads.
     runtime.shutdown_background();
     Ok(())
 }
@@ -56,7 +56,7 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     let mut signals = Signals::new()?;
     let server = tokio::select! {
         server = Server::start(config) => server?,
-        name = signals.next() => return Err(format!("ended by {name} before it served").into()),
+        name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
     let _hooks = Hooks::start(hooks, server.socket(), server.data_dir())?;
     let serving = async {
@@ -67,24 +67,25 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         never = serving => match never {},
         name = signals.next() => tracing::info!(signal = name, "shutting down"),
-        // As etcd does, with status 0: it was asked for, and nobody should start it again.
+        // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the
+        // process.
         () = server.removed() => tracing::warn!(
-            "shutting down: this member was removed from its cluster, for good. Its data folder is of no more use: \
+            "shutting down: this member was removed from its cluster. Its data directory can no longer be used: \
              remove it before a new member is started there"
         ),
     }
     tokio::select! {
         () = server.shutdown() => Ok(()),
-        name = signals.next() => Err(format!("ended at once by a second signal, {name}").into()),
+        name = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
     }
 }
 
-/// The same for an agent.
+/// Runs an agent until a signal arrives.
 async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     let mut signals = Signals::new()?;
     let agent = tokio::select! {
         agent = Agent::start(config) => agent?,
-        name = signals.next() => return Err(format!("ended by {name} before it served").into()),
+        name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
     let members: Vec<String> = agent.members().iter().map(|member| member.url()).collect();
     let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir())?;
@@ -93,7 +94,7 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
     tracing::info!(signal = name, "shutting down");
     tokio::select! {
         () = agent.shutdown() => Ok(()),
-        name = signals.next() => Err(format!("ended at once by a second signal, {name}").into()),
+        name = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
     }
 }
 
@@ -102,7 +103,8 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .filter
         .parse()
         .map_err(|error| format!("--log-level: {error}"))?;
-    // It logs each refusal as an error; whoever asked gets the refusal too, and knows whether it matters.
+    // This target logs every rejected request as an error. The caller receives the error too and decides
+    // whether it matters.
     let filter = filter.with_target("openraft::raft::api", LevelFilter::OFF);
     let (output, is_terminal) = if logging.stdout {
         (
@@ -126,9 +128,9 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The one line on stdout: whoever started this process may go on.
+/// Prints the line on stdout that signals readiness to the parent process.
 fn announce(data_dir: &Path, socket: &Path, (what, urls): (&str, &[String])) {
-    // In etcd's words, for which scripts wait.
+    // Existing scripts wait for this etcd message.
     tracing::info!(socket = %socket.display(), addresses = urls.join(","), "ready to serve client requests");
     let mut line = format!(
         "cfgstored {} serving: data_dir={} socket={}",
@@ -140,12 +142,12 @@ fn announce(data_dir: &Path, socket: &Path, (what, urls): (&str, &[String])) {
         line.push_str(&format!(" {what}={}", urls.join(",")));
     }
     line.push('\n');
-    // In one write, and without care for a reader that is gone.
+    // Use a single write, and ignore a closed pipe.
     let mut stdout = std::io::stdout().lock();
     let _ = stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush());
 }
 
-/// The signals that end the process in order.
+/// The signals that trigger a graceful shutdown.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,28 +1,27 @@
-//! The runtime that a process serves on.
+//! The tokio runtime of a server.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-/// For ever.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// Threads for work that blocks. What clients cause of it is bounded by [`workers`](crate::workers); this bounds all of it, as
-/// threads are never given back.
+/// Maximum number of threads for blocking work, which never exit. [`workers`](crate::workers) limits how many
+/// of them client requests can occupy.
 const MAX_BLOCKING_THREADS: usize = 64;
 
-/// A runtime of one thread for everything but disk and mirror: with two, each call costs a third more.
+/// Creates a single-threaded runtime. With two threads, each call would cost a third more CPU time.
 ///
-/// Besides, it has a thread for work that blocks from the start on, and gives none back. So when the host has no more threads to give, such
-/// work takes longer, and goes on: tokio panics where there is no thread at all.
+/// The runtime starts one thread for blocking work immediately and never stops such threads. If the host
+/// later runs out of threads, blocking work is only delayed. Without any such thread, tokio would panic.
 ///
 /// # Errors
-/// When there is no thread, or no file descriptor, to be had.
+/// Fails if no thread or file descriptor is available.
 pub fn runtime() -> io::Result<Runtime> {
-    // Tells by an error what would be a panic below.
+    // Check that a thread can be started, because `spawn_blocking` would panic otherwise.
     let tried = std::thread::Builder::new().spawn(|| ())?.join();
-    tried.map_err(|_| io::Error::other("a thread that does nothing has failed"))?;
+    tried.map_err(|_| io::Error::other("the probe thread panicked"))?;
     let runtime = Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(MAX_BLOCKING_THREADS)

@@ -1,4 +1,4 @@
-//! Start and end of a server.
+//! Startup and shutdown of a server.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -25,13 +25,13 @@ use crate::tasks::notify;
 use crate::watch;
 use crate::watch::Hub;
 
-/// A running server: one member, its services and the mirror of its host.
+/// A running server: one member, its services and the host's mirror.
 ///
-/// It runs on the tokio runtime it was started on; a current-thread one is the fastest. Dropping it begins what
-/// [`Server::shutdown`] does and does not wait for it. Nothing acknowledged is lost either way.
+/// It runs on the tokio runtime that started it; a current-thread runtime is fastest. Dropping it starts
+/// [`Server::shutdown`] without waiting. No acknowledged write is lost in either case.
 #[derive(Debug)]
 pub struct Server {
-    /// `None` once it is ending.
+    /// `None` once the shutdown has started.
     running: Option<Running>,
     data_dir: PathBuf,
     socket: PathBuf,
@@ -55,7 +55,7 @@ impl Drop for Server {
         };
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn(running.end())),
-            // The member has lost its runtime, but not its threads: nobody else may have the folder.
+            // The runtime is gone, but the member's threads still run. Keep the data directory locked.
             Err(_) => std::mem::forget(running),
         }
     }
@@ -68,9 +68,9 @@ impl std::fmt::Debug for Running {
 }
 
 impl Server {
-    /// Starts a server, and returns when the member is open, the mirror published, and every address listened on. A member of a
-    /// cluster may still wait for the others then: see [`Server::ready`].
-    // Boxed, so that all behind it is compiled in this crate and not again in each that starts one.
+    /// Starts a server. Returns once the member is open, the mirror is published and all addresses are bound.
+    /// A cluster member may still be waiting for its peers; see [`Server::ready`].
+    // The future is boxed so that its code is compiled once here, not in every calling crate.
     pub fn start(config: Config) -> BoxFuture<'static, Result<Server, StartError>> {
         Server::open(config).boxed()
     }
@@ -78,7 +78,7 @@ impl Server {
     async fn open(config: Config) -> Result<Server, StartError> {
         config.validate()?;
         let lock = data_dir::open(&config.paths())?;
-        // Bound before the member opens, so that an address in use is told at once.
+        // Bind before opening the member, so that an address in use is reported immediately.
         let mut listeners = Listeners {
             clients: bind(&config.listen).await?,
             http: bind(&config.listen_http).await?,
@@ -88,20 +88,20 @@ impl Server {
             listener.allow_all_users()?;
         }
         let mut config = config;
-        // With the ports that the system chose.
+        // Record the ports that the system chose.
         config.listen = addresses(&listeners.clients)?;
         config.listen_http = addresses(&listeners.http)?;
         config.listen_metrics = addresses(&listeners.metrics)?;
-        // The host's socket is no address for others.
+        // The host's socket is added afterwards, because it must not be advertised.
         listeners
             .clients
             .push(Listener::bind(&ListenAddress::Unix(config.socket_path())).await?);
 
         let mut member_config = config.member_config();
         let hashes = CompactionHashes::default();
-        // There is none before the member is open, and nobody who watches.
+        // The hub is created after the member opens. No watch exists before that.
         let hub = Arc::new(OnceLock::<Hub>::new());
-        // A store that bounds its history by itself compacts often, and has no other members to be compared with.
+        // Skip the hashes for bounded history: such a store compacts often and has no peers to compare with.
         let compared = (config.auto_compaction != AutoCompaction::Bounded).then(|| hashes.clone());
         let watched = hub.clone();
         member_config.on_compaction = CompactionHook::new(move |before, revision| {
@@ -114,7 +114,7 @@ impl Server {
         });
         let member = Member::open(member_config).await?;
         let ctx = Arc::new(Context::new(member.clone(), config, hashes));
-        // The first and only one.
+        // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
         match Server::serve(&ctx, listeners).await {
             Ok((mirror, serving, tasks)) => Ok(Server {
@@ -133,20 +133,20 @@ impl Server {
             }),
             Err(error) => {
                 if let Err(error) = member.shutdown().await {
-                    tracing::warn!(%error, "the member did not end in order");
+                    tracing::warn!(%error, "the member did not shut down cleanly");
                 }
                 Err(error)
             }
         }
     }
 
-    /// Starts all that works for the member.
+    /// Starts the mirror, the services and the background tasks.
     async fn serve(
         ctx: &Arc<Context>,
         mut listeners: Listeners,
     ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
         let mirror = member_source::start(ctx.member.clone(), &ctx.config).await?;
-        // The first and only one.
+        // This is the only call of `set`, so it cannot fail.
         let _ = ctx.metrics.mirror.set(mirror.mirror().progress().clone());
         let mut published = Ok(());
         for listener in listeners.all() {
@@ -168,7 +168,7 @@ impl Server {
         Ok((mirror, serving, tasks))
     }
 
-    /// The data folder.
+    /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
@@ -178,7 +178,8 @@ impl Server {
         &self.socket
     }
 
-    /// The mirror's folder; `None` while nobody has asked for it ([`MirrorUse::OnDemand`](crate::MirrorUse::OnDemand)), or after the end.
+    /// Returns the mirror directory, or `None` if no process has requested the mirror yet
+    /// ([`MirrorUse::OnDemand`](crate::MirrorUse::OnDemand)).
     pub fn mirror_dir(&self) -> Option<PathBuf> {
         self.running.as_ref()?.mirror.mirror().dir()
     }
@@ -188,17 +189,18 @@ impl Server {
         &self.urls
     }
 
-    /// The addresses that serve HTTP alone, with the ports that the system chose.
+    /// The addresses that serve only HTTP, with the ports that the system chose.
     pub fn http_urls(&self) -> &[String] {
         &self.http_urls
     }
 
-    /// The addresses that serve metrics and health alone, with the ports that the system chose.
+    /// The addresses that serve only metrics and health checks, with the ports that the system chose.
     pub fn metrics_urls(&self) -> &[String] {
         &self.metrics_urls
     }
 
-    /// Waits until requests are answered: in a cluster, not before there is a leader and the others know this member.
+    /// Waits until the member can serve requests. In a cluster, that requires a leader and peers that know
+    /// this member.
     pub async fn ready(&self) {
         match &self.running {
             Some(running) => running.ctx.member.ready().await,
@@ -206,7 +208,8 @@ impl Server {
         }
     }
 
-    /// Waits until the member learns that it was removed from its cluster. Nothing is left to serve then: shut down.
+    /// Waits until the member learns that it was removed from its cluster. The caller should then shut down
+    /// the server.
     pub async fn removed(&self) {
         match &self.running {
             Some(running) => running.ctx.member.removed().await,
@@ -214,9 +217,9 @@ impl Server {
         }
     }
 
-    /// Ends in order: accepts nothing new, ends watches and waiting calls with Unavailable, waits for calls
-    /// in flight (for [`Config::shutdown_grace`] at most), closes the mirror (readers keep what they have)
-    /// and the member, and removes the sockets.
+    /// Shuts down gracefully. Stops accepting connections, ends watches and waiting calls with `Unavailable`,
+    /// and waits up to [`Config::shutdown_grace`] for calls in flight. Then closes the mirror (readers keep
+    /// their data) and the member, and removes the sockets.
     pub async fn shutdown(mut self) {
         if let Some(running) = self.running.take() {
             running.end().await;
@@ -260,15 +263,15 @@ impl Running {
             .await
             .is_err()
         {
-            tracing::info!("clients still have calls open after the time of grace; they are cut off");
+            tracing::info!("aborting the calls that are still open after the grace period");
             serving.abort().await;
         }
         tasks.iter().for_each(JoinHandle::abort);
         mirror.stop().await;
         if let Err(error) = ctx.member.shutdown().await {
-            tracing::warn!(%error, "the member did not end in order");
+            tracing::warn!(%error, "the member did not shut down cleanly");
         }
-        // The files of the sockets go last, when the folder is free.
+        // Remove the socket files last, just before the data directory is unlocked.
         drop(serving);
     }
 }

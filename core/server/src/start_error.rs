@@ -1,4 +1,4 @@
-//! Why a server did not start.
+//! Errors during the startup of a server or an agent.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,78 +8,78 @@ use cfgstore_mirror::PublishError;
 use cfgstore_replica::OpenError;
 use thiserror::Error;
 
-/// Why a server did not start: what happened, to what, and what to do next. Nothing was changed beyond
-/// folders made.
+/// The reason why a server did not start. The attempt changed nothing, except that it may have created
+/// directories.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// A setting is out of range, contradicts another or is not supported.
     #[error("{setting}: {reason}")]
     Config {
-        /// The setting, spelled as its flag.
+        /// The name of the setting's flag.
         setting: &'static str,
-        /// Why it is refused, and what would be accepted.
+        /// The reason for the rejection and the accepted values.
         reason: String,
     },
-    /// Another process has the data folder.
+    /// Another process has locked the data directory.
     #[error(
-        "the data folder {} is in use by {}: stop it first, or give --data-dir another folder",
+        "the data directory {} is in use by {}: stop it first, or give --data-dir another directory",
         .data_dir.display(), holder(*.pid)
     )]
     InUse {
-        /// The data folder.
+        /// The data directory.
         data_dir: PathBuf,
-        /// The process that has it, if it could be told.
+        /// The id of that process, if known.
         pid: Option<u32>,
     },
-    /// The path of the data folder is that of a file.
+    /// The path of the data directory refers to a file.
     #[error(
-        "{} is not a folder: give --data-dir a folder, which is created if it is missing. `cfgctl snapshot restore` makes one from \
+        "{} is not a directory: give --data-dir a directory, which is created if it is missing. `cfgctl snapshot restore` creates one from \
          a snapshot file",
         .0.display()
     )]
     NotADirectory(PathBuf),
-    /// The data folder is that of another program, whose data is not read.
-    #[error("the data folder {} holds the data of {program}, which cfgstored does not read: {}", .data_dir.display(), advice(program, .data_dir))]
+    /// The data directory contains the data of another program.
+    #[error("the data directory {} holds the data of {program}, which cfgstored does not read: {}", .data_dir.display(), advice(program, .data_dir))]
     OtherStore {
-        /// The data folder.
+        /// The data directory.
         data_dir: PathBuf,
         /// The other program.
         program: &'static str,
     },
-    /// The data folder, or a file in it, may not be written.
-    #[error("no right to {action} {}: check its owner and mode, or give --data-dir another folder", .path.display())]
+    /// The data directory or a file in it is not writable.
+    #[error("no permission to {action} {}: check its owner and mode, or give --data-dir another directory", .path.display())]
     Denied {
-        /// What was attempted.
+        /// The operation that failed.
         action: &'static str,
-        /// The folder or file.
+        /// The directory or file.
         path: PathBuf,
     },
-    /// The data folder, or what leads there, may be another user's trap.
-    #[error("the data folder is not trusted: {0}")]
+    /// An untrusted user may have created the data directory or a component of its path.
+    #[error("the data directory is not trusted: {0}")]
     Untrusted(#[source] Planted),
     /// The disk is full.
     #[error("no space left to {action} {}: free space on its file system", .path.display())]
     DiskFull {
-        /// What was attempted.
+        /// The operation that failed.
         action: &'static str,
-        /// The folder or file.
+        /// The directory or file.
         path: PathBuf,
     },
     /// Any other failure of the operating system.
     #[error("cannot {action} {}: {source}", .path.display())]
     Io {
-        /// What was attempted.
+        /// The operation that failed.
         action: &'static str,
-        /// The folder or file.
+        /// The directory or file.
         path: PathBuf,
-        /// What the system answered.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
     /// The path of a unix socket does not fit into a socket address.
     #[error(
-        "the socket path {} is {length} bytes long, {MAX_SOCKET_PATH_BYTES} are possible: use a shorter --data-dir, or give --socket a short path",
+        "the socket path {} is {length} bytes long, but the limit is {MAX_SOCKET_PATH_BYTES}: use a shorter --data-dir, or give --socket a short path",
         .path.display()
     )]
     SocketPathTooLong {
@@ -99,7 +99,7 @@ pub enum StartError {
     Listen {
         /// The URL.
         address: String,
-        /// What the system answered.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
@@ -112,15 +112,15 @@ pub enum StartError {
     /// A thread or a runtime could not be started.
     #[error("cannot start {what}: {source}")]
     Thread {
-        /// What was to be started.
+        /// A description of the thread.
         what: &'static str,
-        /// What the system answered.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
-/// What fits into `sockaddr_un`, with the terminating zero that not every client can do without.
+/// Maximum path length in `sockaddr_un`, leaving space for the terminating zero that some clients require.
 pub(crate) const MAX_SOCKET_PATH_BYTES: usize = 107;
 
 /// Fails if `path` is too long for a unix socket address.
@@ -139,22 +139,22 @@ fn holder(pid: Option<u32>) -> String {
     }
 }
 
-/// How the data of another program gets into a store.
+/// Returns instructions for handling the data of another program.
 fn advice(program: &str, data_dir: &Path) -> String {
     match program {
         "etcd" => format!(
-            "give --data-dir a new folder, and fill that one before the first start with `cfgctl snapshot restore --skip-hash-check \
-             {}/member/snap/db --data-dir NEW-FOLDER`. Stop the etcd with SIGTERM before: after a crash its newest writes are only in \
-             its log, so start it once more and stop it. To copy from an etcd that runs, use `cfgctl migrate --from \
+            "give --data-dir a new directory, and fill it before the first start with `cfgctl snapshot restore --skip-hash-check \
+             {}/member/snap/db --data-dir NEW-DIR`. Stop etcd with SIGTERM first: after a crash its newest writes are only in \
+             its log, so start it once more and stop it. To copy from a running etcd, use `cfgctl migrate --from \
              http://HOST:2379`",
             data_dir.display()
         ),
-        _ => "give --data-dir another folder".to_owned(),
+        _ => "give --data-dir another directory".to_owned(),
     }
 }
 
 impl StartError {
-    /// Sorts a failed `action` on `path` into what an operator does about it.
+    /// Classifies an I/O error by the remedy that the operator needs.
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> StartError {
         let path = path.to_path_buf();
         match source.kind() {

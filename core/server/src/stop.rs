@@ -1,8 +1,8 @@
-//! The one signal that the server is stopping: long calls end on it.
+//! The shutdown signal, which ends long-running calls.
 
 use tokio::sync::watch;
 
-/// Says that the server is stopping, to whoever waits for it.
+/// Notifies waiting tasks that the server is stopping.
 #[derive(Debug)]
 pub(crate) struct Stop(watch::Sender<bool>);
 
@@ -13,7 +13,7 @@ impl Default for Stop {
 }
 
 impl Stop {
-    /// Ends every wait, present and future.
+    /// Completes all current and future calls of [`Stop::stopped`].
     pub fn stop(&self) {
         self.0.send_replace(true);
     }
@@ -22,7 +22,7 @@ impl Stop {
     pub fn stopped(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut receiver = self.0.subscribe();
         async move {
-            // An error means that the sender, and so the server, is gone.
+            // An error means that the server was dropped.
             let _ = receiver.wait_for(|stopped| *stopped).await;
         }
     }

@@ -1,4 +1,4 @@
-//! The system calls that the standard library has no word for. The only unsafe code of this crate.
+//! System calls that the standard library does not wrap. This is the only unsafe code in the crate.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -11,9 +11,9 @@ use std::sync::Arc;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Takes the exclusive `flock` of `file`, or says that another open file description has it (`WouldBlock`).
+/// Takes an exclusive `flock` on `file`. Fails with `WouldBlock` if another open file description holds it.
 ///
-/// The lock ends with the last descriptor of this open file, so also with the process, however it dies.
+/// The kernel releases the lock when the last descriptor is closed, even if the process is killed.
 pub(crate) fn try_lock_exclusive(file: &File) -> io::Result<()> {
     // SAFETY: flock reads nothing but the descriptor, which `file` keeps open for the call.
     let result = unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) };
@@ -24,9 +24,9 @@ pub(crate) fn try_lock_exclusive(file: &File) -> io::Result<()> {
     }
 }
 
-/// Gives the lock up at once, whoever else has the descriptor.
+/// Releases the lock immediately, even if another process shares the descriptor.
 pub(crate) fn unlock(file: &File) {
-    // SAFETY: as above. It cannot fail for an open file, and there is nothing to do if it did.
+    // SAFETY: flock uses only the descriptor, which `file` keeps open. Unlocking an open file cannot fail.
     unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_UN) };
 }
 
@@ -34,16 +34,17 @@ pub(crate) fn unlock(file: &File) {
 pub(crate) fn block_all_signals() {
     // SAFETY: all zeroes is a valid `sigset_t`.
     let mut all: libc::sigset_t = unsafe { std::mem::zeroed() };
-    // SAFETY: `all` is writable and then holds a set; the old mask is not asked for.
+    // SAFETY: `all` is writable and is filled before use. A null pointer for the old mask is allowed.
     unsafe {
         libc::sigfillset(&mut all);
         libc::pthread_sigmask(libc::SIG_BLOCK, &all, std::ptr::null_mut());
     }
 }
 
-/// Has `handler` run in each child that this process forks, before the fork returns there.
+/// Registers `handler` to run in each forked child before `fork` returns.
 pub(crate) fn on_fork_in_child(handler: unsafe extern "C" fn()) -> io::Result<()> {
-    // SAFETY: a function of this object; the C library forgets it when the object is unloaded.
+    // SAFETY: `handler` is part of this shared object, and the C library unregisters it when the object is
+    // unloaded.
     let result = unsafe { libc::pthread_atfork(None, None, Some(handler)) };
     if result == 0 {
         Ok(())
@@ -52,33 +53,37 @@ pub(crate) fn on_fork_in_child(handler: unsafe extern "C" fn()) -> io::Result<()
     }
 }
 
-/// Kills every process of a group that this process has made, and that is named for a child not waited for yet.
+/// Kills a process group. `id` must be the pid of a child that leads the group and has not been reaped.
 pub(crate) fn kill_group(id: u32) {
     let Ok(id) = libc::pid_t::try_from(id) else {
         return;
     };
-    // SAFETY: sending a signal is memory-safe. As the child was not waited for, no other process has its number.
+    // SAFETY: sending a signal is memory-safe. The pid cannot have been reused, because the child was not
+    // reaped.
     unsafe { libc::kill(-id, libc::SIGKILL) };
 }
 
-/// Has the present tokio runtime tell of a descriptor what `interest` names.
+/// Registers a descriptor with the current tokio runtime.
 pub(crate) fn registered(fd: Arc<OwnedFd>, interest: Interest) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
-    // SAFETY: nobody can change or close what is in the `Arc`, which the `AsyncFd` keeps for as long as it is registered.
+    // SAFETY: the descriptor in the `Arc` cannot be replaced or closed, and the `AsyncFd` keeps the `Arc`
+    // while it is registered.
     Ok(unsafe { AsyncFd::register_with_interest(fd, interest) }?)
 }
 
-/// Closes a descriptor by its number. In a forked child, so that nobody there goes on to use it.
+/// Closes a raw descriptor. Only for a forked child, in which the owner of the descriptor never runs again.
 pub(crate) fn close(fd: RawFd) {
-    // SAFETY: closing is memory-safe for any number; the caller knows whose it is.
+    // SAFETY: `close` is memory-safe for any number, and the caller ensures that the descriptor is no longer
+    // used.
     unsafe { libc::close(fd) };
 }
 
-/// The path that a unix socket is bound to, also that of an accepted connection; `None` for anything else.
+/// Returns the path to which a listening or accepted unix socket is bound, or `None` for any other
+/// descriptor.
 pub(crate) fn bound_path(socket: RawFd) -> Option<PathBuf> {
     // SAFETY: all zeroes is a valid `sockaddr_un`.
     let mut address: libc::sockaddr_un = unsafe { std::mem::zeroed() };
     let mut length = size_of::<libc::sockaddr_un>() as libc::socklen_t;
-    // SAFETY: `address` is writable for `length` bytes; any number may be asked for.
+    // SAFETY: `address` is writable for `length` bytes. An invalid descriptor only causes an error.
     let result = unsafe { libc::getsockname(socket, (&raw mut address).cast(), &raw mut length) };
     if result != 0 || address.sun_family != libc::AF_UNIX as libc::sa_family_t {
         return None;
@@ -92,7 +97,7 @@ pub(crate) fn bound_path(socket: RawFd) -> Option<PathBuf> {
     (!path.is_empty()).then(|| OsStr::from_bytes(&path).into())
 }
 
-/// How many files this process may have open.
+/// Returns the soft limit on open files.
 pub(crate) fn max_open_files() -> u64 {
     open_files_limit().map_or(0, |limit| limit.rlim_cur)
 }
@@ -110,14 +115,15 @@ fn open_files_limit() -> io::Result<libc::rlimit> {
 }
 
 fn limit_open_files(limit: libc::rlimit) -> io::Result<()> {
-    // SAFETY: `limit` is readable for the call. This is a system call and nothing else, so a forked child may make it too.
+    // SAFETY: `limit` is readable for the call. This is a system call and nothing else, so a forked child may
+    // make it too.
     match unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// Raises the soft limit on open files to the hard one, and returns what it was.
+/// Raises the soft limit on open files to the hard limit, and returns the previous value.
 pub(crate) fn raise_max_open_files() -> io::Result<u64> {
     let limit = open_files_limit()?;
     limit_open_files(libc::rlimit {
@@ -127,7 +133,7 @@ pub(crate) fn raise_max_open_files() -> io::Result<u64> {
     Ok(limit.rlim_cur)
 }
 
-/// Has a command start with this soft limit on open files.
+/// Sets the soft limit on open files for the process that `command` starts.
 pub(crate) fn limit_open_files_of(command: &mut tokio::process::Command, soft: u64) {
     let limit = move || {
         let limit = open_files_limit()?;
@@ -136,13 +142,14 @@ pub(crate) fn limit_open_files_of(command: &mut tokio::process::Command, soft: u
             ..limit
         })
     };
-    // SAFETY: the closure makes two system calls, allocates nothing and takes no lock, as a forked child must not.
+    // SAFETY: the closure only makes two system calls. It neither allocates nor locks, so it is safe after a
+    // fork.
     unsafe { command.pre_exec(limit) };
 }
 
-/// The units in which the kernel gives times and memory of a process.
+/// Returns the clock ticks per second and the page size, which are the units of `/proc/self/stat`.
 pub(crate) fn clock_ticks_and_page_bytes() -> (f64, u64) {
-    // SAFETY: sysconf reads nothing of ours.
+    // SAFETY: sysconf takes no pointers.
     let (ticks, page) = unsafe {
         (
             libc::sysconf(libc::_SC_CLK_TCK),

@@ -1,8 +1,9 @@
-//! Long work that calls ask for, on threads of its own.
+//! Bounded thread pools for CPU-intensive requests.
 //!
-//! The runtime has one thread, and everybody is served there. Work whose length a client decides (a walk over many keys, judging
-//! values, megabytes of JSON) runs here instead, and only so much of it at once. It must never wait for a client: its
-//! thread would be lost to all others.
+//! One runtime thread serves all clients, so no call may occupy it for long. Work whose size a client
+//! controls (scanning many keys, validating values, converting megabytes of JSON) runs here instead, and long
+//! work stops when its call is cancelled. A worker must never wait for a client, because that would block its
+//! thread for all others. Snapshots do wait, so they have a separate limit.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,11 +22,11 @@ pub(crate) struct Workers {
     threads: Arc<Semaphore>,
 }
 
-/// Tells work that takes seconds whether its call was cancelled.
+/// Lets long work check whether its call was cancelled.
 pub(crate) struct Cancellation(Weak<()>);
 
 impl Cancellation {
-    /// Of a call that is gone.
+    /// Returns a token that is already cancelled.
     #[cfg(test)]
     pub fn cancelled() -> Cancellation {
         Cancellation(Weak::new())
@@ -37,12 +38,13 @@ impl Cancellation {
 }
 
 impl Workers {
-    /// For work that takes well below a second: as many threads as the machine has cores.
+    /// Creates the pool for work that takes well under a second, with one thread per core (2 to 16).
     pub fn for_short_work() -> Workers {
         Workers::new(cores().clamp(2, 16))
     }
 
-    /// For work that takes seconds: half of the cores, so that short work goes on.
+    /// Creates the pool for work that takes seconds. It uses half of the cores (1 to 8), so that short work
+    /// can continue.
     pub fn for_long_work() -> Workers {
         Workers::new((cores() / 2).clamp(1, 8))
     }
@@ -56,7 +58,7 @@ impl Workers {
     /// Runs `work` on another thread.
     ///
     /// # Errors
-    /// ResourceExhausted if no thread was free for long; Unavailable if the server ends.
+    /// Returns `ResourceExhausted` if no thread becomes free in time, and `Unavailable` during shutdown.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -64,7 +66,7 @@ impl Workers {
         self.run_cancellable(|_| work()).await
     }
 
-    /// The same for work that looks now and then whether its call was cancelled, and ends early then.
+    /// Like [`run`](Workers::run), for work that periodically checks for cancellation.
     pub async fn run_cancellable<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Cancellation) -> T + Send + 'static,
@@ -73,11 +75,11 @@ impl Workers {
         let Ok(Ok(thread)) = thread else {
             return Err(errors::too_many_requests());
         };
-        // Dropped with this future, when the call is cancelled.
+        // Cancelling the call drops this future, and `waiting` with it.
         let waiting = Arc::new(());
         let cancellation = Cancellation(Arc::downgrade(&waiting));
         let result = tokio::task::spawn_blocking(move || {
-            // Free again when the work ends, not when its call does.
+            // The permit is held until the work ends, even if the call was cancelled.
             let _thread = thread;
             work(&cancellation)
         });

@@ -8,36 +8,38 @@ use cfgstore_client::{Address, Client, ClusterPin, MemberAddress, Options};
 
 use crate::start_error::{StartError, check_socket_path};
 
-/// What a member keeps in its data folder, and an agent does not.
+/// Files that exist in the data directory of a member but not of an agent.
 const MEMBER_FILES: [&str; 2] = ["identity", "wal"];
 
-/// Settings of the agent of one host for one cluster. Build it with [`AgentConfig::new`] and change what differs.
+/// Settings of a host's agent for one cluster. Start with [`AgentConfig::new`] and override fields as needed.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    /// The members to follow and to pass calls on to, of cfgstore or of etcd. Never empty.
+    /// The cfgstore or etcd members to follow and to forward calls to. Must not be empty.
     pub members: Vec<MemberAddress>,
-    /// Folder of the agent's files. Created (mode 0750) when missing; one process at a time may use it, and no
-    /// member may have it.
+    /// The data directory. It is created with mode 0750 if missing. Only one process may use it at a time,
+    /// and it must not contain a member's data.
     pub data_dir: PathBuf,
     /// The host's unix socket; `<data_dir>/cfgstore.sock` when `None`.
     pub socket: Option<PathBuf>,
-    /// Folder of the mirror; one of its own under `/dev/shm`, found through `<data_dir>/mirror`, when `None`.
+    /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
+    /// `<data_dir>/mirror`.
     pub mirror_dir: Option<PathBuf>,
-    /// What is served until a member answers for the first time: a copy of the members' store, as `cfgctl mirror save` makes
-    /// it. The last copy in the data folder counts more, unless the seed is of the same cluster and newer.
+    /// A file from `cfgctl mirror save` that is served until a member first responds. The last copy in the
+    /// data directory takes precedence, unless the seed is a newer copy of the same cluster.
     pub seed: Option<PathBuf>,
-    /// Bound of one attempt to connect to one member. Default 1 s.
+    /// Timeout of each attempt to connect to a member. Default 1 s.
     pub connect_timeout: Duration,
-    /// How long the start waits for the first copy; then calls are served without one. Default 2 s.
+    /// How long startup waits for the first copy of the store before it serves calls without one. Default 2
+    /// s.
     pub first_copy_timeout: Duration,
-    /// Connections of this host's processes at once. Default 10,000; further ones wait.
+    /// Maximum number of connections from local processes; further ones wait. Default 10,000.
     pub max_connections: usize,
     /// How long a clean shutdown waits for calls in flight. Default 5 s.
     pub shutdown_grace: Duration,
 }
 
 impl AgentConfig {
-    /// Defaults for an agent whose files live in `data_dir`.
+    /// Returns the default settings for an agent with the given data directory.
     pub fn new(data_dir: impl Into<PathBuf>, members: Vec<MemberAddress>) -> AgentConfig {
         AgentConfig {
             members,
@@ -52,7 +54,7 @@ impl AgentConfig {
         }
     }
 
-    /// The members that `--endpoints` names.
+    /// Parses the value of `--endpoints`.
     pub fn parse_members(endpoints: &str) -> Result<Vec<MemberAddress>, StartError> {
         let refuse = |reason| StartError::Config {
             setting: "--endpoints",
@@ -77,7 +79,8 @@ impl AgentConfig {
         check_socket_path(self.socket_path())
     }
 
-    /// Refuses the folder of a member: what it says of itself there would be this cluster's no more.
+    /// Rejects a member's data directory, whose socket and mirror would otherwise serve a different cluster
+    /// than its data.
     pub(super) fn check_data_dir(&self) -> Result<(), StartError> {
         let has = |name: &&&str| self.data_dir.join(name).exists();
         match MEMBER_FILES.iter().find(has) {
@@ -85,7 +88,7 @@ impl AgentConfig {
             Some(name) => Err(StartError::Config {
                 setting: "--data-dir",
                 reason: format!(
-                    "{} holds a member's data ({name}): give the agent a folder of its own, or start without --endpoints",
+                    "{} holds a member's data ({name}): give the agent a directory of its own, or start without --endpoints",
                     self.data_dir.display()
                 ),
             }),
@@ -108,7 +111,7 @@ impl AgentConfig {
         })
     }
 
-    /// How the members are reached.
+    /// Returns the options for connecting to the members.
     pub(super) fn options(&self) -> Options {
         Options {
             address: Address::Members(self.members.clone()),
@@ -134,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_members_folder_is_refused() {
+    fn a_members_directory_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let members = AgentConfig::parse_members("http://a:1").unwrap();
         let config = AgentConfig::new(temp.path(), members);

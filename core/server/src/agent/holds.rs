@@ -1,4 +1,5 @@
-//! The agent's own service, `cfgstore.v1`, in front of remote members: its status, and locks bound to a stream.
+//! The `cfgstore.v1.Agent` service of an agent: its status, and locks at remote members that are bound to a
+//! stream.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +19,6 @@ use crate::host::mirror::Mirror;
 use crate::service::session;
 use crate::stop::Stop;
 
-/// What the service works with.
 #[derive(Clone)]
 pub(super) struct Holds {
     pub client: Client,
@@ -57,7 +57,7 @@ impl agent_server::Agent for Holds {
     }
 }
 
-/// Takes locks of the members.
+/// Holds a lock at the remote members.
 struct RemoteHolder {
     holds: Holds,
     lock: Option<Lock>,
@@ -70,7 +70,7 @@ impl Holder for RemoteHolder {
             wait: Duration::from_millis(acquire.wait_ms),
         };
         let Holds { client, stop, .. } = &self.holds;
-        // Dropped half-way, it gives up its place in the queue.
+        // Cancelling the lock future withdraws its queue entry.
         let taken = tokio::select! {
             taken = client.lock_as_is(acquire.name, &options) => taken,
             end = stream.released_or_closed() => return end,
@@ -82,7 +82,8 @@ impl Holder for RemoteHolder {
             Err(error) => return refused(&error),
         };
         tokio::select! {
-            // First, so that nobody is told that he has a lock whose lease may have ended.
+            // Check the lease first, so that a lock whose lease may have expired is never reported as
+            // acquired.
             biased;
             reason = lock.lease_lost() => HoldEnd::Lost(reason),
             end = self.holds.keep(lock, stream) => end,
@@ -98,7 +99,8 @@ impl Holder for RemoteHolder {
         if lock.release().await.is_ok() {
             return Ok(());
         }
-        // It is no longer kept alive, but may have its full time again after a change of the leader.
+        // The lease is no longer renewed, but a leader change would reset its TTL, so keep trying to revoke
+        // it.
         session::retry_until_stopped(stop, || async {
             let revoked = client.lease_revoke(lease).await;
             revoked.map_err(|error| Status::unavailable(error.message))
@@ -111,7 +113,7 @@ impl Holds {
     async fn keep(&self, lock: &Lock, stream: &mut HoldStream) -> HoldEnd {
         let key = bytes::Bytes::copy_from_slice(lock.key());
         let deleted = self.keys.deletion(key.clone(), lock.token());
-        // It may have been deleted before the deletion was waited for.
+        // The key may have been deleted before the subscription.
         match self.client.range(&Range::key(&key).keys_only()).await {
             Ok(found) if found.kvs.is_empty() => return HoldEnd::deleted(),
             Ok(_) => {}
@@ -131,8 +133,8 @@ impl Holds {
     }
 }
 
-/// What a failed call to the members means to the client. It says nothing of who has the lock: a member that does not
-/// answer is unavailable.
+/// Converts the error of a call to the members. A timeout becomes `Unavailable`, because it does not imply
+/// that another client holds the lock.
 fn refused(error: &Error) -> HoldEnd {
     let text = error.message.clone();
     match error.kind {
@@ -154,7 +156,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_member_that_hangs_is_not_another_holder() {
-        // Connections are made, by the kernel, and nobody ever answers.
+        // The kernel accepts connections, but nothing responds.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let options = Options {
             address: Address::parse(&format!("http://{}", silent.local_addr().unwrap())).unwrap(),
@@ -166,7 +168,7 @@ mod tests {
         let error = taken.unwrap_err();
         assert_eq!((error.kind, error.maybe_committed), (ErrorKind::Timeout, false));
         let HoldEnd::Failed(status) = refused(&error) else {
-            panic!("the client is told that the call failed");
+            panic!("the call must be reported as failed");
         };
         assert_eq!(status.code(), Code::Unavailable);
         assert!(status.message().contains("got no answer"), "{status}");

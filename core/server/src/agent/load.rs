@@ -1,7 +1,7 @@
-//! A copy of a whole store, read in pages while a watch tells what changes meanwhile.
+//! Loads a consistent copy of the whole store by reading pages while a watch reports concurrent changes.
 //!
-//! Every page is of the newest revision, so nothing is asked for that could have been compacted: the copy gets done however fast the
-//! members forget their history.
+//! Every page is read at the latest revision, so loading completes no matter how quickly the members compact
+//! their history.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -13,38 +13,39 @@ use cfgstore_proto::mvccpb::KeyValue;
 
 use crate::host::mirror_writer::is_public;
 
-/// What a page should weigh; it is at most a key more, or what a thousand keys weigh where sizes change abruptly.
+/// Target size of a page. A page can be larger, because its key limit is estimated from the previous page.
 const PAGE_BYTES: usize = 2 << 20;
 const FIRST_PAGE_KEYS: i64 = 256;
 const MAX_PAGE_KEYS: i64 = 10_000;
 
 /// Every key as of one revision.
 pub(super) struct Loaded {
-    /// Names the store, as its members' headers do.
+    /// The cluster id from the response headers.
     pub cluster_id: u64,
     pub revision: i64,
     kvs: BTreeMap<Bytes, KeyValue>,
 }
 
 impl Loaded {
-    /// Whether a key exists, of whatever kind.
+    /// Returns whether a key exists, including reserved keys.
     pub fn has(&self, key: &[u8]) -> bool {
         self.kvs.contains_key(key)
     }
 
-    /// Every key that is configuration, in their order.
+    /// Iterates in key order over all keys that are not reserved.
     pub fn configuration(&self) -> impl Iterator<Item = &KeyValue> {
         self.kvs.values().filter(|kv| is_public(&kv.key))
     }
 }
 
-/// Reads every key. The watch goes on where the copy ends.
+/// Reads every key. The returned watch continues after the revision of the copy.
 ///
 /// # Errors
-/// [`ErrorKind::Compacted`]: the watch was interrupted and has missed changes, or another store has taken the place of this one.
+/// Returns [`ErrorKind::Compacted`] if the watch was interrupted and missed changes, or if the store was
+/// replaced.
 pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
     let mut watch = client.watch(WatchOptions::prefix("").with_reserved())?;
-    // Before the first page is asked for, so that no change is missed.
+    // Open the watch before requesting the first page, so that no change is missed.
     watch.opened().await?;
     let mut pages = Pages::default();
     let mut limit = FIRST_PAGE_KEYS;
@@ -56,7 +57,7 @@ pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
             ..Default::default()
         };
         let mut page = pin!(client.range_as_is(request));
-        // Taken all the time, as a watch that nobody reads falls behind, and can then miss what is compacted.
+        // Keep reading the watch. Otherwise it falls behind and may miss compacted changes.
         let mut meanwhile = Vec::new();
         let page = loop {
             tokio::select! {
@@ -86,10 +87,11 @@ pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
     Ok((loaded, watch))
 }
 
-/// The pages that were read, and what has changed in them since.
+/// The pages read so far, with later changes applied.
 ///
-/// Changes come in their order, and each page shows at least those that had come before it was asked for. So once all changes up to the
-/// newest page have come, every key is as of the last of them.
+/// Changes arrive in order, and each page includes at least the changes that arrived before it was requested.
+/// Once all changes up to the revision of the last page have arrived, every key therefore reflects the same
+/// revision.
 #[derive(Default)]
 struct Pages {
     kvs: BTreeMap<Bytes, KeyValue>,
@@ -101,7 +103,7 @@ struct Pages {
 }
 
 impl Pages {
-    /// Where the next page begins; `None`: there is none.
+    /// Returns the first key of the next page, or `None` after the last page.
     fn next_key(&self) -> Option<Bytes> {
         if self.is_complete {
             return None;
@@ -114,7 +116,7 @@ impl Pages {
         if page.more && page.kvs.is_empty() {
             return Err(Error::new(
                 ErrorKind::Internal,
-                "a member answered with no keys and said that there are more",
+                "a member returned an empty page but reported more keys",
             ));
         }
         self.newest = page.header.unwrap_or_default().revision;
@@ -128,7 +130,7 @@ impl Pages {
         for change in batch.changes {
             let is_read = self.is_complete || self.last.as_ref().is_some_and(|last| change.key <= last);
             match change.kind {
-                // It will be in its page.
+                // A later page will include this change.
                 _ if !is_read => {}
                 ChangeKind::Delete => drop(self.kvs.remove(&change.key)),
                 ChangeKind::Put => self.put(KeyValue {
@@ -143,8 +145,8 @@ impl Pages {
         }
     }
 
-    /// Keeps a copy, as the message that brought it would live on with the smallest of its values. Of keys that are not configuration
-    /// nobody needs the value.
+    /// Stores a copy of `kv`, because a slice would keep the whole response in memory. Values of reserved
+    /// keys are not needed.
     fn put(&mut self, kv: KeyValue) {
         let key = Bytes::copy_from_slice(&kv.key);
         let value = match is_public(&key) {
@@ -160,7 +162,7 @@ impl Pages {
     }
 }
 
-/// So many keys as would have made a page of the wanted size.
+/// Estimates from `kvs` how many keys fill a page of the target size.
 fn next_limit(kvs: &[KeyValue]) -> i64 {
     let bytes: usize = kvs.iter().map(|kv| kv.key.len() + kv.value.len() + 32).sum();
     let keys = (kvs.len().max(1) * PAGE_BYTES) / bytes.max(1);
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_of_one_weight() {
+    fn the_key_limit_adapts_to_the_value_size() {
         assert_eq!(next_limit(&[]), MAX_PAGE_KEYS);
         assert_eq!(next_limit(&[kv(0)]), MAX_PAGE_KEYS);
         assert_eq!(next_limit(&[kv((1 << 20) - 32), kv((1 << 20) - 32)]), 2);
@@ -264,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_keys_that_change_is_of_one_revision() {
+    fn a_copy_is_consistent_despite_concurrent_writes() {
         for seed in 0..1_000 {
             let rng = &mut StdRng::seed_from_u64(seed);
             let mut store = Model::new();

@@ -1,4 +1,4 @@
-//! The keys of held locks, and who wants to know when one is gone.
+//! Notifies lock holders when their key is deleted.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 use tokio::sync::oneshot;
 
-/// Keys of locks that this agent keeps, as the watch behind the mirror sees them. Bounded by the locks held.
+/// The keys of the locks that this agent holds. The mirror's watch reports their deletion.
 #[derive(Debug, Default)]
 pub(super) struct LockKeys {
     waiting: Mutex<HashMap<Bytes, Wait>>,
@@ -15,18 +15,18 @@ pub(super) struct LockKeys {
 
 #[derive(Debug)]
 struct Wait {
-    /// The revision that made the key. What is known of earlier ones says nothing of it.
+    /// The create revision of the key. Information about earlier revisions does not apply to it.
     token: i64,
     deleted: oneshot::Sender<()>,
 }
 
 impl LockKeys {
-    /// Resolves when the key, made at revision `token`, is deleted. Deletions from now on count; an earlier one the caller
-    /// must look for.
+    /// Completes when the key created at revision `token` is deleted. The caller must check for a deletion
+    /// before this call.
     pub fn deletion(&self, key: Bytes, token: i64) -> impl Future<Output = ()> + use<> {
         let (sender, deleted) = oneshot::channel();
         let mut waiting = self.lock();
-        // Those of locks that have ended otherwise.
+        // Prune the entries of locks that ended in another way.
         waiting.retain(|_, wait| !wait.deleted.is_closed());
         waiting.insert(
             key,
@@ -37,37 +37,39 @@ impl LockKeys {
         );
         async move {
             if deleted.await.is_err() {
-                // Replaced by a later wait for the same key.
+                // A later subscription to the same key replaced this one.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// The watch saw this key deleted at `revision`.
+    /// Reports that `key` was deleted at `revision`.
     pub fn deleted(&self, key: &[u8], revision: i64) {
         let mut waiting = self.lock();
         if waiting.get(key).is_some_and(|wait| wait.token <= revision)
             && let Some(wait) = waiting.remove(key)
         {
-            // An error means that nobody waits any more.
+            // An error means that the holder is no longer waiting.
             let _ = wait.deleted.send(());
         }
     }
 
-    /// The keys that are waited for now.
+    /// Returns the keys that currently have a subscription.
     pub fn held(&self) -> HashSet<Bytes> {
         self.lock().keys().cloned().collect()
     }
 
-    /// The watch has missed changes, and a copy at `revision` was read: of the keys that it must have, those that `exists`
-    /// does not know are gone. It must have those made by then, and whatever was held before the reading began: a
-    /// store that was restored from a backup may be at a revision before a lost lock's. A lock taken while the copy was read
-    /// may be newer than it; the watch that follows tells of its end.
+    /// After a reload at `revision`, reports the keys that are missing from the copy as deleted.
+    ///
+    /// The copy must contain every key created up to `revision`. It must also contain the keys in
+    /// `held_before`, which were held before loading started, because a restored store may be at an earlier
+    /// revision than a lost lock. A lock acquired during loading may be newer than the copy, and the new
+    /// watch reports its deletion.
     pub fn keep_only(&self, revision: i64, held_before: &HashSet<Bytes>, exists: impl Fn(&[u8]) -> bool) {
         let must_exist = |key: &Bytes, wait: &Wait| wait.token <= revision || held_before.contains(key);
         let gone = |key: &Bytes, wait: &mut Wait| must_exist(key, wait) && !exists(key);
         for (_, wait) in self.lock().extract_if(gone) {
-            // An error means that nobody waits any more.
+            // An error means that the holder is no longer waiting.
             let _ = wait.deleted.send(());
         }
     }
@@ -92,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn each_deletion_is_told_once() {
+    fn each_deletion_is_reported_once() {
         let keys = LockKeys::default();
         let mut a: Deletion = Box::pin(keys.deletion("a".into(), 5));
         let mut b: Deletion = Box::pin(keys.deletion("b".into(), 6));
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_a_key_says_nothing_of_it() {
+    fn revisions_before_the_creation_of_a_key_are_ignored() {
         let keys = LockKeys::default();
         let mut a: Deletion = Box::pin(keys.deletion("a".into(), 5));
         keys.deleted(b"a", 4);
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_counts_for_what_was_held_before_it_was_read() {
+    fn a_copy_must_contain_the_locks_held_before_loading() {
         let keys = LockKeys::default();
         let mut a: Deletion = Box::pin(keys.deletion("a".into(), 5));
         let held = keys.held();

@@ -1,8 +1,14 @@
-//! The agent of a host for remote members: it publishes their configuration in the host's mirror, and passes calls of this
-//! host's processes on to them.
+//! The agent, which serves one host on behalf of remote cfgstore or etcd members.
 //!
-//! It keeps one watch for the mirror, whatever the number of processes, and connections of its own for what it passes on.
-//! Locks it holds itself, for as long as those who took them live. The members may be cfgstore's or etcd's.
+//! - [`remote_source`] keeps the mirror up to date with one watch, regardless of the number of local
+//!   processes.
+//! - [`proxy`] forwards calls to the members over separate connections.
+//! - [`holds`] keeps each lock as long as the process that acquired it is alive.
+//!
+//! The mirror never mixes revisions of two stores. The agent checks the cluster id of every connection and
+//! treats members of another cluster as unreachable. Only a cluster that lists the current one among its
+//! ancestors can replace it, and the agent then reloads the whole store. A seed does not bind the agent to
+//! any cluster.
 
 mod config;
 mod holds;
@@ -41,12 +47,12 @@ use lock_keys::LockKeys;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::SyncState;
 
-/// A running agent. It runs on the tokio runtime it was started on.
+/// A running agent. It runs on the tokio runtime that started it.
 ///
-/// Dropping it begins what [`Agent::shutdown`] does and does not wait for it.
+/// Dropping it starts [`Agent::shutdown`] without waiting.
 #[derive(Debug)]
 pub struct Agent {
-    /// `None` once it is ending.
+    /// `None` once the shutdown has started.
     running: Option<Running>,
     data_dir: PathBuf,
     socket: PathBuf,
@@ -57,7 +63,7 @@ struct Running {
     stop: Arc<Stop>,
     mirror_thread: MirrorThread,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
-    /// Its file goes when this is dropped.
+    /// Dropping this removes the socket file.
     socket: Option<UnixSocket>,
     grace: std::time::Duration,
     _lock: DataDirLock,
@@ -70,9 +76,9 @@ impl std::fmt::Debug for Running {
 }
 
 impl Agent {
-    /// Starts an agent, and returns when it serves: with a copy of the store, or without one when no member has
-    /// answered within [`AgentConfig::first_copy_timeout`].
-    // Boxed, so that all behind it is compiled in this crate and not again in each that starts one.
+    /// Starts an agent and returns once it is serving. Waits up to [`AgentConfig::first_copy_timeout`] for
+    /// the first copy of the store.
+    // The future is boxed so that its code is compiled once here, not in every calling crate.
     pub fn start(config: AgentConfig) -> BoxFuture<'static, Result<Agent, StartError>> {
         Agent::open(config).boxed()
     }
@@ -86,7 +92,7 @@ impl Agent {
         let (sync_sender, mut sync_state) = watch::channel(SyncState::Starting);
         let mirror_thread = remote_source::start(&config, cluster.clone(), keys.clone(), sync_sender).await?;
         let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
-        // Neither in time nor at all: it goes on trying, and says what the trouble is.
+        // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
 
         let started = Agent::services(&config, &cluster, mirror_thread.mirror(), sync_state, keys)
@@ -99,10 +105,10 @@ impl Agent {
             }
         };
         let (acceptor, socket) = listener.into_acceptor();
-        let places = ConnectionSlots::without_reserve(open_files::max_connections(config.max_connections));
-        let arrivals = stream::unfold((acceptor, places), |(acceptor, places)| async {
-            let arrived = acceptor.accept(&places).await;
-            Some((Ok::<_, Infallible>(arrived), (acceptor, places)))
+        let slots = ConnectionSlots::without_reserve(open_files::max_connections(config.max_connections));
+        let arrivals = stream::unfold((acceptor, slots), |(acceptor, slots)| async {
+            let arrived = acceptor.accept(&slots).await;
+            Some((Ok::<_, Infallible>(arrived), (acceptor, slots)))
         });
         let serving = tonic::transport::Server::builder()
             .add_routes(routes)
@@ -151,7 +157,7 @@ impl Agent {
         Ok((stop, routes.into()))
     }
 
-    /// The data folder.
+    /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
@@ -161,19 +167,19 @@ impl Agent {
         &self.socket
     }
 
-    /// The mirror's folder; `None` while the host has no room for it, or after the end.
+    /// Returns the mirror directory, or `None` while the host has no space for it.
     pub fn mirror_dir(&self) -> Option<PathBuf> {
         self.running.as_ref()?.mirror_thread.mirror().dir()
     }
 
-    /// The members it follows.
+    /// The members that the agent follows.
     pub fn members(&self) -> &[MemberAddress] {
         &self.members
     }
 
-    /// Ends in order: accepts nothing new, frees the locks it holds, ends streams with Unavailable, waits for calls in
-    /// flight (for [`AgentConfig::shutdown_grace`] at most), closes the mirror (readers keep what they have) and removes
-    /// the socket.
+    /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with
+    /// `Unavailable`, and waits up to [`AgentConfig::shutdown_grace`] for calls in flight. Then closes the
+    /// mirror (readers keep their data) and removes the socket.
     pub async fn shutdown(mut self) {
         if let Some(running) = self.running.take() {
             running.end().await;
@@ -202,15 +208,16 @@ impl Running {
         stop.stop();
         match tokio::time::timeout(grace, &mut serving).await {
             Ok(Ok(Ok(()))) => {}
-            Ok(Ok(Err(error))) => tracing::warn!(%error, "serving ended with an error"),
-            Ok(Err(error)) => tracing::warn!(%error, "serving ended with a panic"),
+            Ok(Ok(Err(error))) => tracing::warn!(%error, "the gRPC server failed"),
+            Ok(Err(error)) => tracing::warn!(%error, "a serving task panicked"),
             Err(_) => {
-                tracing::info!("clients still have calls open after the time of grace; they are cut off");
+                tracing::info!("aborting the calls that are still open after the grace period");
                 serving.abort();
             }
         }
         mirror_thread.stop().await;
-        // While the folder is locked: afterwards the file may be that of the next process.
+        // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next
+        // process.
         drop(socket);
     }
 }

@@ -1,4 +1,4 @@
-//! Calls of this host's processes, passed on to the members as they are.
+//! Forwards the calls of local processes to the members without decoding the requests.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -28,19 +28,19 @@ use crate::rpc;
 use crate::service::CALL_TIMEOUT;
 use crate::stop::Stop;
 
-/// Largest request that is passed on: what the largest `--max-request-bytes` allows, and its wrapping.
+/// Maximum size of a forwarded request: the highest valid `--max-request-bytes` plus the gRPC overhead.
 const MAX_REQUEST_BYTES: usize = (256 << 20) + (512 << 10);
 
-/// Bytes of all requests that are being received or passed on: two of the largest.
+/// Maximum total size of the requests being received or forwarded.
 pub(super) const MAX_PENDING_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
-/// Whatever is not the agent's own.
+/// Handles every call that the agent does not serve itself.
 #[derive(Clone)]
 pub(super) struct Proxy {
     pub forwarder: Forwarder,
     pub mirror: watch::Receiver<MirrorProgress>,
     pub stop: Arc<Stop>,
-    /// Room for the requests of all processes.
+    /// Memory budget shared by the requests of all processes.
     pub request_budget: MemoryBudget,
 }
 
@@ -74,8 +74,8 @@ impl Proxy {
             Some(path) if rpc::is_forwarded(path.path()) => path,
             _ => {
                 let text = format!(
-                    "cfgstore agent: {} is not passed on, since this agent doesn't know the call; ask a member of cfgstored \
-                     itself",
+                    "cfgstore agent: {} is not forwarded, because this agent does not know the call; send it to a member \
+                     directly",
                     head.uri.path()
                 );
                 return Status::unimplemented(text).into_http();
@@ -95,9 +95,9 @@ impl Proxy {
         }
     }
 
-    /// A call with one message in each direction.
+    /// Forwards a call with one request message and one response message.
     async fn unary(&self, path: &PathAndQuery, headers: &HeaderMap, body: Body) -> Response<Body> {
-        // Its bytes count until it is answered.
+        // The request is charged to the budget until the call completes.
         let share = self.request_budget.share(Arc::default());
         let body = Counted::new(body, share.clone());
         let message = match Limited::new(body, MAX_REQUEST_BYTES).collect().await {
@@ -106,7 +106,7 @@ impl Proxy {
                 let text = format!("cfgstore agent: the request is larger than {MAX_REQUEST_BYTES} bytes");
                 return Status::resource_exhausted(text).into_http();
             }
-            // There is no room for it, or the caller is gone.
+            // The budget is exhausted, or the client has disconnected.
             Err(error) => return Status::from_error(error).into_http(),
         };
         let rpc = rpc::properties(path.path());
@@ -119,16 +119,16 @@ impl Proxy {
     }
 }
 
-/// What the answers to all writes have in common.
+/// The field that the responses of all writes have in common.
 #[derive(Message)]
 struct Written {
     #[prost(message, optional, tag = "1")]
     header: Option<ResponseHeader>,
 }
 
-/// Holds the answer back until this host's mirror shows the revision in it.
+/// Delays a response until the host's mirror shows its revision.
 async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<MirrorProgress>) -> Response<Body> {
-    // A refusal: there is no message, and it must stay an answer of headers alone.
+    // An error response has no message and must remain trailers-only.
     if response.headers().contains_key(Status::GRPC_STATUS) {
         return response;
     }
@@ -139,7 +139,7 @@ async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<Mirror
             (whole.to_bytes(), trailers)
         }
         Err(error) => {
-            let text = format!("cfgstore agent: the answer broke off: {error}");
+            let text = format!("cfgstore agent: the response was interrupted: {error}");
             return Status::unavailable(text).into_http();
         }
     };
@@ -150,13 +150,14 @@ async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<Mirror
     Response::from_parts(head, Body::new(body))
 }
 
-/// An answer's header: after one byte that says that it is not compressed, and four of length.
+/// Decodes the header of a response. The message follows a compression flag, which must be 0, and a four-byte
+/// length.
 fn written_header(response: &[u8]) -> Option<ResponseHeader> {
     let message = response.strip_prefix(&[0])?.get(4..)?;
     Written::decode(message).ok()?.header
 }
 
-/// The stream of answers, which ends when the agent does: nobody waits for a watch to end.
+/// Ends a response stream when the agent stops, so that open watches do not delay the shutdown.
 fn until_stopped(
     response: Response<Body>,
     stopped: impl Future<Output = ()> + Send + 'static,
@@ -172,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_header_is_found_in_every_answer_to_a_write() {
+    fn the_header_is_found_in_every_response_to_a_write() {
         let header = Some(ResponseHeader {
             revision: 77,
             cluster_id: 1,

@@ -1,9 +1,9 @@
-//! Keeps the host's mirror up to remote members, from one watch, on a thread of its own.
+//! Supplies the host's mirror with the data of remote members, using a single watch.
 //!
-//! A copy of the whole store at one revision, then every change after it. What is published stays while the members can't
-//! be reached, and its heartbeat stands still: readers are told how old it is. A watch that has missed history, and a
-//! store that has gone back (restored from a backup), lead to a new copy. A host that starts while no member answers gets what
-//! it knew last, or a seed.
+//! The source loads the whole store at one revision and then publishes every later change. While the members
+//! are unreachable, the data stays published but is no longer marked as current, so readers can determine its
+//! age. The store is loaded again if the watch misses history or the store is restored from a backup. If no
+//! member responds at startup, a [stored copy](super::stored_copy) is served.
 
 use std::collections::HashSet;
 use std::io;
@@ -28,15 +28,15 @@ use crate::host::mirror::{MirrorThread, Source};
 use crate::host::mirror_writer::{self, MirrorWriter, is_public};
 use crate::start_error::StartError;
 
-/// After a copy that failed.
+/// Bounds of the exponential backoff between loads.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// How long readers that have nothing wait for members before they get a stored copy.
+/// How long a host without a mirror waits for the members before a stored copy is published.
 const STORED_COPY_DELAY: Duration = Duration::from_millis(500);
-/// What is published at once, at most: changes that are there already, in whole revisions.
+/// Maximum number of already received revisions that are combined into one generation.
 const MAX_PUBLISHED_REVISIONS: usize = 1024;
 
-/// Changes that wait until the host has room for them, in bytes of keys and values.
+/// Maximum size of the keys and values that are buffered while publishing fails.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
 /// Whether the mirror follows the members.
@@ -84,7 +84,7 @@ pub(super) async fn start(
     MirrorThread::start(options, false, new_source).await
 }
 
-/// The cluster that this host has reached before. A seed says nothing of that.
+/// Returns the id of the cluster that this host has reached before. A seed does not count.
 fn known_cluster(writer: &MirrorWriter, last_copy: &Path) -> Option<u64> {
     let published = writer.current().filter(|published| !published.is_restored());
     if let Some(published) = published {
@@ -326,11 +326,11 @@ impl RemoteSource {
     }
 }
 
-/// What was read from the members and is not published yet: nothing for long, unless the host lacks the room.
+/// Data received from the members but not yet published. It accumulates only while publishing fails.
 #[derive(Default)]
 struct Backlog {
     copy: Option<Loaded>,
-    /// What came after the copy, or after what is published.
+    /// The changes after `copy`, or after the published revision.
     changes: Vec<ChangeBatch>,
     changes_bytes: usize,
 }
@@ -340,7 +340,7 @@ impl Backlog {
         self.copy.is_none() && self.changes.is_empty()
     }
 
-    /// False: there are so many changes by now that a new copy is better.
+    /// Appends changes. Returns `false` if the backlog is now so large that reloading is better.
     fn add(&mut self, batches: Vec<ChangeBatch>) -> bool {
         let changes = batches.iter().flat_map(|batch| &batch.changes);
         self.changes_bytes += changes
@@ -357,8 +357,8 @@ fn publish_copy(writer: &mut MirrorWriter, loaded: &Loaded) -> bool {
     if served.is_some_and(|cluster_id| cluster_id != loaded.cluster_id) {
         tracing::warn!(
             cluster = format!("{:016x}", loaded.cluster_id),
-            "the members that answer have another store than the one that was served until now: theirs was restored from a \
-             backup of it, or what was served came from a seed"
+            "the members have a different store than the mirror: theirs was restored from a \
+             backup of it, or the mirror came from a seed"
         );
     }
     let origin = Origin {
@@ -400,7 +400,7 @@ fn publish_changes(writer: &mut MirrorWriter, batches: &[ChangeBatch]) -> bool {
     });
     writer.publish(revision, |publisher, is_new| {
         if is_new {
-            // Its folder was lost a moment ago; there is nothing that these changes could be put on.
+            // The directory was just recreated, so there is no base for these changes.
             return Err(cfgstore_mirror::PublishError::NoBase {
                 path: publisher.dir().to_path_buf(),
             });
@@ -409,10 +409,11 @@ fn publish_changes(writer: &mut MirrorWriter, batches: &[ChangeBatch]) -> bool {
     })
 }
 
-/// `first` and the changes that have arrived behind it; and what ended the watch, if it has ended.
+/// Returns `first` with the batches that have already arrived after it, and the error if the watch has
+/// failed.
 fn drain_ready(watch: &mut Watch, first: ChangeBatch) -> (Vec<ChangeBatch>, Option<Error>) {
     let mut batches = vec![first];
-    // Nothing is received meanwhile, since this does not wait: they are all of one connection.
+    // This loop never waits, so all batches come from the same connection.
     while batches.len() < MAX_PUBLISHED_REVISIONS {
         match watch.next().now_or_never() {
             Some(Ok(batch)) => batches.push(batch),

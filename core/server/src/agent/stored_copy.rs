@@ -24,8 +24,7 @@ impl StoredCopies {
         }
     }
 
-    /// A host that has started while no member answers reads what it knew before, or a seed. False: there was nothing to do, or
-    /// nothing to serve.
+    /// Publishes the last copy or the seed if the mirror has no data. Returns whether it published one.
     pub fn publish_if_mirror_is_empty(&mut self, writer: &mut MirrorWriter) -> bool {
         if writer.current().is_some() || !writer.may_try() {
             return false;
@@ -35,7 +34,7 @@ impl StoredCopies {
         };
         let entries: Result<Vec<Entry<'_>>, _> = stored.iter().collect();
         let Ok(entries) = entries else {
-            // It was read a moment ago.
+            // This is unexpected, because the entries were just verified.
             return false;
         };
         let origin = Origin {
@@ -54,7 +53,7 @@ impl StoredCopies {
         published
     }
 
-    /// The last copy, unless the seed is a newer one of the same store.
+    /// Returns the last copy, unless it is unavailable or the seed is a newer copy of the same store.
     fn choose(&mut self) -> Option<Snapshot> {
         let last = match open_stored(self.last_copy.path()) {
             Ok(last) => Some(last),
@@ -68,8 +67,8 @@ impl StoredCopies {
             None => None,
             Some(Ok(seed)) => Some(seed),
             Some(Err(reason)) => {
-                // Tried, and told of, once.
-                tracing::error!(%reason, "the seed is left out");
+                // An unusable seed is tried and logged only once.
+                tracing::error!(%reason, "the seed is ignored");
                 self.seed_error = Some(reason);
                 self.seed = None;
                 None
@@ -86,7 +85,7 @@ impl StoredCopies {
     }
 }
 
-/// A stored copy, all of which can be read.
+/// Opens a stored copy and verifies that every entry is readable.
 fn open_stored(path: &Path) -> Result<Snapshot, ReadError> {
     let stored = Snapshot::open_file(path)?;
     for entry in stored.iter() {
@@ -97,7 +96,7 @@ fn open_stored(path: &Path) -> Result<Snapshot, ReadError> {
 
 fn open_seed(path: &Path) -> Result<Snapshot, String> {
     trust::check(path).map_err(|error| format!("the seed is not trusted: {error}"))?;
-    // A container's orchestrator mounts files as links.
+    // Container orchestrators mount files as symbolic links.
     let file = std::fs::canonicalize(path)
         .map_err(|error| format!("the seed {} cannot be read: {error}", path.display()))?;
     open_stored(&file).map_err(|error| format!("the seed cannot be read: {error}"))

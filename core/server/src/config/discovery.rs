@@ -1,7 +1,9 @@
-//! etcd's v3 discovery: the first members of a new cluster find each other through another store, of cfgstore or of etcd.
+//! etcd's v3 discovery: the initial members of a new cluster find each other through another cfgstore or
+//! etcd.
 //!
-//! There, below `/_etcd/registry/<token>/`, the key `_config/size` says how many members there will be, and each of them puts
-//! `members/<id>` with its name and peer URLs. Those whose keys were made first are the members.
+//! The registry is stored under `/_etcd/registry/<token>/`. The key `_config/size` holds the number of
+//! members, and each member writes its name and peer URLs to `members/<id>`. The members that register first
+//! form the cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,29 +18,29 @@ use crate::config::initial_cluster;
 const REGISTRY: &str = "/_etcd/registry";
 const SIZE: &str = "/_config/size";
 const MEMBERS: &str = "/members/";
-/// Pause before a store that did not answer is asked again.
+/// Delay before retrying after the discovery store failed.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The registry of one cluster, as one of its members uses it.
+/// One member's connection to the registry of its cluster.
 struct Registry {
     client: Client,
-    /// What this member puts there: `name=url`, and so for each of its URLs, separated by commas.
+    /// This member's registration: `name=url` for each of its URLs, separated by commas.
     own: String,
 }
 
 #[derive(Debug, Error)]
 enum Failure {
-    /// It may be another one at the next try.
+    /// The discovery store returned an error, which may be temporary.
     #[error(transparent)]
     Store(#[from] cfgstore_client::Error),
     #[error("{0}")]
     Refused(String),
 }
 
-/// How the member `name` finds the others at its first start.
+/// Returns the procedure by which member `name` finds the others at its first start.
 ///
 /// # Errors
-/// If the options contradict themselves.
+/// Fails if the options are invalid.
 pub(crate) fn discovery(
     options: Options,
     token: String,
@@ -68,7 +70,7 @@ impl Registry {
             match self.register(&key).await {
                 Ok(members) => return Ok(members),
                 Err(Failure::Store(error)) if error.kind.retryable() => {
-                    tracing::warn!(%error, "the store of --discovery-endpoints does not answer; it is tried again");
+                    tracing::warn!(%error, "the store of --discovery-endpoints does not answer; it will be retried");
                     tokio::time::sleep(PAUSE).await;
                 }
                 Err(error) => return Err(error.to_string()),
@@ -78,7 +80,7 @@ impl Registry {
 
     async fn register(&self, key: &str) -> Result<Vec<InitialMember>, Failure> {
         let size = self.size().await?;
-        // A cluster that is complete is left as it is.
+        // Do not register with a cluster that is already complete.
         let registered = self.client.range(&Range::prefix(MEMBERS)).await?;
         first_members(registered.kvs, size, key)?;
         self.client
@@ -115,11 +117,12 @@ impl Registry {
             .ok()
             .and_then(|size| size.trim().parse().ok());
         size.filter(|size| *size > 0)
-            .ok_or_else(|| refuse("is no number of members"))
+            .ok_or_else(|| refuse("is not a positive number"))
     }
 }
 
-/// The members of the cluster, if enough are registered. Fails if the one that `key` registers, or will register, is not among them.
+/// Returns the initial members once enough have registered. Fails if the cluster is complete without the
+/// member that `key` identifies.
 fn first_members(
     mut registered: Vec<KeyValue>,
     size: usize,

@@ -1,8 +1,8 @@
-//! Durations as etcd's flags spell them: Go's syntax, as in `1h30m` or `250ms`.
+//! Durations in Go's syntax, such as `1h30m` or `250ms`, which etcd's flags use.
 
 use std::time::Duration;
 
-/// Reads a duration; the units are `h`, `m`, `s`, `ms`, `us` and `ns`. A bare `0` needs none.
+/// Parses a duration. The units are `h`, `m`, `s`, `ms`, `us` and `ns`. Only `0` needs no unit.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a duration; write it as in 10m, 1h30m or 250ms");
     if text == "0" {
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gos_durations() {
+    fn parses_go_durations() {
         assert_eq!(parse("10m").unwrap(), Duration::from_secs(600));
         assert_eq!(parse("1h30m").unwrap(), Duration::from_secs(5400));
         assert_eq!(parse("1.5s").unwrap(), Duration::from_millis(1500));

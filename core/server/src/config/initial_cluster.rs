@@ -1,8 +1,9 @@
-//! The first members of a cluster as etcd writes them: `name=url,name=url`.
+//! The list of a cluster's initial members in etcd's syntax: `name=url,name=url`.
 
 use cfgstore_replica::InitialMember;
 
-/// Reads the list; a member with several addresses is named several times. An error goes on where the list has been named.
+/// Parses the list. A member with several addresses appears several times. The caller prefixes an error with
+/// the name of the list.
 pub(crate) fn parse(list: &str) -> Result<Vec<InitialMember>, String> {
     let mut members: Vec<InitialMember> = Vec::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
@@ -19,7 +20,7 @@ pub(crate) fn parse(list: &str) -> Result<Vec<InitialMember>, String> {
     Ok(members)
 }
 
-/// Others resolve the address when they connect, so a name is as good as a number here.
+/// Checks the syntax of a peer URL. Host names are allowed, because peers resolve them when they connect.
 pub(crate) fn check_peer_url(url: &str) -> Result<(), String> {
     if url.starts_with("https://") {
         return Err(format!(

@@ -1,4 +1,8 @@
-//! Settings of a server, their defaults and limits.
+//! Settings of a server, with their defaults and limits.
+//!
+//! The submodules parse individual settings and find the initial members of a cluster.
+//! [`flags`](crate::flags) builds a [`Config`] from the command line. By default, a server listens on no TCP
+//! port.
 
 pub(crate) mod discovery;
 pub(crate) mod duration;
@@ -16,11 +20,11 @@ use tokio::sync::Semaphore;
 use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
 
-/// What a request may take on the wire beyond `max_request_bytes` before it is refused unread (etcd's
-/// allowance).
+/// Number of bytes by which a request may exceed `max_request_bytes` on the wire before it is rejected unread
+/// (as in etcd).
 pub(crate) const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// Where members look for the secrets of notification rules.
+/// Default directory for the secrets of notification rules.
 pub const DEFAULT_SECRETS_DIR: &str = "/etc/cfgstore/secrets";
 
 /// An address to serve on.
@@ -33,8 +37,9 @@ pub enum ListenAddress {
 }
 
 impl ListenAddress {
-    /// Reads `http://host:port` or `unix:///path`. A host name stands for all of its addresses that are this host's: `localhost` for
-    /// 127.0.0.1 and ::1. As in etcd, `unix://host:port` is a socket of that name in the working directory.
+    /// Parses `http://host:port` or `unix:///path`. A host name resolves to all of its local addresses, for
+    /// example `localhost` to 127.0.0.1 and ::1. As in etcd, `unix://host:port` is a socket with that name in
+    /// the working directory.
     pub fn parse(url: &str) -> Result<Vec<ListenAddress>, String> {
         if let Some(path) = url.strip_prefix("unix://") {
             if path.is_empty() {
@@ -67,7 +72,7 @@ impl ListenAddress {
         Ok(found.into_iter().map(ListenAddress::Tcp).collect())
     }
 
-    /// As [`parse`](ListenAddress::parse), for several URLs, which may name the same address.
+    /// Parses several URLs and removes duplicate addresses.
     pub(crate) fn parse_all<'a>(
         urls: impl IntoIterator<Item = &'a String>,
     ) -> Result<Vec<ListenAddress>, String> {
@@ -83,7 +88,8 @@ impl ListenAddress {
     }
 }
 
-/// Leaves out what a name has beside the addresses of this host: `::1` where IPv6 is off, say. If nothing is left, listening tells why.
+/// Removes addresses that this host cannot bind, such as `::1` when IPv6 is disabled. If no address would
+/// remain, all are kept so that binding reports the error.
 fn of_this_host(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_here = |address: &SocketAddr| match TcpListener::bind((address.ip(), 0)) {
         Ok(_) => true,
@@ -95,7 +101,7 @@ fn of_this_host(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     if found.len() > 1 && found.iter().any(is_here) {
         found.retain(is_here);
     }
-    // The system chooses a port for each address anew, and clients need one for the name.
+    // The system would choose a different port for each address, but clients need a single port for the name.
     if found.first().is_some_and(|address| address.port() == 0) {
         found.truncate(1);
     }
@@ -111,22 +117,23 @@ impl fmt::Display for ListenAddress {
     }
 }
 
-/// When a server keeps the mirror of its host.
+/// Determines when a server starts to publish the host's mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorUse {
-    /// From its start on.
+    /// The mirror is published from startup.
     Always,
-    /// From when a process of the host first asks for it over the host's socket, and then for good: a member of a cluster mostly runs
-    /// where nobody reads one, and it takes CPU time with each write, and twice the memory of the data.
+    /// The mirror is published once a local process requests it over the host's socket, and permanently from
+    /// then on. Most cluster members have no local readers, and the mirror costs CPU time per write and twice
+    /// the size of the data in memory.
     OnDemand,
 }
 
-/// Settings of one server. Build it with [`Config::new`] and change what differs.
+/// Settings of one server. Start with [`Config::new`] and override fields as needed.
 ///
-/// Every limit bounds something that would otherwise grow with load or with time.
+/// Every limit bounds a resource that would otherwise grow with load or time.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Folder of all files of this host. Created (mode 0750) when missing; one process at a time may use it.
+    /// The data directory. It is created with mode 0750 if missing. Only one process may use it at a time.
     pub data_dir: PathBuf,
     /// Human-readable name of the member.
     pub name: String,
@@ -136,20 +143,21 @@ pub struct Config {
     pub advertise_client_urls: Vec<String>,
     /// The host's unix socket; `<data_dir>/cfgstore.sock` when `None`.
     pub socket: Option<PathBuf>,
-    /// Folder of the mirror; one of its own under `/dev/shm`, found through `<data_dir>/mirror`, when `None`.
+    /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
+    /// `<data_dir>/mirror`.
     pub mirror_dir: Option<PathBuf>,
-    /// When the mirror is kept. With `mirror_dir`, always.
+    /// When to start publishing the mirror. If `mirror_dir` is set, the mirror is always published.
     pub mirror_use: MirrorUse,
 
-    /// Addresses at which metrics and health are served too, and nothing else; none by default.
+    /// Additional addresses that serve only metrics and health checks. Empty by default.
     pub listen_metrics: Vec<ListenAddress>,
-    /// Addresses for HTTP alone. If there are any, those of `listen` serve gRPC alone; none by default.
+    /// Addresses that serve only HTTP. If set, the addresses in `listen` serve only gRPC. Empty by default.
     pub listen_http: Vec<ListenAddress>,
-    /// Origins whose web pages may read answers over HTTP; `*` stands for all of them, which is the default.
+    /// Origins whose web pages may read HTTP responses. The default, `*`, allows all.
     pub cors: Vec<String>,
-    /// Host names that requests over HTTP may be sent to; `*` stands for all of them, which is the default.
+    /// Host names accepted in HTTP requests. The default, `*`, allows all.
     pub host_whitelist: Vec<String>,
-    /// Show how long calls take, by method, among the metrics.
+    /// Whether the metrics include a latency histogram for each method.
     pub extensive_metrics: bool,
 
     /// Addresses to listen on for other members; none by default.
@@ -158,44 +166,47 @@ pub struct Config {
     pub listen_peer_sockets: Vec<PathBuf>,
     /// URLs that other members reach this one at.
     pub peer_urls: Vec<String>,
-    /// How a data folder without a member comes by its cluster. By default, one of its own.
+    /// How a new member creates or joins its cluster. By default, it forms a single-member cluster.
     pub bootstrap: Bootstrap,
-    /// Make a member that has data the only one of its cluster: for when the majority is lost for good.
+    /// Turns an existing member into a single-member cluster, to recover from the permanent loss of a
+    /// majority.
     pub force_new_cluster: bool,
     /// Refuse changes of the membership that would put the majority at risk. Default true.
     pub strict_reconfig_check: bool,
-    /// Most learners at once. Default 1.
+    /// Maximum number of learners. Default 1.
     pub max_learners: usize,
 
     /// Largest request, in bytes. Default 1.5 MiB.
     pub max_request_bytes: usize,
-    /// Bytes of all requests that are being received or worked on; further ones are refused. Default 256 MiB; there is always room for
-    /// eight of the largest, and one connection has half of the room.
+    /// Maximum total size of the requests in progress; further requests are rejected. Default 256 MiB. The
+    /// effective limit always fits eight requests of the maximum size. One connection may use half of it.
     pub max_pending_request_bytes: usize,
-    /// Bytes of all large answers that are being sent; further reads with one are refused. Default 512 MiB, of which one connection has half;
-    /// a larger answer counts as half.
+    /// Maximum total size of the large responses being sent; further large reads are rejected. Default 512
+    /// MiB. One connection may use half of it, and no response counts as more than half.
     pub max_pending_answer_bytes: usize,
-    /// Most comparisons, and most operations on either path, of a transaction. Default 128.
+    /// Maximum number of comparisons in a transaction, and of operations in each branch. Default 128.
     pub max_txn_ops: usize,
     /// Bytes of live data above which puts are refused. Default 2 GiB.
     pub quota_backend_bytes: u64,
-    /// Connections that may be open at once over TCP, and as many over unix sockets; fewer if the limit on open files is low.
-    /// Default 65,536; further ones are refused if none of these ends within seconds.
+    /// Maximum number of connections, counted separately for TCP and unix sockets. Default 65,536, or fewer
+    /// if the limit on open files is low. Further connections wait a few seconds for a slot and are then
+    /// rejected.
     pub max_connections: usize,
-    /// Calls and streams that may be open at once on one connection. Default 16,384; further ones wait.
+    /// Maximum number of concurrent calls and streams per connection; further ones wait. Default 16,384.
     pub max_concurrent_streams: u32,
-    /// Watches on one stream. Default 10,000; further ones are refused.
+    /// Maximum number of watches per stream. Default 10,000.
     pub max_watches_per_stream: usize,
-    /// Watches on this member. Default 1,000,000 (some 500 bytes each); further ones are refused.
+    /// Maximum number of watches on this member (about 500 bytes each). Default 1,000,000.
     pub max_watches: usize,
-    /// How often a watch that asked for it, and had no events meanwhile, is told the revision it has reached.
-    /// Default 10 minutes; at least 100 ms.
+    /// Interval of progress notifications for idle watches that requested them. Default 10 minutes, minimum
+    /// 100 ms.
     pub watch_progress_notify_interval: Duration,
-    /// How often a client on TCP that sends nothing is asked whether it is there. Default 30 s.
+    /// Interval at which idle TCP clients are pinged. Default 30 s.
     pub grpc_keepalive_interval: Duration,
-    /// How long it may take to answer; then its connection is closed, and its watches end. Default 20 s.
+    /// Time that a client has to acknowledge a ping before its connection is closed. Default 20 s.
     pub grpc_keepalive_timeout: Duration,
-    /// How long a client may take nothing of a large answer, a snapshot or a range in pieces before that is given up. Default 30 s.
+    /// Time after which a large response, a snapshot or a streamed range is abandoned if the client reads
+    /// nothing. Default 30 s.
     pub unread_answer_timeout: Duration,
 
     /// Interval of a leader's heartbeats, in milliseconds. Default 200.
@@ -205,18 +216,20 @@ pub struct Config {
     pub election_timeout_ms: u64,
     /// Log entries between checkpoints. Default 20,000.
     pub snapshot_count: u64,
-    /// What compacts history by itself. By default it is bounded, as nobody looks after such a store.
+    /// The policy for automatic compaction. The default, [`AutoCompaction::Bounded`], suits an unattended
+    /// store.
     pub auto_compaction: AutoCompaction,
     /// How long a clean shutdown waits for calls in flight. Default 5 s.
     pub shutdown_grace: Duration,
-    /// Folder in which notification rules find secrets (`file:PATH`). Default [`DEFAULT_SECRETS_DIR`]; it need not exist.
+    /// Directory in which notification rules find secrets (`file:PATH`). Default [`DEFAULT_SECRETS_DIR`]; it
+    /// need not exist.
     pub notify_secrets_dir: PathBuf,
-    /// How long a notification is tried before it becomes a dead letter. Default 24 hours.
+    /// How long a notification is retried before it becomes a dead letter. Default 24 hours.
     pub notify_give_up_after: Duration,
 }
 
 impl Config {
-    /// Defaults for a host whose files live in `data_dir`: its unix socket and nothing else.
+    /// Returns the default settings, with which the server listens only on the unix socket in `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Config {
         Config {
             data_dir: data_dir.into(),
@@ -285,7 +298,7 @@ impl Config {
         if self.grpc_keepalive_interval.is_zero() || self.grpc_keepalive_timeout.is_zero() {
             return refuse(
                 "--grpc-keepalive-interval and --grpc-keepalive-timeout",
-                "must be more than 0, as nothing else shows that a client is gone: leave them out for the defaults".into(),
+                "must be greater than 0, because only pings detect dead clients; omit them to use the defaults".into(),
             );
         }
         if self.max_connections == 0 || self.max_connections > Semaphore::MAX_PERMITS {
@@ -333,7 +346,7 @@ impl Config {
             .try_for_each(check_socket_path)
     }
 
-    /// The files of this host.
+    /// Returns the paths of the files in the data directory.
     pub fn paths(&self) -> HostPaths {
         HostPaths::new(&self.data_dir)
     }
@@ -343,22 +356,22 @@ impl Config {
         self.socket.clone().unwrap_or_else(|| self.paths().socket())
     }
 
-    /// The shortest lease that is granted, in seconds: one that outlives an election.
+    /// Returns the minimum lease TTL, which is long enough to outlast an election.
     pub(crate) fn min_lease_ttl_secs(&self) -> i64 {
         (self.election_timeout_ms * 3).div_ceil(2_000) as i64
     }
 
-    /// Longest request that is read off the wire at all.
+    /// Returns the size above which a request is rejected unread.
     pub(crate) fn max_wire_bytes(&self) -> usize {
         self.max_request_bytes + GRPC_OVERHEAD_BYTES
     }
 
-    /// What requests may take together.
+    /// Returns the size of the memory budget for requests.
     pub(crate) fn max_pending_bytes(&self) -> usize {
         self.max_pending_request_bytes.max(8 * self.max_wire_bytes())
     }
 
-    /// The member's part of the settings.
+    /// Derives the settings of the Raft member.
     pub(crate) fn member_config(&self) -> MemberConfig {
         let mut member = MemberConfig::new(&self.data_dir);
         member.name = self.name.clone();
@@ -370,8 +383,9 @@ impl Config {
         member.force_new_cluster = self.force_new_cluster;
         member.strict_reconfig_check = self.strict_reconfig_check;
         member.max_learners = self.max_learners;
-        // What was measured against the limit is the request. In the log, each operation takes some more bytes, and an `apply` has
-        // each key twice; the member's own limit must never be the one that refuses.
+        // The configured limit applies to the request. The command in the log is larger: each operation has
+        // some overhead, and an `apply` contains each key twice. The member must not reject a request that
+        // the server has accepted.
         let keys_again_bytes = self.max_wire_bytes().min(64 << 20);
         member.max_request_bytes = self.max_wire_bytes() + keys_again_bytes;
         let least_segment = 4 * (member.max_request_bytes + member.max_batch_bytes) as u64 + (64 << 10);
@@ -380,7 +394,7 @@ impl Config {
             .max(least_segment.next_multiple_of(1 << 20));
         member.max_queued_bytes = member.max_queued_bytes.max(4 * member.max_request_bytes);
         member.heartbeat_interval_ms = self.heartbeat_interval_ms;
-        // etcd's: an election may come between, and fail once.
+        // As in etcd, this allows for an election that needs a second round.
         member.propose_timeout_ms = 5_000 + 2 * self.election_timeout_ms;
         member.read_timeout_ms = member.propose_timeout_ms;
         member.election_timeout_min_ms = self.election_timeout_ms;
@@ -474,7 +488,7 @@ mod tests {
         }
     }
     #[test]
-    fn a_name_stands_for_all_its_addresses_that_are_here() {
+    fn a_host_name_resolves_to_its_local_addresses() {
         let addresses =
             |texts: &[&str]| -> Vec<SocketAddr> { texts.iter().map(|text| text.parse().unwrap()).collect() };
         // 240.0.0.0/4 is reserved: no host has such an address.

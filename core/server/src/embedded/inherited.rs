@@ -1,7 +1,7 @@
-//! Descriptors that a forked child inherits from a server in its parent.
+//! Closes the descriptors that a forked child inherits from a server in its parent.
 //!
-//! A child that keeps them keeps the parent's locks on its files when the parent ends or dies, and a socket on
-//! which nobody answers. So it closes them, and nothing else of the program's.
+//! Otherwise the child would keep the file locks and an unserved socket open after the parent exits. The
+//! application's own descriptors are not affected.
 
 use std::fs;
 use std::os::fd::RawFd;
@@ -11,17 +11,18 @@ use cfgstore_client::host::HostPaths;
 
 use crate::sys;
 
-/// Where the descriptors of one server lead.
+/// The paths that identify the descriptors of one server.
 #[derive(Debug)]
 pub(crate) struct Inherited {
-    /// Folders and files of which this process has nothing open but through the server.
+    /// Directories and files that only the server opens in this process.
     files: Vec<PathBuf>,
-    /// The folder of the host's socket, which is bound under a name that is not its last.
+    /// The directory of the host's socket. The socket's own path does not match, because it is renamed after
+    /// binding.
     socket_dir: PathBuf,
 }
 
 impl Inherited {
-    /// Those of a server with this data folder and mirror, both as the server knows them.
+    /// The paths must be the same as in the server's settings.
     pub fn of(data_dir: &Path, socket: &Path, mirror_dir: Option<&Path>) -> Inherited {
         let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let data_dir = real(data_dir);
@@ -34,12 +35,12 @@ impl Inherited {
         }
     }
 
-    /// Closes them, in a child.
+    /// Closes the server's descriptors. Call this only in a forked child.
     pub fn close(&self) {
         let Ok(open) = fs::read_dir("/proc/self/fd") else {
             return;
         };
-        // All of them before the first is closed, for the folder's own descriptor is one.
+        // Collect the list before closing anything, because reading the directory uses a descriptor too.
         let open: Vec<RawFd> = open
             .flatten()
             .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
@@ -68,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_servers_descriptors_are_told_from_others() {
+    fn only_the_servers_descriptors_are_matched() {
         let temp = tempfile::tempdir().unwrap();
         let (data, mirror) = (temp.path().join("data"), temp.path().join("mirror"));
         for directory in [&data, &data.join("wal"), &mirror] {

@@ -1,4 +1,7 @@
-//! What `embedded:/dir` means: a client and the member it talks to, in one process.
+//! Runs a member inside the application's process, for addresses of the form `embedded:/dir`.
+//!
+//! A [`Store`] pairs a client with the member, which runs on a [`ServerThread`]. A forked child closes the
+//! descriptors that it inherits from the member.
 
 mod inherited;
 pub(crate) mod thread;
@@ -18,30 +21,30 @@ use crate::embedded::thread::ServerThread;
 use crate::start_error::StartError;
 use crate::sys;
 
-/// How an address begins that asks for a member inside this process; an absolute path follows.
+/// Prefix of an address that selects an in-process member. It is followed by an absolute path.
 pub const EMBEDDED: &str = "embedded:";
 
-/// A blocking client with a background thread, and with an `embedded:` address the member it talks to.
+/// A blocking client with a background thread. For an `embedded:` address, it also keeps the member running.
 ///
-/// Cheap to clone. The stores that a process opens on one folder share one member, which ends with the last
-/// of them: keep a clone beside each watch and lock. Any thread may use it.
+/// Cheap to clone and usable from any thread. All stores that a process opens on one directory share one
+/// member, which stops when the last store is dropped. Keep a clone with each watch and lock.
 ///
-/// After a fork, the child may go on: it reaches its parent's member through the socket, as any process may,
-/// and ends nothing of its parent's.
+/// A forked child can keep using the store. It reaches the parent's member through the socket and never stops
+/// it.
 #[derive(Clone, Debug)]
 pub struct Store {
-    /// Before `_member`: connections end while there is somebody to see it.
+    /// Declared before `_member`, so that connections close while the member is still running.
     client: Client,
     _member: Option<Arc<MemberUse>>,
 }
 
 impl Store {
-    /// A store at `address`, as it is written in settings: what [`Address::parse`] reads, or `embedded:/dir`.
-    /// [`Options::address`] is overwritten. Blocks only for a member in this process, until it serves.
+    /// Opens the store at `address`, which is `embedded:/dir` or any form that [`Address::parse`] accepts.
+    /// [`Options::address`] is overwritten. Blocks only while an in-process member starts.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidArgument`] for options that make no sense, and what keeps the member from
-    /// starting: [`ErrorKind::Unavailable`] if another process uses the folder.
+    /// Returns [`ErrorKind::InvalidArgument`] for invalid options, or the error that prevented the member
+    /// from starting, such as [`ErrorKind::Unavailable`] if another process uses the directory.
     pub fn open(address: &str, mut options: Options) -> Result<Store> {
         let member = match address.trim().strip_prefix(EMBEDDED) {
             None => {
@@ -73,8 +76,9 @@ static MEMBERS: Mutex<Members> = Mutex::new(Members {
 });
 
 struct Members {
-    /// The process that started the first; 0: none was. A forked child inherits the list, not the threads, and can
-    /// start none either: sled believes that the threads it shares in a process are there.
+    /// Id of the process that started the first member, or 0. A forked child inherits the list but not the
+    /// threads. It cannot start its own member either, because sled assumes that its global thread pool still
+    /// exists.
     process: u32,
     running: Vec<Running>,
 }
@@ -86,7 +90,7 @@ struct Running {
     users: usize,
 }
 
-/// One use of a member in this process. The member ends with its last use.
+/// A counted reference to an in-process member. Dropping the last one stops the member.
 #[derive(Debug)]
 struct MemberUse {
     directory: PathBuf,
@@ -99,19 +103,20 @@ impl MemberUse {
         let directory = Path::new(directory);
         if !directory.is_absolute() {
             let message = format!(
-                "address \"{EMBEDDED}{}\": a member in this process needs the absolute path of its folder, as in \
+                "address \"{EMBEDDED}{}\": a member in this process needs the absolute path of its directory, as in \
                  {EMBEDDED}/var/lib/app/cfgstore",
                 directory.display()
             );
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
-        // Held until it serves, so that two threads do not start it twice, nor one while it is still ending.
+        // The lock is held during startup, so that a member is never started twice or while it is still
+        // stopping.
         let mut members = lock_members();
         let process = std::process::id();
         if members.process != 0 && members.process != process {
             let message = format!(
                 "cannot start the member in {}: this process was forked from one that ran a member, process {}; \
-                 talk to that one at unix://{}, or start this process anew with exec",
+                 connect to that member at unix://{}, or restart this process with exec",
                 directory.display(),
                 members.process,
                 HostPaths::new(directory).socket().display()
@@ -119,7 +124,8 @@ impl MemberUse {
             return Err(Error::new(ErrorKind::Unsupported, message));
         }
         members.process = process;
-        // Two ways to write a folder are one member; a folder that is not there yet has one name.
+        // Different paths to one directory share a member. A directory that does not exist yet cannot be
+        // canonicalized.
         let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
         let at = match members
             .running
@@ -172,8 +178,8 @@ impl Drop for MemberUse {
     }
 }
 
-/// Ends every member in this process, whoever still uses it, as a program does before it ends. Stores on them
-/// fail from then on.
+/// Stops every member in this process, even if it is still in use. Call this before the program exits. Later
+/// calls on the affected stores fail.
 pub fn end_all() {
     let mut members = lock_members();
     if members.process != std::process::id() {
@@ -186,13 +192,14 @@ pub fn end_all() {
 
 fn close_in_children() {
     static ONCE: Once = Once::new();
-    // Without memory for the handler, children keep the folder in use.
+    // Registration fails only when memory is exhausted. Forked children then keep the directory locked.
     ONCE.call_once(|| drop(sys::on_fork_in_child(after_fork_in_child)));
 }
 
 /// Runs in a child right after the fork. Allocates, which the C library makes safe there.
 extern "C" fn after_fork_in_child() {
-    // Locked if another thread was inside at the fork, which the rules for programs exclude.
+    // This fails only if another thread was opening or closing a store during the fork, which the API
+    // forbids.
     if let Ok(members) = MEMBERS.try_lock() {
         members
             .running

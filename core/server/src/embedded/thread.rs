@@ -11,10 +11,10 @@ use crate::server::Server;
 use crate::start_error::StartError;
 use crate::sys;
 
-/// A [`Server`] on a thread of its own, for programs that embed one. Any thread may use it.
+/// A [`Server`] on a dedicated thread, for programs that embed a member. Usable from any thread.
 ///
-/// Dropping it shuts the server down and waits for that, as [`ServerThread::shutdown`] does. It does not
-/// survive `fork`: the child has no such thread, and must leave it alone.
+/// Dropping it is equivalent to [`ServerThread::shutdown`]. The thread does not survive `fork`, so a child
+/// must neither use nor drop this handle.
 #[derive(Debug)]
 pub struct ServerThread {
     info: ServerInfo,
@@ -22,7 +22,7 @@ pub struct ServerThread {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What the handle knows of the server.
+/// The paths and addresses of the server, copied at startup.
 #[derive(Debug)]
 struct ServerInfo {
     data_dir: PathBuf,
@@ -34,7 +34,7 @@ struct ServerInfo {
 }
 
 impl ServerThread {
-    /// Starts a server, and returns when it serves, as [`Server::start`] does. Blocks meanwhile.
+    /// Starts a server like [`Server::start`], and blocks until it is serving.
     pub fn start(config: Config) -> Result<ServerThread, StartError> {
         let failed = |source| StartError::Thread {
             what: "the server's thread",
@@ -44,7 +44,7 @@ impl ServerThread {
         let (started, starting) = mpsc::channel();
         let (stop, stopped) = oneshot::channel::<()>();
         let body = move || {
-            // The embedding program's signals are its own business; threads started from here inherit this.
+            // Signals belong to the embedding program. Threads started from here inherit the mask.
             sys::block_all_signals();
             runtime.block_on(async {
                 match Server::start(config).await {
@@ -59,7 +59,7 @@ impl ServerThread {
                             metrics_urls: server.metrics_urls().to_vec(),
                         };
                         let _ = started.send(Ok(info));
-                        // An error means that the handle is gone: the same wish.
+                        // Dropping the sender requests the shutdown.
                         let _ = stopped.await;
                         server.shutdown().await;
                     }
@@ -72,7 +72,7 @@ impl ServerThread {
             .map_err(failed)?;
         let info = starting
             .recv()
-            .map_err(|_| failed(std::io::Error::other("it ended before the server served")))??;
+            .map_err(|_| failed(std::io::Error::other("it exited during startup")))??;
         Ok(ServerThread {
             info,
             stop: Some(stop),
@@ -80,7 +80,7 @@ impl ServerThread {
         })
     }
 
-    /// The data folder.
+    /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.info.data_dir
     }
@@ -90,7 +90,7 @@ impl ServerThread {
         &self.info.socket
     }
 
-    /// The mirror's folder, if it was made at the start ([`MirrorUse`](crate::MirrorUse)).
+    /// The mirror directory, if it was created at startup (see [`MirrorUse`](crate::MirrorUse)).
     pub fn mirror_dir(&self) -> Option<&Path> {
         self.info.mirror_dir.as_deref()
     }
@@ -100,17 +100,17 @@ impl ServerThread {
         &self.info.urls
     }
 
-    /// The addresses that serve HTTP alone, with the ports that the system chose.
+    /// The addresses that serve only HTTP, with the ports that the system chose.
     pub fn http_urls(&self) -> &[String] {
         &self.info.http_urls
     }
 
-    /// The addresses that serve metrics and health alone, with the ports that the system chose.
+    /// The addresses that serve only metrics and health checks, with the ports that the system chose.
     pub fn metrics_urls(&self) -> &[String] {
         &self.info.metrics_urls
     }
 
-    /// Ends the server in order (see [`Server::shutdown`]) and waits for that.
+    /// Runs [`Server::shutdown`] and waits for it to finish.
     pub fn shutdown(mut self) {
         self.end();
     }

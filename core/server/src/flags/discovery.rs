@@ -13,17 +13,18 @@ const TOKEN: &str = "--discovery-token";
 
 #[derive(Debug, Args)]
 pub(super) struct DiscoveryFlags {
-    /// Find the other first members of the cluster through this store, of cfgstore or of etcd, instead of listing them:
-    /// http://host:port, separated by commas
+    /// Find the other initial members through this cfgstore or etcd instead of listing them (comma-separated
+    /// http://host:port)
     #[arg(long, value_name = "URLS", help_heading = "Cluster")]
     discovery_endpoints: Option<String>,
-    /// Which cluster to find. Before its members start, the key /_etcd/registry/TOKEN/_config/size has to say how many they are
+    /// Token of the cluster to discover. Before the members start, set the key
+    /// /_etcd/registry/TOKEN/_config/size to their number
     #[arg(long, value_name = "TOKEN", help_heading = "Cluster")]
     discovery_token: Option<String>,
-    /// How long an attempt to connect to that store may take
+    /// Timeout for connecting to the discovery store
     #[arg(long, default_value = "2s", value_name = "TIME", help_heading = "Cluster")]
     discovery_dial_timeout: String,
-    /// How long it may take to answer
+    /// Timeout for requests to the discovery store
     #[arg(long, default_value = "5s", value_name = "TIME", help_heading = "Cluster")]
     discovery_request_timeout: String,
 }
@@ -33,21 +34,24 @@ fn given(text: &Option<String>) -> Option<&str> {
 }
 
 impl DiscoveryFlags {
-    /// Whether the first members of the cluster are to find each other.
+    /// Returns whether the flags request discovery.
     pub fn is_enabled(&self) -> bool {
         given(&self.discovery_endpoints).is_some() || given(&self.discovery_token).is_some()
     }
 
-    /// How the member `name` finds the others.
+    /// Returns the discovery procedure for member `name`.
     pub fn read(&self, name: &str, peer_urls: &[String]) -> Result<Discovery, StartError> {
         let refuse = |setting, reason| StartError::Config { setting, reason };
         let (endpoints, token) = match (given(&self.discovery_endpoints), given(&self.discovery_token)) {
             (Some(endpoints), Some(token)) => (endpoints, token),
-            (None, _) => return Err(refuse(ENDPOINTS, format!("is missing, which {TOKEN} needs"))),
-            (_, None) => return Err(refuse(TOKEN, format!("is missing, which {ENDPOINTS} needs"))),
+            (None, _) => return Err(refuse(ENDPOINTS, format!("is missing, but {TOKEN} requires it"))),
+            (_, None) => return Err(refuse(TOKEN, format!("is missing, but {ENDPOINTS} requires it"))),
         };
         if token.contains('/') {
-            return Err(refuse(TOKEN, format!("is {token:?}; it may not have a slash")));
+            return Err(refuse(
+                TOKEN,
+                format!("is {token:?}; it must not contain a slash"),
+            ));
         }
         let time = |setting, text: &str| duration::parse(text).map_err(|reason| refuse(setting, reason));
         let address = match Address::parse(endpoints) {

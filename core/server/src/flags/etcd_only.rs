@@ -1,11 +1,13 @@
-//! Flags that etcd 3.4 to 3.7 have and cfgstored does not. Those that only tune etcd's inside are accepted, and reported as without
-//! effect. Those that ask for something that is not provided are refused, since the operator would rely on it.
+//! Flags of etcd 3.4 to 3.7 that cfgstored does not implement.
+//!
+//! Flags that only tune etcd's internals are accepted with a warning. Flags that request a missing feature
+//! are rejected, because the operator would rely on it.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use crate::start_error::StartError;
 
-/// They tune what cfgstored does not have, or does by itself.
+/// Flags that tune something that cfgstored lacks or manages automatically.
 const WITHOUT_EFFECT: &[&str] = &[
     "auth-token-ttl",
     "backend-batch-interval",
@@ -77,7 +79,8 @@ const NO_OLD_DISCOVERY: &str = "only etcd's v3 discovery is supported: use --dis
 const NO_USERS: &str = "users are not supported by this version";
 const NO_V2: &str = "etcd's v2 API is not served";
 
-/// They ask for something that is not provided, and why; the value with which they ask for nothing, besides an empty one and `false`.
+/// Flags that request a missing feature. Each entry has the name, a harmless value (see [`is_harmless`]) and
+/// the error message.
 const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
     (
         "auth-token",
@@ -149,16 +152,16 @@ const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
     (
         "wal-dir",
         "",
-        "the log lies in the data folder; mount or link its folder wal instead",
+        "the log is stored in the data directory; mount or link its wal subdirectory instead",
     ),
 ];
 
-/// Whether a flag asks for nothing that is not provided. For those that are on by default, `false` asks for something.
+/// Returns whether a value requests no missing feature. `false` is harmless unless the flag is on by default.
 fn is_harmless(value: &str, harmless: &str) -> bool {
     value.is_empty() || value == harmless || (value == "false" && harmless != "true")
 }
 
-/// Adds the flags to the command line, so that they are told apart from mistakes.
+/// Registers the flags as hidden arguments, to distinguish them from typos.
 pub(super) fn add_to(command: Command) -> Command {
     let refused = NOT_SUPPORTED.iter().map(|(name, _, _)| *name);
     let names = WITHOUT_EFFECT.iter().copied().chain(refused);
@@ -169,7 +172,7 @@ pub(super) fn add_to(command: Command) -> Command {
             .action(ArgAction::Set)
             .num_args(0..=1)
             .default_missing_value("true");
-        // Go takes one dash for two.
+        // Go treats one dash and two dashes alike.
         let letter = name.chars().next().filter(|_| name.len() == 1);
         command.arg(match letter {
             Some(letter) => argument.short(letter),
@@ -178,7 +181,7 @@ pub(super) fn add_to(command: Command) -> Command {
     })
 }
 
-/// Refuses what is not supported; returns the flags that were accepted without effect.
+/// Rejects unsupported flags, and returns the flags that were accepted without effect.
 pub(super) fn check(matches: &ArgMatches) -> Result<Vec<&'static str>, StartError> {
     let value = |name: &str| matches.get_one::<String>(name).map(String::as_str);
     for (name, harmless, reason) in NOT_SUPPORTED {

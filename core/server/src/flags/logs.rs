@@ -1,4 +1,4 @@
-//! The flags that say what is logged, in which form, and where to.
+//! The flags for the log level, format and output.
 
 use clap::Args;
 
@@ -6,28 +6,28 @@ use crate::start_error::StartError;
 
 #[derive(Debug, Args)]
 pub(super) struct Logs {
-    /// What is logged: debug, info, warn, error; or a filter such as cfgstore_replica=debug,info
+    /// Log level (debug, info, warn, error), or a filter such as cfgstore_replica=debug,info
     #[arg(long, default_value = "info", value_name = "LEVEL")]
     log_level: String,
-    /// Form of the log: console, or json for one JSON object per line
+    /// Log format: console, or json for one JSON object per line
     #[arg(long, default_value = "console", value_parser = ["console", "json"], value_name = "FORMAT")]
     log_format: String,
-    /// Accepted for etcd's sake: zap
+    /// Accepted for compatibility with etcd: zap
     #[arg(long, default_value = "zap", hide = true)]
     logger: String,
-    /// Where the log goes: stderr or stdout
+    /// Log output: stderr or stdout
     #[arg(long, default_value = "stderr", value_name = "OUTPUT")]
     log_outputs: String,
 }
 
-/// What a process logs, in which form, and where to.
+/// The logging settings of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Logging {
-    /// A filter of the crate `tracing-subscriber`.
+    /// A filter in the syntax of `tracing-subscriber`.
     pub filter: String,
-    /// One JSON object per line, instead of text for people.
+    /// Whether to write one JSON object per line instead of human-readable text.
     pub json: bool,
-    /// To the standard output, instead of the standard error.
+    /// Whether to write to standard output instead of standard error.
     pub stdout: bool,
 }
 
@@ -46,9 +46,9 @@ impl Logs {
             return refuse("--log-outputs", reason);
         }
         let filter = match self.log_level.as_str() {
-            // openraft logs each of its steps.
+            // openraft is too verbose at this level.
             "info" => "info,openraft=warn",
-            // Nor is each frame of each connection of interest.
+            // The libraries would log every frame of every connection.
             "debug" => "debug,openraft=info,h2=info,hyper=info,hyper_util=info,tower=info,sled=info",
             // etcd's levels that tracing does not have.
             "dpanic" | "panic" | "fatal" => "error",

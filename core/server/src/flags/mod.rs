@@ -1,5 +1,7 @@
-//! The command line of `cfgstored`: etcd's flag names, so that etcd's unit files and scripts run it, and
-//! ours. A flag may also come from the environment (`ETCD_NAME` for `--name`), or all of them from a file.
+//! The command line of `cfgstored`. It accepts etcd's flags, so that existing unit files and scripts work.
+//!
+//! Flags can also come from the environment (`ETCD_NAME` for `--name`) or from a file; see [`sources`]. The
+//! other submodules each handle one group of flags.
 
 mod discovery;
 mod etcd_only;
@@ -26,75 +28,75 @@ use crate::service::ETCD_API_VERSION;
 use crate::start_error::StartError;
 use crate::tasks::compactor::AutoCompaction;
 
-/// What `--version` prints after the program's name. Scripts look for etcd's line.
+/// The output of `--version` after the program name. Existing scripts search for the `etcd Version` line.
 static VERSION: LazyLock<String> =
     LazyLock::new(|| format!("{}\netcd Version: {ETCD_API_VERSION}", env!("CARGO_PKG_VERSION")));
 
-/// Keeps the configuration of this host, or of a cluster, and serves it.
+/// Stores and serves configuration for this host or for a cluster.
 ///
-/// Without flags it serves this host alone: one data folder, one unix socket, one shared-memory mirror. With
-/// --endpoints it is no member, but this host's agent for the members named.
+/// Without flags, cfgstored serves only this host, with one data directory, one unix socket and one
+/// shared-memory mirror. With --endpoints, it runs as this host's agent for the given members.
 #[derive(Debug, Parser)]
 #[command(name = "cfgstored", version = VERSION.as_str(), max_term_width = 100)]
 pub struct Flags {
-    /// Read all flags from this file, in the form of etcd's configuration file; others then count for nothing
+    /// Read all flags from this file (in etcd's configuration file format) and ignore other flags
     #[arg(long, value_name = "FILE")]
     config_file: Option<String>,
-    /// Flags of etcd that were given and change nothing here.
+    /// The etcd flags that were given but have no effect.
     #[arg(skip)]
     without_effect: Vec<String>,
-    /// Folder of all files [default: $CFGSTORE_DATA_DIR, or a folder of the user's]
+    /// Data directory [default: $CFGSTORE_DATA_DIR, or a per-user directory]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Be this host's agent for these members, of cfgstore or of etcd: http://host:port, separated by commas
-    /// [default data folder then: agents/ and a hash of the members, below the other default]
+    /// Run as this host's agent for these cfgstore or etcd members (comma-separated http://host:port). The
+    /// data directory then defaults to agents/HASH below the usual default
     #[arg(long, value_name = "URLS")]
     endpoints: Option<String>,
     /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
-    /// Addresses to serve on besides the socket: http://host:port or unix:///path, separated by commas
+    /// Addresses to serve in addition to the socket (comma-separated http://host:port or unix:///path)
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_urls: Vec<String>,
-    /// Addresses that clients are told [default: those listened on]
+    /// Addresses to advertise to clients [default: the listen addresses]
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     advertise_client_urls: Vec<String>,
-    /// Addresses that serve metrics and health besides, and nothing else
+    /// Additional addresses that serve only metrics and health checks
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_metrics_urls: Vec<String>,
-    /// Addresses for HTTP alone; those of --listen-client-urls then serve gRPC alone
+    /// Addresses that serve only HTTP; --listen-client-urls then serves only gRPC
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_http_urls: Vec<String>,
-    /// Origins whose web pages may read answers over HTTP
+    /// Origins whose web pages may read HTTP responses
     #[arg(long, value_delimiter = ',', default_value = "*", value_name = "ORIGINS")]
     cors: Vec<String>,
-    /// Host names that requests over HTTP may be sent to
+    /// Host names accepted in HTTP requests
     #[arg(long, value_delimiter = ',', default_value = "*", value_name = "HOSTS")]
     host_whitelist: Vec<String>,
-    /// Detail of the metrics: basic, or extensive (how long calls take, by method)
+    /// Level of detail of the metrics: basic, or extensive (adds latency histograms per method)
     #[arg(long, default_value = "basic", value_name = "DETAIL")]
     metrics: String,
-    /// The host's unix socket [default: cfgstore.sock in the data folder]
+    /// The host's unix socket [default: cfgstore.sock in the data directory]
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
-    /// Folder of the shared-memory mirror [default: one of its own under /dev/shm]
+    /// Directory of the shared-memory mirror [default: a private directory under /dev/shm]
     #[arg(long, value_name = "DIR")]
     mirror_dir: Option<PathBuf>,
-    /// As an agent, serve this copy of the members' store until one of them answers for the first time: a file that
-    /// `cfgctl mirror save` made, perhaps on another machine [default: $CFGSTORE_SEED]
+    /// File from `cfgctl mirror save` that an agent serves until it first reaches a member. It may come from
+    /// another machine [default: $CFGSTORE_SEED]
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
 
-    /// Largest request, in bytes
+    /// Maximum size of a request, in bytes
     #[arg(long, default_value_t = 3 << 19, value_name = "BYTES")]
     max_request_bytes: usize,
-    /// Most operations in a transaction
+    /// Maximum number of operations in a transaction
     #[arg(long, default_value_t = 128, value_name = "COUNT")]
     max_txn_ops: usize,
-    /// Calls and streams open at once on one connection
+    /// Maximum number of concurrent calls and streams per connection
     #[arg(long, default_value_t = 16_384, value_name = "COUNT")]
     max_concurrent_streams: u32,
-    /// Bytes of data above which puts are refused; 0 is the default of 2 GiB
+    /// Data size in bytes above which puts are rejected; 0 selects the default of 2 GiB
     #[arg(
         long,
         default_value_t = 0,
@@ -111,21 +113,22 @@ pub struct Flags {
     /// Log entries between checkpoints
     #[arg(long, default_value_t = 20_000, value_name = "COUNT")]
     snapshot_count: u64,
-    /// What --auto-compaction-retention counts: periodic (time) or revision
+    /// Unit of --auto-compaction-retention: periodic (time) or revision
     #[arg(long, default_value = "periodic", value_name = "MODE")]
     auto_compaction_mode: String,
-    /// History to keep, as in 24h, or as a number of revisions; 0 keeps all [default: 0; for this host alone, with neither
-    /// client URLs nor a cluster, the newest 10000 revisions, and at most half of the quota and a sixteenth of the disk]
+    /// History to keep: a duration such as 24h, or a number of revisions; 0 keeps everything [default: 0;
+    /// without client URLs or a cluster, the latest 10000 revisions, limited to half of the quota and a
+    /// sixteenth of the disk]
     #[arg(long, value_name = "RETENTION")]
     auto_compaction_retention: Option<String>,
-    /// How often quiet watches are told the revision they have reached
+    /// Interval of progress notifications for idle watches
     #[arg(long, default_value = "10m", value_name = "TIME")]
     watch_progress_notify_interval: String,
 
-    /// How often a silent client on TCP is asked whether it is there
+    /// Interval at which idle TCP clients are pinged
     #[arg(long, default_value = "30s", value_name = "TIME")]
     grpc_keepalive_interval: String,
-    /// How long it may take to answer
+    /// Time that a client has to acknowledge a ping
     #[arg(long, default_value = "20s", value_name = "TIME")]
     grpc_keepalive_timeout: String,
 
@@ -135,21 +138,21 @@ pub struct Flags {
     #[command(flatten)]
     logs: logs::Logs,
 
-    /// Addresses to listen on for other members, http://ip:port or unix://path, separated by commas [default: none, or
-    /// http://localhost:2380 once a cluster is asked for]
+    /// Addresses to listen on for other members (comma-separated http://ip:port or unix://path) [default:
+    /// http://localhost:2380 if a cluster is configured]
     #[arg(long, value_delimiter = ',', value_name = "URLS", help_heading = "Cluster")]
     listen_peer_urls: Vec<String>,
-    /// Addresses that other members reach this one at [default: those of this member in --initial-cluster, or
-    /// those listened on]
+    /// Addresses to advertise to other members [default: this member's entry in --initial-cluster, or the
+    /// listen addresses]
     #[arg(long, value_delimiter = ',', value_name = "URLS", help_heading = "Cluster")]
     initial_advertise_peer_urls: Vec<String>,
-    /// The first members of the cluster, as in a=http://10.0.0.1:2380,b=http://10.0.0.2:2380
+    /// Initial members of the cluster, such as a=http://10.0.0.1:2380,b=http://10.0.0.2:2380
     #[arg(long, value_name = "NAME=URL,…", help_heading = "Cluster")]
     initial_cluster: Option<String>,
-    /// new: the cluster is made now, by the members of --initial-cluster; existing: this member was added to it
+    /// new: create a cluster from --initial-cluster; existing: join a cluster to which this member was added
     #[arg(long, default_value = "new", value_name = "STATE", help_heading = "Cluster")]
     initial_cluster_state: String,
-    /// Tells clusters apart that were made with the same addresses
+    /// Token that distinguishes clusters created with the same addresses
     #[arg(
         long,
         default_value = "etcd-cluster",
@@ -159,8 +162,8 @@ pub struct Flags {
     initial_cluster_token: String,
     #[command(flatten)]
     discovery: discovery::DiscoveryFlags,
-    /// Make this member, which has data, the only one of its cluster: for when the majority is lost for good. Add new members afterwards,
-    /// and start this one without the flag
+    /// Turn this existing member into a single-member cluster, to recover from the permanent loss of a
+    /// majority. Afterwards, add new members and remove the flag
     #[arg(
         long,
         default_value_t = false,
@@ -184,31 +187,31 @@ pub struct Flags {
         help_heading = "Cluster"
     )]
     strict_reconfig_check: bool,
-    /// Most learners at once
+    /// Maximum number of learners
     #[arg(long, default_value_t = 1, value_name = "COUNT", help_heading = "Cluster")]
     max_learners: usize,
 }
 
-/// Where etcd serves its clients when not told; a member of a cluster that nobody could ask anything is of no use.
+/// etcd's default client address. It ensures that clients can reach a cluster member.
 const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
 
 impl Flags {
-    /// What is logged, or what is wrong with a flag.
+    /// Returns the logging settings. Fails if a flag is invalid.
     pub fn logging(&self) -> Result<Logging, StartError> {
         self.logs.read()
     }
 
-    /// Flags of etcd that were given and have no effect here.
+    /// Returns the etcd flags that were given but have no effect.
     pub fn without_effect(&self) -> &[String] {
         &self.without_effect
     }
 
-    /// The commands to run when keys change, or what is wrong with a flag.
+    /// Returns the commands to run when keys change. Fails if a flag is invalid.
     pub fn hooks(&self) -> Result<Vec<Hook>, StartError> {
         self.notifications.hooks()
     }
 
-    /// The settings of an agent, if the flags ask for one, or what is wrong with a flag.
+    /// Returns the agent settings, or `None` without `--endpoints`. Fails if a flag is invalid.
     pub fn agent_config(&self) -> Result<Option<AgentConfig>, StartError> {
         let Some(endpoints) = &self.endpoints else {
             return Ok(None);
@@ -231,8 +234,8 @@ impl Flags {
         {
             return Err(StartError::Config {
                 setting,
-                reason: "is for members, and --endpoints asks for an agent, which serves its host's socket only: leave one \
-                         of them out"
+                reason: "applies only to members, but --endpoints starts an agent, which serves only the host's socket: remove one \
+                         of the two flags"
                     .to_owned(),
             });
         }
@@ -248,13 +251,13 @@ impl Flags {
         Ok(Some(config))
     }
 
-    /// The settings of a member, or what is wrong with a flag.
+    /// Returns the member settings. Fails if a flag is invalid.
     pub fn into_config(self) -> Result<Config, StartError> {
         let cluster = peers::Cluster::read(&self)?;
         let refuse = |setting| move |reason| StartError::Config { setting, reason };
         if self.seed.is_some() {
             return Err(refuse("--seed")(
-                "is for an agent, which --endpoints asks for: a member has data of its own".to_owned(),
+                "is for an agent and requires --endpoints; a member has its own data".to_owned(),
             ));
         }
         let default_dir = self.data_dir.is_none();
@@ -276,10 +279,10 @@ impl Flags {
                 return Err(refuse("--metrics")(reason));
             }
         };
-        // Whoever serves etcd's clients gets what etcd does by default.
+        // A server that is configured like etcd uses etcd's defaults.
         let is_etcd = cluster.is_some() || !config.listen.is_empty();
         if is_etcd && default_dir {
-            // Where an etcd that was started with the same flags has its data.
+            // With the same flags, etcd would keep its data in this directory.
             data_dir::check_content(Path::new(&format!("{}.etcd", config.name)))?;
         }
         if let Some(cluster) = cluster {
@@ -304,7 +307,7 @@ impl Flags {
         config.max_concurrent_streams = self.max_concurrent_streams;
         config.quota_backend_bytes = match self.quota_backend_bytes {
             0 => config.quota_backend_bytes,
-            // etcd's way to say "no quota".
+            // As in etcd, a negative value disables the quota.
             negative if negative < 0 => u64::MAX,
             bytes => bytes as u64,
         };

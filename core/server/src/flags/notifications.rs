@@ -1,5 +1,4 @@
-//! The flags that say who is told of changes, beyond the rules of the cluster: commands of this host, and what its part in
-//! notifications takes.
+//! The flags for local hooks and for the delivery of notifications by this member.
 
 use std::path::PathBuf;
 
@@ -12,17 +11,17 @@ use crate::start_error::StartError;
 
 #[derive(Debug, Args)]
 pub(super) struct NotificationFlags {
-    /// Run a command of this host when keys change that begin with PREFIX; may be given several times. It finds the changes as
-    /// JSON on its standard input
+    /// Run a local command when keys with this prefix change. It receives the changes as JSON on standard
+    /// input. May be repeated
     #[arg(long, value_name = "PREFIX=COMMAND ARG…", action = clap::ArgAction::Append)]
     on_change: Vec<String>,
-    /// How long such a command may run before it is killed
+    /// Time after which an --on-change command is killed
     #[arg(long, default_value = "60s", value_name = "TIME")]
     on_change_timeout: String,
-    /// Folder in which notification rules find secrets, as file:PATH
+    /// Directory in which notification rules find secrets, as file:PATH
     #[arg(long, default_value = DEFAULT_SECRETS_DIR, value_name = "DIR")]
     notify_secrets_dir: PathBuf,
-    /// How long a notification is tried before it becomes a dead letter
+    /// How long a notification is retried before it becomes a dead letter
     #[arg(long, default_value = "24h", value_name = "TIME")]
     notify_give_up_after: String,
 }
@@ -45,7 +44,7 @@ impl NotificationFlags {
         Ok(hooks)
     }
 
-    /// Sets what concerns a member.
+    /// Applies the notification flags to a member's settings.
     pub fn set(self, config: &mut Config) -> Result<(), StartError> {
         config.notify_secrets_dir = self.notify_secrets_dir;
         config.notify_give_up_after =
@@ -73,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_and_their_bound() {
+    fn hooks_are_parsed_and_limited() {
         let parsed = flags(&[
             "--on-change",
             "a/=x y",
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_concerns_a_member() {
+    fn notification_flags_are_applied_to_the_config() {
         let mut config = Config::new("/d");
         flags(&["--notify-give-up-after", "1h", "--notify-secrets-dir", "/s"])
             .set(&mut config)

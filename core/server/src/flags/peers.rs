@@ -1,4 +1,4 @@
-//! The flags that make a cluster.
+//! The flags that configure a cluster.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use crate::config::ListenAddress;
 use crate::config::initial_cluster;
 use crate::start_error::StartError;
 
-/// Where etcd listens for its peers when not told.
+/// etcd's default peer address.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
-/// What the flags say about the other members.
+/// The cluster settings derived from the flags.
 pub(super) struct Cluster {
     /// TCP addresses, and unix sockets.
     pub listen: (Vec<SocketAddr>, Vec<PathBuf>),
@@ -22,7 +22,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// `None` when no flag asks for a cluster.
+    /// Returns `None` if no flag configures a cluster.
     pub fn read(flags: &Flags) -> Result<Option<Cluster>, StartError> {
         let refuse = |setting, reason| StartError::Config { setting, reason };
         let given = |urls: &[String]| -> Vec<String> {
@@ -51,7 +51,7 @@ impl Cluster {
         if discovers && (members.is_some() || existing) {
             return Err(refuse(
                 "--discovery-endpoints",
-                "is for the first members of a new cluster that are not listed: leave it out, or --initial-cluster and \
+                "is only for initial members that are not listed: remove either this flag, or --initial-cluster and \
                  --initial-cluster-state"
                     .to_owned(),
             ));

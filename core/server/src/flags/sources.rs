@@ -1,4 +1,5 @@
-//! Where flags come from: a file, or else the command line and, for what it leaves out, the environment. So does etcd.
+//! Collects flags with the same precedence as etcd. A configuration file overrides all other sources. Without
+//! one, the environment supplies the flags that the command line omits.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,21 +12,21 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{Flags, etcd_only};
 
-/// Beginning of the names of environment variables: `ETCD_DATA_DIR` is `--data-dir`.
+/// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
 const CONFIG_FILE: &str = "config-file";
 /// etcd's section for its v3 discovery.
 const DISCOVERY: &str = "discovery-config";
-/// A file of settings is small; anything larger is another file.
+/// Configuration files are small, so a larger file was probably given by mistake.
 const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
 
 impl Flags {
-    /// The flags of this process. An error knows whether it is one, or the answer to `--help`.
+    /// Parses the flags of this process. The output of `--help` and `--version` is also returned as an error.
     pub fn from_process() -> Result<Flags, clap::Error> {
         Flags::read(std::env::args_os().collect(), std::env::vars_os().collect())
     }
 
-    /// The flags that this command line (program name first) and this environment give.
+    /// Parses a command line (starting with the program name) and an environment.
     pub(super) fn read(
         arguments: Vec<OsString>,
         environment: Vec<(OsString, OsString)>,
@@ -52,14 +53,14 @@ fn command() -> clap::Command {
     etcd_only::add_to(Flags::command().args_override_self(true))
 }
 
-/// Go's flags may be written with one dash.
+/// Normalizes a flag to two dashes and its current name. Go also accepts a single dash.
 fn normalized(argument: OsString) -> OsString {
     let Some(text) = argument.to_str() else {
         return argument;
     };
     let name = text.strip_prefix("--").or_else(|| text.strip_prefix('-'));
     match name {
-        // Not a flag of one letter, nor a negative number.
+        // Leave one-letter flags and negative numbers unchanged.
         Some(name) if name.len() > 1 && !name.starts_with(|c: char| c.is_ascii_digit()) => {
             format!("--{}", current_name(name)).into()
         }
@@ -67,7 +68,7 @@ fn normalized(argument: OsString) -> OsString {
     }
 }
 
-/// The name that etcd's newest version has for a flag. Older ones call many of them experimental.
+/// Returns the name of a flag in the latest etcd. Older versions prefix many flags with `experimental-`.
 fn current_name(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
@@ -80,7 +81,7 @@ fn long_names() -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// Puts what the environment says behind the command line, as far as that says nothing.
+/// Appends the flags from the environment that the command line does not set.
 fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsString)]) -> Vec<OsString> {
     let given: BTreeSet<String> = arguments
         .iter()
@@ -98,7 +99,8 @@ fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsSt
         };
         let name = name.to_ascii_lowercase().replace('_', "-");
         let name = current_name(&name).to_owned();
-        // Others read such variables too: ETCD_ENDPOINTS, ETCD_UNSUPPORTED_ARCH, those of containers' links.
+        // Other programs use this prefix too, as in ETCD_ENDPOINTS, ETCD_UNSUPPORTED_ARCH and container link
+        // variables.
         if name != "endpoints" && known.contains(&name) && !given.contains(&name) && !value.is_empty() {
             found.push(format!("--{name}={value}"));
         }
@@ -108,7 +110,7 @@ fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsSt
     arguments
 }
 
-/// The flags that a file in the form of etcd's configuration file gives; the command line counts no more then.
+/// Parses a configuration file in etcd's format, ignoring the command line.
 fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap::Error> {
     let refuse = |reason: String| {
         let text = format!("--{CONFIG_FILE} {}: {reason}", path.display());
@@ -128,11 +130,11 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
     command()
         .try_get_matches_from(arguments)
-        // What clap says of a flag is as true of the line in the file that it came from.
+        // clap's message about a flag also applies to the corresponding line in the file.
         .map_err(|error| refuse(error.to_string().trim_start_matches("error: ").to_owned()))
 }
 
-/// The lines of a file as flags. Those without a value say nothing.
+/// Converts the entries of a file to flags, skipping entries without a value.
 fn parse(text: &str) -> Result<Vec<String>, String> {
     let documents = YamlLoader::load_from_str(text).map_err(|error| format!("is not YAML: {error}"))?;
     let map = match documents.as_slice() {
@@ -144,7 +146,7 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
     let mut flags = Vec::new();
     for (name, value) in map {
         let Some(name) = name.as_str() else {
-            return Err(format!("has the name {name:?}, which is no flag"));
+            return Err(format!("has the name {name:?}, which is not a flag"));
         };
         if let Yaml::Hash(section) = value {
             add_section(name, section, &mut flags)?;
@@ -158,7 +160,7 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
 fn add_section(name: &str, section: &Hash, flags: &mut Vec<String>) -> Result<(), String> {
     for (key, value) in section {
         match value {
-            // Its keys for the client, for TLS and for the user are in sections of their own.
+            // The discovery section has subsections for the client, TLS and the user.
             Yaml::Hash(inner) if name == DISCOVERY => add_section(name, inner, flags)?,
             _ => {
                 let key = key.as_str().unwrap_or_default();
@@ -171,7 +173,7 @@ fn add_section(name: &str, section: &Hash, flags: &mut Vec<String>) -> Result<()
     Ok(())
 }
 
-/// The flag that a key in one of etcd's sections stands for; `None` if there is no such section.
+/// Returns the flag for a key in one of etcd's sections, or `None` for an unknown section.
 fn in_section(section: &str, key: &str) -> Option<String> {
     let is_allow_list = key.starts_with("allowed-");
     Some(match section {
@@ -206,7 +208,7 @@ fn flag(name: &str, value: &Yaml) -> Result<Vec<String>, String> {
         Yaml::Integer(number) => Ok(number.to_string()),
         Yaml::Boolean(flag) => Ok(flag.to_string()),
         Yaml::Null => Ok(String::new()),
-        _ => Err(format!("has under {name:?} neither a value nor a list of values")),
+        _ => Err(format!("{name:?} is neither a value nor a list of values")),
     };
     let mut values = match value {
         Yaml::Array(list) => list.iter().map(scalar).collect::<Result<Vec<_>, _>>()?,
@@ -297,7 +299,7 @@ discovery-config:
             ("a: [[b]]", "neither a value"),
             ("a: 'b", "not YAML"),
             ("config-file: x", "another file"),
-            ("{[a]: b}", "no flag"),
+            ("{[a]: b}", "not a flag"),
         ] {
             let error = parse(text).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
@@ -305,7 +307,7 @@ discovery-config:
     }
 
     #[test]
-    fn the_command_line_goes_before_the_environment() {
+    fn the_command_line_overrides_the_environment() {
         let arguments = ["cfgstored", "--name", "line"].map(OsString::from).to_vec();
         let environment = [
             ("ETCD_NAME", "env"),

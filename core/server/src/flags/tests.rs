@@ -72,7 +72,7 @@ fn a_unit_file_of_a_single_etcd_is_accepted() {
 }
 
 #[test]
-fn what_cannot_be_served_is_refused_with_its_flag() {
+fn invalid_values_are_rejected_with_the_flag_name() {
     for (argument, text) in [
         ("--listen-client-urls=https://127.0.0.1:1", "TLS"),
         ("--auto-compaction-mode=x", "--auto-compaction-retention"),
@@ -105,7 +105,7 @@ fn members_of_a_new_cluster() {
 }
 
 #[test]
-fn a_member_may_go_on_alone() {
+fn force_new_cluster_is_accepted() {
     for flag in ["--force-new-cluster", "--force-new-cluster=true"] {
         assert!(config(&["--name=b", THREE, flag]).unwrap().force_new_cluster);
     }
@@ -151,7 +151,7 @@ fn members_that_find_each_other() {
 }
 
 #[test]
-fn what_contradicts_itself_about_a_cluster_is_refused() {
+fn contradictory_cluster_flags_are_rejected() {
     for (arguments, text) in [
         (&["--name=d", THREE][..], "does not name this member, \"d\""),
         (
@@ -198,7 +198,7 @@ fn what_contradicts_itself_about_a_cluster_is_refused() {
 }
 
 #[test]
-fn flags_of_etcd_without_a_meaning_pass_and_those_that_ask_for_more_are_refused() {
+fn harmless_etcd_flags_are_accepted_and_unsupported_ones_rejected() {
     config(&[
         "-name=x",
         "--enable-v2=false",
@@ -217,7 +217,7 @@ fn flags_of_etcd_without_a_meaning_pass_and_those_that_ask_for_more_are_refused(
     .unwrap();
     for (argument, text) in [
         ("--cert-file=/c", "TLS"),
-        ("--wal-dir=/w", "data folder"),
+        ("--wal-dir=/w", "data directory"),
         ("--pre-vote=false", "pre-vote"),
         ("--unsafe-no-fsync", "synced"),
         ("--discovery=http://d/t", "--discovery-endpoints"),
@@ -313,7 +313,7 @@ fn an_agent_refuses_the_addresses_of_members() {
 }
 
 #[test]
-fn the_environment_fills_what_the_command_line_leaves_out() {
+fn the_environment_supplies_missing_flags() {
     let environment = [
         ("ETCD_INITIAL_CLUSTER", "m=http://m:1"),
         ("ETCD_NAME", "m"),
@@ -327,7 +327,7 @@ fn the_environment_fills_what_the_command_line_leaves_out() {
 }
 
 #[test]
-fn a_file_counts_alone() {
+fn a_config_file_overrides_all_other_sources() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("etcd.conf.yml");
     let file = format!("--config-file={}", path.display());
@@ -355,7 +355,7 @@ fn a_file_counts_alone() {
 }
 
 #[test]
-fn a_list_in_a_file_is_as_many_flags_where_a_flag_has_one_value() {
+fn a_list_in_a_file_repeats_a_single_valued_flag() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("etcd.conf.yml");
     std::fs::write(&path, "on-change: ['a/=x 1,2', 'b/=y']\ncors: [c, d]\n").unwrap();
@@ -370,7 +370,7 @@ fn a_list_in_a_file_is_as_many_flags_where_a_flag_has_one_value() {
     assert_eq!(flags.cors, ["c", "d"]);
 }
 
-/// What etcd's own sample file sets.
+/// The settings in etcd's sample configuration file.
 const SAMPLE: &str = r#"
 name: 'default'
 data-dir:
@@ -447,7 +447,7 @@ fn addresses_for_http_and_metrics() {
 }
 
 #[test]
-fn a_negative_quota_is_none() {
+fn a_negative_quota_disables_the_quota() {
     assert_eq!(
         config(&["--quota-backend-bytes=-1"]).unwrap().quota_backend_bytes,
         u64::MAX

@@ -1,4 +1,4 @@
-//! One run of a hook's command.
+//! Runs the command of a hook once.
 
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -14,25 +14,25 @@ use super::Hook;
 use crate::net::open_files;
 use crate::sys;
 
-/// What of each of a command's outputs goes into the log, in bytes; the rest is read and dropped.
+/// Maximum number of bytes logged from each of stdout and stderr. The rest is read and discarded.
 const MAX_OUTPUT_BYTES: u64 = 64 * 1024;
 
-/// How long output is waited for once the command has ended.
+/// How long to wait for remaining output after the command has exited.
 const LAST_OUTPUT: Duration = Duration::from_millis(500);
 
-/// What a command is told.
+/// The input of one run.
 pub(super) struct Run<'a> {
     pub hook: &'a Hook,
-    /// What `input` has made of the changes, and how many they are.
+    /// The JSON that [`input`] produced.
     pub input: &'a [u8],
     pub changes: usize,
-    /// There may have been changes that nobody knows of any more.
+    /// Whether changes may have been missed.
     pub missed: bool,
-    /// The revision that it is up to.
+    /// The last revision that this run covers.
     pub revision: i64,
 }
 
-/// Kills a command with all it has started, unless it has ended.
+/// Kills the command's process group on drop, unless the command has exited.
 struct Group(Option<u32>);
 
 impl Drop for Group {
@@ -43,7 +43,7 @@ impl Drop for Group {
     }
 }
 
-/// Runs the command and waits for its end. The error says why it has failed.
+/// Runs the command and waits for it to exit. The error describes the failure.
 pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
     let hook = invocation.hook;
     let mut command = Command::new(&hook.command[0]);
@@ -58,7 +58,7 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
         .stderr(Stdio::piped())
         .process_group(0)
         .kill_on_drop(true);
-    // Secrets of notifications are none of its business.
+    // Hide the secrets of notification rules from the command.
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with(ENV_PREFIX) {
             command.env_remove(name);
@@ -68,12 +68,12 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
     let name = &hook.command[0];
     let mut child = command
         .spawn()
-        .map_err(|error| format!("{name} can't be started: {error}"))?;
+        .map_err(|error| format!("{name} cannot be started: {error}"))?;
     let mut group = Group(child.id());
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let write = async move {
         if let Some(mut stdin) = stdin {
-            // A command need not read it.
+            // The command is not required to read its input.
             let _ = stdin.write_all(invocation.input).await;
         }
     };
@@ -84,7 +84,8 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
             biased;
             _ = &mut outputs => child.wait().await,
             status = child.wait() => {
-                // What it has printed is there. A process that it leaves behind may keep the pipe open: that is not waited for.
+                // The output is already in the pipes. Do not wait for a background process that keeps them
+                // open.
                 let _ = tokio::time::timeout(LAST_OUTPUT, &mut outputs).await;
                 status
             }
@@ -96,7 +97,7 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
             group.0 = None;
             succeeded(name, status)
         }
-        Ok(Err(error)) => Err(format!("{name} can't be waited for: {error}")),
+        Ok(Err(error)) => Err(format!("{name} cannot be waited for: {error}")),
         Err(_) => Err(format!("{name} was killed after {:?}", hook.timeout)),
     }
 }
@@ -123,7 +124,7 @@ async fn log<R: AsyncRead + Unpin>(hook: &Hook, output: Option<R>) {
     let _ = tokio::io::copy(reader.into_inner().get_mut(), &mut tokio::io::sink()).await;
 }
 
-/// What stands on the command's standard input.
+/// The JSON document on the command's standard input.
 #[derive(Serialize)]
 struct Input<'a> {
     format: u8,
@@ -133,7 +134,7 @@ struct Input<'a> {
     changes: Vec<JsonChange<'a>>,
 }
 
-/// What a command is told of a change. Values are passed on to the letter.
+/// The JSON form of a change. Values are copied verbatim.
 struct JsonChange<'a>(&'a Change);
 
 impl Serialize for JsonChange<'_> {
@@ -165,7 +166,7 @@ impl Serialize for JsonChange<'_> {
     }
 }
 
-/// The text of that. It takes long for many changes, as one revision may have, and so runs on another thread.
+/// Serializes the command's input. This runs on another thread, because one revision can have many changes.
 pub(super) async fn input(hook: &Hook, changes: Vec<Change>, missed: bool, revision: i64) -> Vec<u8> {
     let prefix = hook.prefix.clone();
     let write = move || {
@@ -176,9 +177,9 @@ pub(super) async fn input(hook: &Hook, changes: Vec<Change>, missed: bool, revis
             missed,
             changes: changes.iter().map(JsonChange).collect(),
         };
-        serde_json::to_vec(&input).expect("names are strings, and memory does not fail")
+        serde_json::to_vec(&input).expect("all map keys are strings, and writing to a Vec cannot fail")
     };
-    // It ends early only with the runtime.
+    // The task fails only when the runtime shuts down.
     tokio::task::spawn_blocking(write).await.unwrap_or_default()
 }
 
@@ -191,7 +192,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_command_is_told_values_to_the_letter() {
+    async fn a_command_receives_values_verbatim() {
         let hook = Hook::parse("a/=true", Duration::from_secs(1)).unwrap();
         let change = Change {
             kind: ChangeKind::Put,

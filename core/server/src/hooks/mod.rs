@@ -1,6 +1,7 @@
-//! Local commands that are run when keys change: `--on-change PREFIX=COMMAND ARG…`.
+//! Local commands that run when keys change: `--on-change PREFIX=COMMAND ARG…`.
 //!
-//! What runs is said on this host's command line and nowhere else: no rule of the cluster runs a command.
+//! Each hook watches its prefix, runs its [`command`] for each batch of changes and saves its [`position`].
+//! Only this host's own flags define commands. No rule stored in the cluster can run one.
 
 mod command;
 mod position;
@@ -16,27 +17,27 @@ use tokio::task::JoinHandle;
 use command::{Run, run};
 use position::Position;
 
-/// Most hooks of a process.
+/// Maximum number of hooks per process.
 pub const MAX_HOOKS: usize = 100;
-/// Changes and bytes of values that one run is told of; a revision is never divided.
+/// Limits on the changes and value bytes in one run. A revision is never split.
 const MAX_CHANGES: usize = 1_000;
 const MAX_BYTES: usize = 1 << 20;
-/// After a failure to reach the members, or a run that failed: doubled each time.
+/// Bounds of the exponential backoff after a connection error or a failed run.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// How often a position is looked at while nothing comes.
+/// Interval at which an idle hook updates its position.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Runs of one batch that may fail before the hook goes on with the next.
+/// Maximum number of attempts for one batch before the hook skips it.
 const MAX_RUNS: u32 = 5;
 
-/// A command, and the keys whose changes it is run for.
+/// A command to run when keys with a prefix change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hook {
-    /// The keys begin with this; empty: every key.
+    /// The key prefix. An empty prefix matches every key.
     pub prefix: String,
-    /// The program, found by the search path, and its arguments. No shell reads them.
+    /// The program, which is searched in `PATH`, and its arguments. No shell is involved.
     pub command: Vec<String>,
-    /// After so long it is killed, with all it has started.
+    /// Time after which the command and its process group are killed.
     pub timeout: Duration,
 }
 
@@ -58,16 +59,16 @@ impl Hook {
     }
 }
 
-/// Running hooks. They end, and a command that runs is killed, when this is dropped.
+/// Running hooks. Dropping this stops them and kills any running command.
 #[derive(Debug)]
 pub struct Hooks(Vec<JoinHandle<()>>);
 
 impl Hooks {
-    /// Follows the store behind the host's `socket`. A hook that has never run begins with the next change; else it goes on where
-    /// it was, as `data_dir` says. Call it on a tokio runtime.
+    /// Starts watching the store through the host's `socket`. A new hook starts with the next change, and an
+    /// existing one resumes at the position saved in `data_dir`. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// What is wrong with the socket's path.
+    /// Fails if the socket path is invalid.
     pub fn start(hooks: Vec<Hook>, socket: &Path, data_dir: &Path) -> Result<Hooks, cfgstore_client::Error> {
         let mut tasks = Hooks(Vec::new());
         for hook in hooks {
@@ -103,7 +104,7 @@ impl Follower {
         let mut pause = MIN_BACKOFF;
         loop {
             if let Err(error) = self.follow_once().await {
-                tracing::warn!(prefix = %self.hook.prefix, %error, "on-change: the store can't be followed; it is tried again");
+                tracing::warn!(prefix = %self.hook.prefix, %error, "on-change: cannot watch the store; it will be retried");
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(MAX_BACKOFF);
@@ -118,7 +119,7 @@ impl Follower {
                 if error.kind() == io::ErrorKind::NotFound {
                     position::save(&self.path, &now).await;
                 } else {
-                    tracing::warn!(path = %self.path.display(), %error, "on-change: the position can't be read");
+                    tracing::warn!(path = %self.path.display(), %error, "on-change: the position cannot be read");
                     self.missed(&now).await;
                 }
                 now
@@ -132,8 +133,8 @@ impl Follower {
             let mut watch = self.client.watch(options)?;
             loop {
                 let Ok(gathered) = tokio::time::timeout(POLL_INTERVAL, gather(&mut watch)).await else {
-                    // The store tells a quiet watch how far it is. A position that stayed behind would be older than the history
-                    // when the process starts again, though nothing of this hook's was missed.
+                    // Save the progress of an idle watch too. Otherwise the position could be compacted
+                    // before the next start, and the hook would wrongly report missed changes.
                     let reached = watch.position() - 1;
                     if reached > at.revision {
                         at.revision = reached;
@@ -148,7 +149,7 @@ impl Follower {
                         position::save(&self.path, &at).await;
                     }
                     Err(error) if error.kind == ErrorKind::Compacted => {
-                        // History is gone, or another store has taken the place of this one: whatever there is may be new.
+                        // History was compacted or the store was replaced, so any key may have changed.
                         at = self.now().await?;
                         self.missed(&at).await;
                         break;
@@ -173,7 +174,7 @@ impl Follower {
         position::save(&self.path, at).await;
     }
 
-    /// Runs the command until it succeeds, but not for ever.
+    /// Runs the command until it succeeds, at most [`MAX_RUNS`] times.
     async fn run_command(&self, changes: &[Change], missed: bool, revision: i64) {
         let input = command::input(&self.hook, changes.to_vec(), missed, revision).await;
         let invocation = Run {
@@ -188,10 +189,10 @@ impl Follower {
             match run(&invocation).await {
                 Ok(()) => return,
                 Err(reason) if attempt == MAX_RUNS => {
-                    tracing::error!(prefix = %self.hook.prefix, revision, %reason, "on-change: given up");
+                    tracing::error!(prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed too often; skipping these changes");
                 }
                 Err(reason) => {
-                    tracing::warn!(prefix = %self.hook.prefix, revision, %reason, "on-change: it is run again");
+                    tracing::warn!(prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed; it will be retried");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(MAX_BACKOFF);
                 }
@@ -200,14 +201,14 @@ impl Follower {
     }
 }
 
-/// The next changes: all that have come, up to a bound. Cancel-safe.
+/// Waits for changes and returns all that have arrived, up to the limits of one run. Cancel-safe.
 async fn gather(watch: &mut Watch) -> Result<Vec<Change>, cfgstore_client::Error> {
     let mut changes = watch.next().await?.changes;
     let size = |changes: &[Change]| changes.iter().map(|change| change.value.len()).sum::<usize>();
     let mut bytes = size(&changes);
     while changes.len() < MAX_CHANGES
         && bytes < MAX_BYTES
-        // A failure shows again with the next call.
+        // The next call returns the error again.
         && let Some(Ok(more)) = watch.next().now_or_never()
     {
         bytes += size(&more.changes);

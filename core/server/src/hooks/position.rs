@@ -1,4 +1,4 @@
-//! How far a hook has got, in a file of the data folder.
+//! Saves the progress of a hook in the data directory.
 
 use std::fs::File;
 use std::hash::Hasher;
@@ -9,14 +9,15 @@ use serde_json::{Value, json};
 
 use super::Hook;
 
-/// Everything of this cluster up to this revision has been told.
+/// The hook has processed all changes of this cluster up to this revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Position {
     pub cluster_id: u64,
     pub revision: i64,
 }
 
-/// The file of a hook: named for prefix and command, so that another hook begins anew.
+/// Returns the path of a hook's file. The name is a hash of the prefix and the command, so a modified hook
+/// counts as new.
 pub(super) fn path(data_dir: &Path, hook: &Hook) -> PathBuf {
     let mut bytes = hook.prefix.clone().into_bytes();
     for part in &hook.command {
@@ -45,16 +46,19 @@ impl Hasher for Fnv {
     }
 }
 
-/// `NotFound` says that the hook is new. After any other error nobody knows what it was told.
+/// Reads a position. `NotFound` means that the hook is new. After any other error, its progress is unknown.
 pub(super) fn load(path: &Path) -> io::Result<Position> {
     let json: Value = serde_json::from_slice(&std::fs::read(path)?)?;
     match (json["cluster_id"].as_u64(), json["revision"].as_i64()) {
         (Some(cluster_id), Some(revision)) => Ok(Position { cluster_id, revision }),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "it names no position")),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the file contains no position",
+        )),
     }
 }
 
-/// If it can't be saved, changes are told again after a restart.
+/// Saves a position. If this fails, the changes are delivered again after a restart.
 pub(super) async fn save(path: &Path, position: &Position) {
     let text = json!({ "cluster_id": position.cluster_id, "revision": position.revision }).to_string();
     let target = path.to_owned();
@@ -65,10 +69,10 @@ pub(super) async fn save(path: &Path, position: &Position) {
     }
 }
 
-/// A power loss leaves the old file or the new one. Without either, the hook would be taken for a new one.
+/// Replaces the file atomically. If a power loss removed it, the hook would be treated as new.
 fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     let written = path.with_extension("new");
-    // The folder of positions and the data folder, in which the former may be new.
+    // Sync the data directory too, because the hooks directory may be new.
     let dirs: Vec<&Path> = path.ancestors().skip(1).take(2).collect();
     std::fs::create_dir_all(dirs[0])?;
     let mut file = File::create(&written)?;

@@ -1,4 +1,4 @@
-//! The data folder: made with tight rights, and locked for the life of the process.
+//! Creates the data directory with restrictive permissions and locks it while the server runs.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -11,16 +11,16 @@ use cfgstore_client::trust;
 use crate::start_error::StartError;
 use crate::sys;
 
-/// Only the owner changes the data folder; its group may look, which is what a reader of the mirror needs.
+/// Only the owner may write. The group has read access, which readers of the mirror need.
 const DIR_MODE: u32 = 0o750;
 
-/// The file that a member's data folder has from its first start on.
+/// A file that exists in a member's data directory after its first start.
 const IDENTITY: &str = "identity";
 
-/// Other stores, and what their data folders hold. Whoever starts `cfgstored` with such a folder expects its data to be served.
+/// Subdirectories that identify the data directories of other stores.
 const OTHER_STORES: [(&str, &str); 3] = [("member", "etcd"), ("version-2", "ZooKeeper"), ("serf", "Consul")];
 
-/// The right to use a data folder, until dropped.
+/// An exclusive lock on a data directory, released on drop.
 #[derive(Debug)]
 pub(crate) struct DataDirLock {
     file: File,
@@ -28,12 +28,12 @@ pub(crate) struct DataDirLock {
 
 impl Drop for DataDirLock {
     fn drop(&mut self) {
-        // Closing would leave it locked for as long as a child of this process, forked meanwhile, has the descriptor.
+        // Closing is not enough: a forked child that inherited the descriptor would keep the lock.
         sys::unlock(&self.file);
     }
 }
 
-/// Makes the folder (and those above it) if it is not there, and locks it.
+/// Creates the directory and its parents if needed, and locks it.
 pub(crate) fn open(paths: &HostPaths) -> Result<DataDirLock, StartError> {
     let data_dir = paths.data_dir();
     check_content(data_dir)?;
@@ -41,12 +41,13 @@ pub(crate) fn open(paths: &HostPaths) -> Result<DataDirLock, StartError> {
         .recursive(true)
         .mode(DIR_MODE)
         .create(data_dir)
-        .map_err(|error| StartError::io("create the data folder", data_dir, error))?;
+        .map_err(|error| StartError::io("create the data directory", data_dir, error))?;
     trust::check(data_dir).map_err(StartError::Untrusted)?;
     lock(&paths.lock(), data_dir)
 }
 
-/// Refuses what is no folder, and the data folder of another store: serving an empty store there would look like data loss.
+/// Rejects a path that is not a directory or that contains another store's data. Serving an empty store there
+/// would look like data loss.
 pub(crate) fn check_content(data_dir: &Path) -> Result<(), StartError> {
     if std::fs::metadata(data_dir).is_ok_and(|found| !found.is_dir()) {
         return Err(StartError::NotADirectory(data_dir.to_path_buf()));
@@ -58,8 +59,8 @@ pub(crate) fn check_content(data_dir: &Path) -> Result<(), StartError> {
         return Ok(());
     };
     if data_dir.join(IDENTITY).exists() {
-        // An earlier version has begun a store beside that data.
-        tracing::warn!(data_dir = %data_dir.display(), program, "the data folder also holds another program's data, which is not served");
+        // The directory also contains a member, which must remain usable.
+        tracing::warn!(data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
         return Ok(());
     }
     Err(StartError::OtherStore {
@@ -87,13 +88,13 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
         }
         Err(error) => return Err(StartError::io("lock", path, error)),
     }
-    // The pid is only for the message of whoever comes second.
+    // The pid is used only in the error message of a second process.
     let written = file
         .set_len(0)
         .and_then(|()| file.rewind())
         .and_then(|()| writeln!(file, "{}", std::process::id()));
     match written {
-        // A full disk must not keep a store from serving what it has.
+        // A full disk must not prevent the store from serving its existing data.
         Err(error) if !is_full(&error) => Err(StartError::io("write the lock file", path, error)),
         _ => Ok(DataDirLock { file }),
     }
@@ -119,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_folder_is_made_for_its_owner_and_locked_once() {
+    fn the_directory_is_private_and_locked_exclusively() {
         let temp = tempfile::tempdir().unwrap();
         let paths = HostPaths::new(temp.path().join("a/b"));
         let first = open(&paths).unwrap();
@@ -142,23 +143,23 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_the_way_is_named() {
+    fn a_file_instead_of_the_directory_is_reported() {
         let temp = tempfile::tempdir().unwrap();
         let file = temp.path().join("file");
         std::fs::write(&file, b"").unwrap();
         let error = open(&HostPaths::new(&file)).unwrap_err().to_string();
         assert!(
-            error.contains(&file.display().to_string()) && error.contains("is not a folder"),
+            error.contains(&file.display().to_string()) && error.contains("is not a directory"),
             "{error}"
         );
     }
 
     #[test]
-    fn the_data_folder_of_another_store_is_refused_and_left_alone() {
+    fn the_data_directory_of_another_store_is_refused_and_left_alone() {
         for (content, program, advice) in [
             ("member/snap", "etcd", "member/snap/db"),
-            ("version-2", "ZooKeeper", "another folder"),
-            ("serf", "Consul", "another folder"),
+            ("version-2", "ZooKeeper", "another directory"),
+            ("serf", "Consul", "another directory"),
         ] {
             let temp = tempfile::tempdir().unwrap();
             std::fs::create_dir_all(temp.path().join(content)).unwrap();
@@ -166,7 +167,7 @@ mod tests {
             assert!(error.contains(program) && error.contains(advice), "{error}");
             assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 1);
 
-            // A store that was begun there already goes on.
+            // An existing member in the same directory still starts.
             std::fs::write(temp.path().join(IDENTITY), b"").unwrap();
             open(&HostPaths::new(temp.path())).unwrap();
         }

@@ -1,4 +1,5 @@
-//! The stream of `cfgstore.v1.Agent/Hold`: what client and agent say on it, whoever takes the lock.
+//! The protocol of the `cfgstore.v1.Agent/Hold` stream, which holds a lock as long as its client is
+//! connected.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,15 +14,14 @@ use tonic::{Response, Status, Streaming};
 
 use crate::errors;
 
-/// What the client of a hold is sent.
 pub(crate) type HoldResponses =
     Pin<Box<dyn Stream<Item = Result<pb::HoldResponse, Status>> + Send + 'static>>;
 
-/// How a wait, or a hold, ended.
+/// The reason why a client stopped holding or waiting for a lock.
 pub(crate) enum HoldEnd {
-    /// The client asked for it.
+    /// The client requested the release.
     Released,
-    /// The stream ended, or broke.
+    /// The stream was closed or failed.
     Disconnected,
     TimedOut,
     Lost(String),
@@ -29,19 +29,19 @@ pub(crate) enum HoldEnd {
 }
 
 impl HoldEnd {
-    /// The key that stood for the lock is no more.
+    /// The lock was lost because its key was deleted.
     pub fn deleted() -> HoldEnd {
         HoldEnd::Lost("the lock's key was deleted, or its lease revoked".to_owned())
     }
 }
 
-/// Who takes a lock, keeps it and gives it up again.
+/// Acquires and releases a lock, either at the local member or at remote members.
 pub(crate) trait Holder: Send + 'static {
-    /// Waits for the lock and keeps it, until something ends that.
+    /// Waits for the lock and holds it. Returns the reason why it stopped.
     fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream)
     -> impl Future<Output = HoldEnd> + Send;
 
-    /// Returns when nothing is left of what [`Holder::hold`] took, or fails because that can't be waited for.
+    /// Frees everything that [`Holder::hold`] acquired. Fails if the release could not be confirmed.
     fn release(self) -> impl Future<Output = Result<(), Status>> + Send;
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct HoldStream {
 
 /// Serves a stream in a task of its own.
 pub(crate) fn serve(requests: Streaming<pb::HoldRequest>, holder: impl Holder) -> Response<HoldResponses> {
-    // At most three answers are ever sent; the channel never makes the holder wait.
+    // At most three responses are sent, so the holder never waits for the channel.
     let (responses, stream) = mpsc::channel(4);
     tokio::spawn(HoldStream { requests, responses }.run(holder));
     Response::new(Box::pin(ReceiverStream::new(stream)))
@@ -66,9 +66,9 @@ impl HoldStream {
             Err(end) => end,
         };
         if matches!(end, HoldEnd::Lost(_)) {
-            // Somebody else may have the lock any moment, so this is told before anything else is done.
+            // Another client may get the lock at any moment, so notify this client first.
             self.end(end).await;
-            // Nobody waits for it, and who gives up says himself what goes wrong.
+            // The stream has ended, and the holder logs its own errors.
             let _ = holder.release().await;
             return;
         }
@@ -78,7 +78,7 @@ impl HoldStream {
         }
     }
 
-    /// Tells the client how it ended.
+    /// Sends the final response.
     async fn end(self, end: HoldEnd) {
         let response = match end {
             HoldEnd::Disconnected => return,
@@ -94,11 +94,11 @@ impl HoldStream {
         let response = response.map(|response| pb::HoldResponse {
             response: Some(response),
         });
-        // A client that is gone needs no answer.
+        // The client may have disconnected.
         let _ = self.responses.send(response).await;
     }
 
-    /// Tells the client that it has the lock.
+    /// Notifies the client that it holds the lock.
     pub async fn acquired(&self, acquired: pb::Acquired) {
         self.respond(Ok(HoldResponse::Acquired(acquired))).await;
     }
@@ -118,7 +118,7 @@ impl HoldStream {
         }
     }
 
-    /// Waits until the client releases the lock or goes away.
+    /// Waits until the client releases the lock or disconnects.
     pub async fn released_or_closed(&mut self) -> HoldEnd {
         loop {
             let request = tokio::select! {
@@ -135,7 +135,7 @@ impl HoldStream {
                     let reason = "cfgstore: this stream has its lock already; open another for another lock";
                     return HoldEnd::Failed(Status::failed_precondition(reason));
                 }
-                // From a newer client; what this agent does not know it need not do.
+                // Ignore unknown requests from newer clients.
                 Some(Ok(pb::HoldRequest { request: None })) => {}
                 Some(Err(_)) | None => return HoldEnd::Disconnected,
             }
@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    /// Has a lock that ends like this, and that is given up when the test says so.
+    /// A holder that ends with the given reason and completes its release when the test signals it.
     struct FakeHolder(HoldEnd, oneshot::Receiver<()>);
 
     impl Holder for FakeHolder {
@@ -197,16 +197,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lost_lock_is_told_before_it_is_given_up() {
+    async fn a_lost_lock_is_reported_before_it_is_released() {
         let (mut responses, _release) = hold(HoldEnd::deleted());
         let lost = tokio::time::timeout(std::time::Duration::from_secs(60), responses.next()).await;
-        let lost = lost.expect("it is told").unwrap().unwrap();
+        let lost = lost.expect("the client is notified").unwrap().unwrap();
         assert!(matches!(lost.response, Some(HoldResponse::Lost(_))));
         assert!(responses.next().await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lock_is_released_when_it_is_given_up() {
+    async fn a_release_is_confirmed_only_after_it_completed() {
         let (mut responses, release) = hold(HoldEnd::Released);
         let early = tokio::time::timeout(std::time::Duration::from_secs(60), responses.next()).await;
         assert!(early.is_err(), "{early:?}");
@@ -216,6 +216,9 @@ mod tests {
 
         let (mut responses, release) = hold(HoldEnd::Released);
         drop(release);
-        assert!(responses.next().await.unwrap().is_err(), "it may be taken still");
+        assert!(
+            responses.next().await.unwrap().is_err(),
+            "the lock may still be held"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The mirror's last copy on a real disk, with which a host starts when no member answers.
+//! Saves the mirror to disk, so that an agent can serve data after a reboot while no member is reachable.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,32 +7,33 @@ use std::time::{Duration, Instant};
 
 use cfgstore_mirror::{PublishError, Snapshot};
 
-/// A disk that is fast enough has a copy that is at most this much older than the mirror.
+/// Minimum interval between saves.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
-/// A save begins after this many times as long as the last one took: others need the disk too.
+/// The interval is at least this multiple of the duration of the last save, to leave disk bandwidth for other
+/// programs.
 const PAUSE_FACTOR: u32 = 20;
-/// The longest pause after saves that failed.
+/// Maximum backoff after failed saves.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-/// Saves the copy, each time on a thread of its own: a disk takes its time for an fsync, and publishing must not wait for it.
+/// Runs each save on a separate thread, so that publishing never waits for an fsync.
 pub(crate) struct LastCopy {
     path: PathBuf,
-    /// What is saved; `None`: nothing by this process.
+    /// The version that this process saved last.
     saved: Option<Version>,
     begun_at: Instant,
-    /// From the begin of one save to that of the next.
+    /// Time from the start of one save to the start of the next.
     pause: Duration,
     running: Option<JoinHandle<Attempt>>,
 }
 
-/// A store, and its revision.
+/// A cluster id and a revision.
 type Version = (u64, i64);
 
 fn version(snapshot: &Snapshot) -> Version {
     (snapshot.cluster_id(), snapshot.revision())
 }
 
-/// What became of a save.
+/// The result of a save.
 struct Attempt {
     result: Result<Version, PublishError>,
     took: Duration,
@@ -64,13 +65,14 @@ impl LastCopy {
         &self.path
     }
 
-    /// What of `published` is not saved yet. What no member has confirmed came from a file: from the last copy, or from a seed that must
-    /// not become one.
+    /// Returns `published` if it needs saving. Data that no member has confirmed is skipped: it is either the
+    /// last copy itself, or a seed, which must not become the last copy.
     fn unsaved<'a>(&self, published: Option<&'a Arc<Snapshot>>) -> Option<&'a Arc<Snapshot>> {
         published.filter(|snapshot| !snapshot.is_restored() && Some(version(snapshot)) != self.saved)
     }
 
-    /// Begins to save what is published, unless it is saved already, is being saved, or was a moment ago.
+    /// Starts saving `published`, unless it is already saved, a save is running or the interval has not
+    /// elapsed.
     pub fn save_if_due(&mut self, published: Option<&Arc<Snapshot>>) {
         if self.running.as_ref().is_some_and(|thread| !thread.is_finished()) {
             return;
@@ -90,12 +92,12 @@ impl LastCopy {
         match thread {
             Ok(thread) => self.running = Some(thread),
             Err(error) => {
-                tracing::warn!(%error, "no thread to save the mirror's last copy; it is tried again")
+                tracing::warn!(%error, "no thread to save the mirror's last copy; it will be retried")
             }
         }
     }
 
-    /// Saves what is published, if it is not saved already. Waits for the disk: for the end of the process.
+    /// Saves `published` if needed and waits for the disk. Called at shutdown.
     pub fn finish(mut self, published: Option<&Arc<Snapshot>>) {
         self.collect();
         if let Some(snapshot) = self.unsaved(published) {
@@ -104,7 +106,7 @@ impl LastCopy {
     }
 
     fn collect(&mut self) {
-        // A panic on the thread has been reported there.
+        // If the thread panicked, the panic hook has already reported it.
         if let Some(Ok(attempt)) = self.running.take().map(JoinHandle::join) {
             self.record(attempt);
         }
@@ -118,7 +120,7 @@ impl LastCopy {
             }
             Err(error) => {
                 self.pause = (self.pause * 2).min(MAX_BACKOFF.max(self.pause));
-                tracing::warn!(%error, "the mirror's last copy could not be saved; it is tried again");
+                tracing::warn!(%error, "the mirror's last copy could not be saved; it will be retried");
             }
         }
     }
@@ -129,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_is_slow_or_full_is_left_alone_for_longer() {
+    fn a_slow_or_full_disk_increases_the_interval() {
         let mut copy = LastCopy::new("copy".into());
         let mut pause_after = |result, took| {
             copy.record(Attempt { result, took });

@@ -15,7 +15,8 @@ use super::mirror_writer::{self, MirrorWriter};
 use crate::config::{Config, MirrorUse};
 use crate::start_error::StartError;
 
-/// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on demand.
+/// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
+/// demand.
 pub(crate) async fn start(member: Member, config: &Config) -> Result<MirrorThread, StartError> {
     let paths = config.paths();
     // A mirror left by an earlier process has readers, which may be unable to request it again.
@@ -95,7 +96,7 @@ impl MemberSource {
         source
     }
 
-    /// Brings the mirror up to the member's present state.
+    /// Publishes the member's current state.
     fn publish(&mut self, writer: &mut MirrorWriter, full: bool) {
         if self.catching_up.is_some() && is_newer(writer, &self.member) {
             return;
@@ -111,14 +112,17 @@ impl MemberSource {
     }
 }
 
-/// A member that was killed does not know that the last entries of its log are committed until a leader says so. What it has published of
-/// them was read by others, and must not disappear meanwhile.
+/// Returns a future that completes when the member has caught up, if the existing mirror is ahead of it.
+///
+/// After a crash, a member learns only from a leader that the last entries of its log are committed. Readers
+/// have already seen those entries in the mirror, so they must not disappear in the meantime.
 fn catching_up(member: &Member, writer: &MirrorWriter) -> Option<BoxFuture<'static, ()>> {
-    // The only member has applied all there is: its data folder was put back from a copy.
+    // A single member has applied its whole log. If it is behind the mirror, its data directory was restored
+    // from a copy.
     if !is_newer(writer, member) || member.members().len() == 1 {
         return None;
     }
-    // Writes of this host wait for the mirror from now on.
+    // A nonzero generation makes local writes wait for the mirror.
     let generation = writer.current()?.generation();
     writer
         .progress()
@@ -127,15 +131,16 @@ fn catching_up(member: &Member, writer: &MirrorWriter) -> Option<BoxFuture<'stat
     Some(async move { member.ready().await }.boxed())
 }
 
-/// Whether what is published is of the member's store, and newer than its state.
+/// Returns whether the mirror belongs to the member's store and is ahead of its state.
 fn is_newer(writer: &MirrorWriter, member: &Member) -> bool {
     writer.current().is_some_and(|published| {
         published.cluster_id() == member.cluster_id() && published.revision() > member.state().revision()
     })
 }
 
-/// Publishes what changed after the revision that is `published`, or, without one, everything; and everything as well if what is
-/// published is of another store: a member without data may be sent that of a restored cluster, whose revisions are others.
+/// Publishes the changes after revision `published`, or a full copy if that is `None`. Also publishes a full
+/// copy if the mirror belongs to another store, which happens when an empty member receives the data of a
+/// restored cluster.
 fn publish(
     publisher: &mut Publisher,
     cluster_id: u64,
@@ -171,7 +176,7 @@ fn publish_full(
         range_end: every,
         ..Default::default()
     };
-    // This range is always readable: it asks for the present revision.
+    // Reading the current revision cannot fail.
     let records = state
         .range(&range)
         .map(|outcome| outcome.records)
@@ -187,7 +192,7 @@ fn publish_full(
     )
 }
 
-/// What changed after `revision`, oldest first; `None` if that is compacted.
+/// Returns the changes after `revision`, oldest first, or `None` if they were compacted.
 fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
     let changes = state.changes(revision + 1).ok()?;
     Some(changes.filter(is_public).collect())
@@ -238,7 +243,8 @@ mod tests {
         store
     }
 
-    /// The first try to publish the other store may have failed, for lack of space, say.
+    /// This case arises if the first attempt to publish the other store failed, for example for lack of
+    /// space.
     #[test]
     fn changes_are_never_put_on_the_copy_of_another_store() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,7 +1,7 @@
 //! The thread that keeps the host's mirror up to date, in a member as well as in an agent.
 //!
-//! The thread opens the mirror, writes its heartbeat and closes it at shutdown. A [`Source`] supplies the data.
-//! The thread has its own runtime, so publishing and serving clients do not delay each other.
+//! The thread opens the mirror, writes its heartbeat and closes it at shutdown. A [`Source`] supplies the
+//! data. The thread has its own runtime, so publishing and serving clients do not delay each other.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The writing end of the host's mirror: the publisher, opened anew when its folder is lost, and what others may know of it.
+//! Writes the host's mirror: wraps the publisher with backoff, recovery from a removed directory, and
+//! progress reports.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,43 +11,43 @@ use cfgstore_mirror::{Place, PublishError, Published, Publisher, PublisherOption
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::sync::watch;
 
-/// Pauses between tries to publish what could not be published.
+/// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// Where a mirror folder is made when the host has no tmpfs to write to: slower to publish, and as good to
-/// read.
+/// The usual location of mirrors. Without it, the data directory is used, which is slower to publish but as
+/// fast to read.
 const TMPFS: &str = "/dev/shm";
 
-/// How far the mirror is.
+/// The state of the mirror as other threads see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MirrorProgress {
-    /// Generation last published; 0: none yet.
+    /// The last published generation, or 0 before the first.
     pub generation: u64,
-    /// Revision it holds; 0: none yet.
+    /// The last published revision, or 0 before the first.
     pub revision: i64,
-    /// Names the store that the revision is of, as headers do.
+    /// The cluster to which the revision belongs.
     pub cluster_id: u64,
     /// How long the last generation took to publish.
     pub last_publish: Duration,
-    /// It does not follow: it could not be published, or an agent's members are away.
+    /// The mirror is not being updated, because publishing fails or an agent cannot reach its members.
     pub failing: bool,
-    /// The last try to publish failed for a reason that a full copy, which follows soon, does not mend: lack of space, say.
+    /// The last publish failed for a reason that the next full copy will not fix, such as lack of space.
     pub publish_failed: bool,
 }
 
 impl MirrorProgress {
-    /// What readers should know of it.
+    /// Returns an explanation for readers if the mirror is not being updated.
     pub fn last_error(&self) -> Option<String> {
         self.failing.then(|| {
-            "the mirror could not be published, and readers keep the last copy; it is tried again, and the agent's log says why"
+            "the mirror could not be published, and readers keep the last copy; it will be retried, and the agent's log says why"
                 .to_owned()
         })
     }
 }
 
-/// Waits until the mirror holds the revision of `written`, the answer to a write: what a process of this host was told is written, every process of this host
-/// then reads. Not for ever, and not at all while the mirror can't be published, or nobody has asked for it.
+/// Waits until the mirror shows the revision in `written`, the response header of a write. Waits at most a
+/// second, and not at all if the mirror is failing or has not been opened.
 pub(crate) async fn wait_until_mirrored(
     progress: &watch::Receiver<MirrorProgress>,
     written: &ResponseHeader,
@@ -57,11 +58,11 @@ pub(crate) async fn wait_until_mirrored(
         let holds = progress.cluster_id == written.cluster_id && progress.revision >= written.revision;
         holds || progress.failing || progress.generation == 0
     });
-    // Late is no failure of the write.
+    // The write has succeeded even if the mirror is late.
     let _ = tokio::time::timeout(WAIT_MAX, mirrored).await;
 }
 
-/// Where the mirror of a host lives: in `mirror_dir`, or else in a folder of its own in shared memory.
+/// Returns the options for a mirror in `mirror_dir`, or else in a private directory in shared memory.
 pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) -> PublisherOptions {
     if let Some(dir) = mirror_dir {
         return PublisherOptions::folder(dir);
@@ -70,7 +71,7 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     if !Path::new(TMPFS).is_dir() {
         tracing::warn!(
             tmpfs = TMPFS,
-            "this host has no tmpfs there, the mirror is kept in the data folder"
+            "the tmpfs is missing, so the mirror is kept in the data directory"
         );
         options.place = Place::Linked {
             link: paths.mirror_link(),
@@ -80,35 +81,35 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     options
 }
 
-/// Whether a key is configuration, and not cfgstore's own (a lock, for one).
+/// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not.
 pub(crate) fn is_public(key: &[u8]) -> bool {
     !key.starts_with(RESERVED_PREFIX)
 }
 
-/// See the module. Used by one thread.
+/// The write side of the mirror. Only the mirror thread uses it.
 pub(crate) struct MirrorWriter {
     options: PublisherOptions,
-    /// `None` after the folder was lost, until another could be opened.
+    /// `None` while there is no usable directory.
     publisher: Option<Publisher>,
     progress: watch::Sender<MirrorProgress>,
     directory: watch::Sender<Option<PathBuf>>,
-    /// Why the last try to publish failed, if it did.
+    /// Set if the last publish failed.
     failure: Option<Failure>,
 }
 
-/// Why nothing can be published at present, and when to try again.
+/// The last publish error and its retry schedule.
 struct Failure {
     error: PublishError,
-    /// It grows with every try, as each costs as much as a publish that succeeds.
+    /// Doubles with every attempt, because a failed publish costs as much as a successful one.
     pause: Duration,
     next_try: Instant,
-    /// The folder whose file system lacks room, and for how many bytes: the next try comes as soon as there is.
+    /// The directory that lacks space and the bytes needed. The backoff ends as soon as they are available.
     missing_space: Option<(PathBuf, u64)>,
 }
 
 impl MirrorWriter {
-    /// Opens the mirror, with what the last process published in it. A host whose shared memory is full has no mirror yet, and
-    /// gets one when there is room. `folder` is told where the mirror is.
+    /// Opens the mirror, keeping the data of the previous process, and sends its path to `directory`. If
+    /// shared memory is full, a later publish creates the mirror.
     pub fn open(
         options: PublisherOptions,
         progress: watch::Sender<MirrorProgress>,
@@ -138,28 +139,27 @@ impl MirrorWriter {
         Ok(publisher)
     }
 
-    /// What is published.
+    /// Returns the published generation.
     pub fn current(&self) -> Option<&Arc<Snapshot>> {
         self.publisher.as_ref().and_then(Publisher::current)
     }
 
-    /// What others may know.
     pub fn progress(&self) -> &watch::Sender<MirrorProgress> {
         &self.progress
     }
 
-    /// Whether the last try to publish failed.
+    /// Returns whether the last publish failed.
     pub fn is_failing(&self) -> bool {
         self.failure.is_some()
     }
 
-    /// Why the last try to publish failed, if it did, and what to do about it.
+    /// Describes the error of the last publish, if it failed.
     pub fn last_error(&self) -> Option<String> {
         let failure = self.failure.as_ref()?;
         Some(format!("the mirror cannot be published: {}", failure.error))
     }
 
-    /// Whether it is time to try again after a failure; true also when there was none. It costs next to nothing.
+    /// Returns `false` during the backoff after a failure. This check is cheap.
     pub fn may_try(&self) -> bool {
         self.failure.as_ref().is_none_or(|failure| {
             let has_room = |(directory, bytes): &(PathBuf, u64)| cfgstore_mirror::has_room(directory, *bytes);
@@ -167,7 +167,7 @@ impl MirrorWriter {
         })
     }
 
-    /// Whether the last try failed because there is nothing that changes could be put on: a full copy is needed, and mends it.
+    /// Returns whether the last publish failed for lack of a base generation, which a full copy fixes.
     pub fn needs_full_copy(&self) -> bool {
         let error = self.failure.as_ref().map(|failure| &failure.error);
         matches!(
@@ -181,9 +181,11 @@ impl MirrorWriter {
         )
     }
 
-    /// Has `write` publish `revision`, and returns whether it is published. `write` is told whether the publisher is a new one,
-    /// to which only a full copy can be given, and answers `None` if there is nothing to do. After a failure, call it again when
-    /// [`Outlet::may_try`] says so.
+    /// Calls `write` to publish `revision`, and returns whether it succeeded.
+    ///
+    /// The second argument of `write` is true for a newly opened publisher, which needs a full copy. `write`
+    /// returns `None` if there is nothing to publish. After a failure, retry once [`MirrorWriter::may_try`]
+    /// allows it.
     pub fn publish(
         &mut self,
         revision: i64,
@@ -238,14 +240,14 @@ impl MirrorWriter {
 
     fn note_failure(&mut self, error: PublishError) {
         let before = self.failure.take();
-        // Logged once and not at every try, by its kind: the sizes in its text change with every try.
+        // Log each kind of error once. The messages cannot be compared, because they contain changing sizes.
         let kind = |error: &PublishError| std::mem::discriminant(error);
         if before.as_ref().map(|failure| kind(&failure.error)) != Some(kind(&error)) {
-            tracing::error!(%error, "the mirror could not be published; readers keep the last generation, and it is tried again");
+            tracing::error!(%error, "the mirror could not be published; readers keep the last generation, and it will be retried");
         }
         let pause = before.map_or(MIN_BACKOFF, |failure| (failure.pause * 2).min(MAX_BACKOFF));
         let missing_space = match &error {
-            // Where there is room, the system counts something else.
+            // If the file system reports enough space, another limit was hit and only the backoff applies.
             PublishError::NoSpace { path, needed_bytes }
                 if !cfgstore_mirror::has_room(path, *needed_bytes) =>
             {
@@ -272,9 +274,11 @@ impl MirrorWriter {
         }
     }
 
-    /// What is due every second: tells readers that the publisher lives, and that what is published is current, if it is known to be;
-    /// while publishing fails, it is not. Also looks after the folder. False: that was removed, and everything must be published again;
-    /// it stays so until that was tried.
+    /// Signals to readers that the publisher is alive. Also marks the data as current if `is_current` is true
+    /// and publishing works.
+    ///
+    /// Returns `false` if the directory was removed, and keeps doing so until the caller has tried to publish
+    /// a full copy.
     pub fn heartbeat(&mut self, is_current: bool) -> bool {
         let is_failing = self.is_failing();
         let Some(publisher) = &mut self.publisher else {
@@ -283,18 +287,18 @@ impl MirrorWriter {
         match publisher.heartbeat(cfgstore_mirror::boot_ms(), is_current && !is_failing) {
             Ok(()) => true,
             Err(PublishError::Removed { path }) => {
-                tracing::error!(path = %path.display(), "the mirror's folder was removed, another is made");
+                tracing::error!(path = %path.display(), "the mirror directory was removed; creating a new one");
                 self.abandon_dir();
                 false
             }
             Err(error) => {
-                tracing::debug!(%error, "the mirror's heartbeat had a fault");
+                tracing::debug!(%error, "the mirror heartbeat failed");
                 true
             }
         }
     }
 
-    /// Ends in order: readers keep what is published, the next process goes on in the same folder.
+    /// Closes the mirror. Readers keep the published data, and the next process reuses the directory.
     pub fn close(self) {
         if let Some(publisher) = self.publisher {
             publisher.close();
@@ -331,13 +335,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_folder_is_told_of_until_another_is_made() {
+    fn a_removed_directory_is_reported_until_it_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("mirror");
         let mut writer = writer(PublisherOptions::folder(&directory));
         assert!(publish(&mut writer, b"") && writer.heartbeat(true));
         std::fs::remove_dir_all(&directory).unwrap();
-        // Whoever is busy with something else may leave the first answers aside.
+        // A busy caller may ignore the first reports.
         for is_current in [false, true, false] {
             assert!(!writer.heartbeat(is_current));
         }
@@ -346,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_next_full_copy_mends_is_no_reason_to_give_up_waiting() {
+    fn an_error_that_a_full_copy_fixes_is_not_a_publish_failure() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("mirror");
         let mut options = PublisherOptions::folder(&directory);
@@ -367,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_are_not_told_that_an_old_copy_is_current() {
+    fn an_outdated_copy_is_not_marked_as_current() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("mirror");
         let mut options = PublisherOptions::folder(&directory);

@@ -1,4 +1,4 @@
-//! Who may ask over HTTP: the host name a request was sent to, and the origin of the page that sent it.
+//! Checks the host name and the origin of HTTP requests.
 
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -6,9 +6,9 @@ use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusC
 
 use super::response;
 
-/// In a list of hosts or origins: every one.
+/// The wildcard in a list of hosts or origins.
 const ANY: &str = "*";
-/// What pages of an allowed origin may use.
+/// The headers and methods that an allowed origin may use.
 const CORS: [(HeaderName, &str); 2] = [
     (
         header::ACCESS_CONTROL_ALLOW_HEADERS,
@@ -20,7 +20,8 @@ const CORS: [(HeaderName, &str); 2] = [
     ),
 ];
 
-/// The refusal of a request that was sent to a host name not on the list: a page elsewhere has let its own name point here.
+/// Returns an error response if the request's host name is not in `hosts`. This prevents DNS rebinding
+/// attacks.
 pub(super) fn refuse_host(head: &request::Parts, hosts: &[String]) -> Option<Response<Body>> {
     if hosts.is_empty() || hosts.iter().any(|host| host == ANY) {
         return None;
@@ -36,20 +37,20 @@ pub(super) fn refuse_host(head: &request::Parts, hosts: &[String]) -> Option<Res
         return None;
     }
     let refusal = format!(
-        "the host name {name:?} is not one that requests may be sent to: add it to --host-whitelist, or use one that is on it\n"
+        "the host name {name:?} is not allowed: add it to --host-whitelist, or use one that is on it\n"
     );
     Some(response::text(StatusCode::MISDIRECTED_REQUEST, refusal))
 }
 
 fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
-        // Not the inside of an IPv6 address.
+        // The colon could also be part of an IPv6 address.
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     }
 }
 
-/// Lets pages of an allowed origin read the answer.
+/// Adds the CORS headers if the origin is allowed.
 pub(super) fn allow_origin(head: &request::Parts, origins: &[String], response: &mut HeaderMap) {
     let origin = if origins.iter().any(|origin| origin == ANY) {
         HeaderValue::from_static(ANY)
@@ -71,7 +72,7 @@ pub(super) fn allow_origin(head: &request::Parts, origins: &[String], response: 
     }
 }
 
-/// `/v3beta/` is what `/v3/` was called once.
+/// Rewrites the legacy prefix `/v3beta/` to `/v3/`.
 pub(super) fn rename_old_path(head: &mut request::Parts) {
     let Some(rest) = head.uri.path_and_query().map(PathAndQuery::as_str) else {
         return;
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_name_of_the_gateway_still_leads_there() {
+    fn the_legacy_prefix_is_rewritten() {
         let mut head = head("h", None);
         rename_old_path(&mut head);
         assert_eq!(head.uri, "/v3/kv/range?a=b");

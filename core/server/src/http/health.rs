@@ -1,4 +1,4 @@
-//! `/health`, `/livez` and `/readyz`, in etcd's words.
+//! The endpoints `/health`, `/livez` and `/readyz`, compatible with etcd.
 
 use std::collections::HashSet;
 
@@ -9,10 +9,10 @@ use tonic::codegen::http::{Response, StatusCode};
 use super::response::{text, with_type};
 use crate::context::Context;
 
-/// What etcd calls the alarm of members that differ.
+/// The name of etcd's alarm for diverged members.
 const CORRUPT: &str = "CORRUPT";
 
-/// One thing that `/livez` or `/readyz` looks at.
+/// A check that `/livez` or `/readyz` performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Check {
     DataCorruption,
@@ -29,12 +29,12 @@ const READYZ: &[Check] = &[
     Check::NonLearner,
 ];
 
-/// What is asked.
+/// The requested endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Probe {
     /// `/health`.
     Health,
-    /// `/livez` or `/readyz`, and which of its checks.
+    /// `/livez` or `/readyz`, with the selected checks.
     Checks(Kind, &'static [Check]),
 }
 
@@ -75,7 +75,7 @@ impl Check {
             Check::NonLearner if ctx.member.status().is_learner => {
                 Err("not supported for learner".to_owned())
             }
-            // A member that answers at all has a state to read.
+            // A running member can always read its local state.
             Check::SerializableRead | Check::DataCorruption | Check::NonLearner => Ok(()),
         }
     }
@@ -101,7 +101,7 @@ impl Kind {
 }
 
 impl Probe {
-    /// What is asked at `path`; `None` if there is nothing.
+    /// Returns the probe for `path`, if there is one.
     pub fn of(path: &str) -> Option<Probe> {
         if path == "/health" {
             return Some(Probe::Health);
@@ -121,7 +121,7 @@ impl Probe {
         }
     }
 
-    /// Looks, and answers as `query` wishes.
+    /// Runs the probe with the options in `query`.
     pub async fn respond(self, ctx: &Context, query: &str) -> Response<Body> {
         let excluded: HashSet<&str> = values(query, "exclude").filter(|name| !name.is_empty()).collect();
         match self {
@@ -154,7 +154,7 @@ async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> 
             with_type(StatusCode::OK, "text/plain; charset=utf-8", body)
         }
         Some(reason) => {
-            tracing::warn!(%reason, "/health answers false");
+            tracing::warn!(%reason, "/health reports a failure");
             let body = serde_json::json!({"health": "false", "reason": reason});
             text(StatusCode::SERVICE_UNAVAILABLE, format!("{body}\n"))
         }
@@ -191,7 +191,7 @@ async fn run_checks(
     text(StatusCode::OK, lines + "ok\n")
 }
 
-/// The names of the alarms that are raised, and that of the disk, which is this member's own.
+/// Returns the names of the active alarms, plus NOSPACE if this member's disk is full.
 fn alarms(ctx: &Context) -> Vec<&'static str> {
     let raised = ctx.member.state();
     let mut alarms: Vec<_> = raised.alarms().iter().map(|alarm| name(alarm.kind)).collect();
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_may_say_a_thing_several_times() {
+    fn a_query_parameter_can_be_repeated() {
         let found: Vec<_> = values("exclude=a&verbose&exclude=b", "exclude").collect();
         assert_eq!(found, ["a", "b"]);
         assert_eq!(values("verbose", "verbose").next(), Some(""));

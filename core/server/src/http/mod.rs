@@ -1,5 +1,7 @@
-//! What is served over plain HTTP, on the port that also serves gRPC: health, version, metrics, and etcd's JSON gateway.
-//! Paths, answers and status codes are those of etcd.
+//! The plain HTTP endpoints: [`health`] checks, version and metrics ([`vars`]), and the JSON [`gateway`].
+//!
+//! They share the port with gRPC, and every request first passes the checks in [`access`]. Paths, responses
+//! and status codes match etcd.
 
 mod access;
 mod gateway;
@@ -28,50 +30,52 @@ use response::{json, not_get, text};
 
 const METRICS: &str = "/metrics";
 
-/// Whether `path` asks how this process is. That is answered even if clients have taken every connection.
+/// Returns whether `path` is for metrics or health checks, which are served even when all client slots are in
+/// use.
 pub(crate) fn is_monitoring(path: &str) -> bool {
     path == METRICS || health::Probe::of(path).is_some()
 }
 
-/// The refusal of anything else then.
+/// Returns the response for a request that got no client slot.
 pub(crate) fn too_many_connections() -> Response<Body> {
-    let refusal = "as many clients are connected as are allowed, and others wait already: close connections that are not needed, or \
+    let refusal = "the connection limit is reached and other clients are already waiting: close connections that are not needed, or \
          raise the limit on open files (ulimit -Hn, or LimitNOFILE= of the unit)\n";
     let mut response = text(StatusCode::SERVICE_UNAVAILABLE, refusal);
     close_after(&mut response);
     response
 }
 
-/// Ends the connection when this is answered, so that its place is another one's.
+/// Closes the connection after this response, which frees its slot.
 pub(crate) fn close_after(response: &mut Response<Body>) {
     response
         .headers_mut()
         .insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
-/// Answers requests over HTTP, as a tower service too: HTTP/2 brings them to gRPC's router first.
+/// Handles HTTP requests. It is also a tower service, because over HTTP/2 it is the fallback of the gRPC
+/// router.
 #[derive(Clone)]
 pub(crate) struct HttpService(Arc<Inner>);
 
 struct Inner {
     ctx: Arc<Context>,
-    /// `None` where only the state of the process is served.
+    /// `None` on addresses that serve only monitoring.
     gateway: Option<Gateway>,
 }
 
 impl HttpService {
-    /// All of it; calls of the gateway go to `grpc`.
+    /// Creates a service with all endpoints. The gateway calls `grpc`.
     pub fn new(ctx: Arc<Context>, request_budget: MemoryBudget, grpc: GrpcStack) -> HttpService {
         let gateway = Some(Gateway::new(grpc, request_budget, &ctx));
         HttpService(Arc::new(Inner { ctx, gateway }))
     }
 
-    /// Health and metrics only, as `--listen-metrics-urls` serves them.
+    /// Creates a service with only health checks and metrics, for `--listen-metrics-urls`.
     pub fn for_monitoring(ctx: Arc<Context>) -> HttpService {
         HttpService(Arc::new(Inner { ctx, gateway: None }))
     }
 
-    /// Answers one request. Never fails: what goes wrong is in the answer.
+    /// Handles one request. Errors are returned as HTTP responses.
     pub async fn respond<B>(&self, request: Request<B>) -> Response<Body>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
@@ -134,7 +138,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        // A call of a service that is not there; it goes no further than gRPC's own words.
+        // A call of an unknown gRPC service needs a gRPC status, not an HTTP error.
         if is_grpc(&request) {
             let unimplemented = tonic::Status::unimplemented("").into_http();
             return std::future::ready(Ok(unimplemented)).boxed();

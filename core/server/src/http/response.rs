@@ -1,4 +1,4 @@
-//! Answers in the shapes that Go's net/http gives them, which etcd's clients have seen.
+//! Builds responses in the format of Go's net/http, which etcd clients expect.
 
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderValue, Response, StatusCode, header};
@@ -11,7 +11,6 @@ pub(super) fn empty(status: StatusCode) -> Response<Body> {
     response
 }
 
-/// An answer of this content type.
 pub(super) fn with_type(status: StatusCode, kind: &'static str, body: impl Into<String>) -> Response<Body> {
     let mut response = Response::new(Body::new(body.into()));
     *response.status_mut() = status;
@@ -25,7 +24,7 @@ pub(super) fn json(status: StatusCode, body: impl Into<String>) -> Response<Body
     with_type(status, "application/json", body)
 }
 
-/// Plain text that no browser takes for anything else.
+/// Returns a plain text response with content sniffing disabled.
 pub(super) fn text(status: StatusCode, body: impl Into<String>) -> Response<Body> {
     let mut response = with_type(status, "text/plain; charset=utf-8", body);
     response
@@ -34,7 +33,7 @@ pub(super) fn text(status: StatusCode, body: impl Into<String>) -> Response<Body
     response
 }
 
-/// The refusal of any method but GET.
+/// Returns the error response of an endpoint that accepts only GET.
 pub(super) fn not_get() -> Response<Body> {
     let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     response

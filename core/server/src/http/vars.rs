@@ -1,4 +1,4 @@
-//! What the process says about itself: version, variables, metrics.
+//! The endpoints `/version`, `/debug/vars` and `/metrics`.
 
 use serde_json::json;
 use tonic::body::Body;
@@ -34,7 +34,7 @@ pub(super) fn debug(ctx: &Context) -> String {
     .to_string()
 }
 
-/// The answer to `/metrics`.
+/// The response to `/metrics`.
 pub(super) fn metrics(ctx: &Context) -> Response<Body> {
     let page = crate::metrics::page(ctx);
     response::with_type(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", page)

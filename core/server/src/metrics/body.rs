@@ -1,4 +1,4 @@
-//! The bodies of streams, whose messages are counted as they pass.
+//! Body wrappers that count the messages of streaming calls.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use super::calls::{Calls, Running, code_in};
 use crate::net::framing::Messages;
 
-/// The body of a request with many messages.
+/// The body of a streaming request.
 #[derive(Debug)]
 pub(super) struct Received {
     body: Body,
@@ -60,7 +60,7 @@ impl HttpBody for Received {
     }
 }
 
-/// The body of an answer with many messages. The call ends with it.
+/// The body of a streaming response. The call is counted as finished when the body ends.
 #[derive(Debug)]
 pub(super) struct Sent {
     body: Body,

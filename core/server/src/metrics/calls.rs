@@ -1,5 +1,6 @@
-//! Counts calls, by method and outcome. On a call's way there is a look at a sorted table, two readings of the clock and
-//! a few counters: no memory is taken, unless it is a stream.
+//! Counts calls by method and status code.
+//!
+//! Each call costs a binary search, two clock readings and a few atomic increments. Only streams allocate.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,15 +18,15 @@ use tower::{Layer, Service};
 use super::body::{Received, Sent};
 use crate::rpc;
 
-/// Upper bounds of the buckets of how long calls take, in seconds: Prometheus' usual ones, and shorter ones.
+/// Upper bounds of the latency buckets, in seconds: Prometheus' defaults plus shorter ones.
 const BOUNDS_SECS: [f64; 15] = [
     0.0001, 0.0003, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
-/// The same in milliseconds.
+/// [`BOUNDS_SECS`] in milliseconds.
 pub(super) const BOUNDS_MILLIS: [f64; BOUNDS_SECS.len()] = [
     0.1, 0.3, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1_000.0, 2_500.0, 5_000.0, 10_000.0,
 ];
-/// What gRPC's codes are called, in their order.
+/// The names of the gRPC status codes, indexed by code.
 pub(super) const CODE_NAMES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -46,17 +47,17 @@ pub(super) const CODE_NAMES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// The counters of every method that the `.proto` files have.
+/// The counters of every method that clients can call.
 #[derive(Debug)]
 pub(crate) struct Calls {
-    /// In the order of their paths.
+    /// Sorted by path.
     methods: Vec<Counts>,
 }
 
 /// The counters of one method.
 #[derive(Debug)]
 pub(crate) struct Counts {
-    /// `/service/method`, as it is asked for.
+    /// The gRPC path, `/service/method`.
     path: String,
     service_end: usize,
     client_streams: bool,
@@ -65,7 +66,7 @@ pub(crate) struct Counts {
     handled: [AtomicU64; CODE_NAMES.len()],
     pub(super) received: AtomicU64,
     pub(super) sent: AtomicU64,
-    /// How long calls took that succeeded, and those that failed. Streams are in neither.
+    /// Latencies of successful and of failed calls. Streams are not included.
     succeeded: Durations,
     failed: Durations,
 }
@@ -101,7 +102,7 @@ impl Calls {
         &self.methods
     }
 
-    /// The counters of a method that the `.proto` files have.
+    /// Returns the counters of the method with the given path.
     pub fn of(&self, path: &str) -> Option<&Counts> {
         self.find(path).map(|at| &self.methods[at])
     }
@@ -122,7 +123,7 @@ impl Counts {
         &self.path[self.service_end + 1..]
     }
 
-    /// The kind, in the words of go-grpc-prometheus.
+    /// Returns the `grpc_type` label of go-grpc-prometheus.
     pub fn kind(&self) -> &'static str {
         match (self.client_streams, self.server_streams) {
             (false, false) => "unary",
@@ -144,7 +145,7 @@ impl Counts {
         self.handled[code as usize].load(Relaxed)
     }
 
-    /// Calls that are under way.
+    /// Returns the number of calls in progress.
     pub fn open(&self) -> u64 {
         let handled: u64 = self.handled.iter().map(|count| count.load(Relaxed)).sum();
         self.started().saturating_sub(handled)
@@ -192,7 +193,7 @@ impl Running {
         &self.calls.methods[self.at]
     }
 
-    /// Counts it as ended with `code`.
+    /// Records that the call ended with `code`.
     pub fn end(mut self, code: Code) {
         self.outcome = code;
     }
@@ -212,13 +213,13 @@ impl Drop for Running {
     }
 }
 
-/// The code among headers or trailers; `None` if there is none yet.
+/// Returns the status code in headers or trailers, if present.
 pub(super) fn code_in(headers: &HeaderMap) -> Option<Code> {
     let code = headers.get(Status::GRPC_STATUS)?;
     Some(Code::from_bytes(code.as_bytes()))
 }
 
-/// Counts the calls that pass.
+/// A layer that counts calls.
 #[derive(Clone, Debug)]
 pub(crate) struct CallMetricsLayer(pub Arc<Calls>);
 
@@ -280,7 +281,7 @@ where
     }
 }
 
-/// A call under way.
+/// The future of a counted call.
 #[derive(Debug)]
 pub(crate) struct Counted<F> {
     inner: F,
@@ -303,7 +304,7 @@ where
                 running.end(Code::Internal);
                 Err(error)
             }
-            // A refusal comes without a message, so its code is among the headers.
+            // An error response has no message, so its code is in the headers.
             Ok(response) => match code_in(response.headers()) {
                 Some(code) => {
                     running.end(code);

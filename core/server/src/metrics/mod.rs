@@ -1,4 +1,7 @@
-//! Counters of this process, and the page on which Prometheus finds them under etcd's names.
+//! Prometheus metrics, compatible with etcd's dashboards and alerts.
+//!
+//! [`Metrics`] holds the counters that the server updates while it runs. At each scrape, [`collect`] combines
+//! them with the statistics of the member, the store and the process.
 
 mod body;
 mod calls;
@@ -19,13 +22,13 @@ use tokio::sync::watch;
 use crate::host::mirror_writer::MirrorProgress;
 use crate::http::{Check, Kind};
 
-/// What one server counts, besides what its member counts.
+/// The counters of one server. The member keeps its own statistics.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     pub calls: Arc<Calls>,
     pub traffic: Arc<Traffic>,
     pub health: Health,
-    /// How far the host's mirror is, once there is one.
+    /// The progress of the host's mirror. Set when the mirror thread has started.
     pub mirror: OnceLock<watch::Receiver<MirrorProgress>>,
 }
 
@@ -47,7 +50,7 @@ pub(crate) struct Traffic {
     pub received: AtomicU64,
 }
 
-/// What health checks found.
+/// The results of health checks.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     successes: AtomicU64,
@@ -59,12 +62,12 @@ pub(crate) struct Health {
 struct CheckCounts {
     successes: AtomicU64,
     errors: AtomicU64,
-    /// 1 if the last one succeeded.
+    /// 1 if the last check succeeded, otherwise 0.
     last: AtomicU64,
 }
 
 impl Health {
-    /// Counts one answer of `/health`.
+    /// Records one result of `/health`.
     pub fn count(&self, healthy: bool) {
         let counter = if healthy { &self.successes } else { &self.failures };
         counter.fetch_add(1, Relaxed);

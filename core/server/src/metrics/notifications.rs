@@ -1,4 +1,5 @@
-//! How notification rules perform. Every member reports them, so that no series ends with an election; only the leader sends.
+//! Metrics of notification rules. Only the leader sends notifications, but every member exports the series so
+//! that they survive elections.
 
 use super::page::Page;
 use crate::context::Context;
@@ -11,7 +12,7 @@ pub(super) fn write(page: &mut Page, ctx: &Context) {
         .notifications()
         .map(|(name, known)| {
             let mut stats = ctx.notifier.stats.of(name);
-            // What a former leader met is the present leader's concern.
+            // The error of a former leader is obsolete.
             stats.last_error = stats.last_error.filter(|_| is_leader);
             (name, known, stats)
         })
@@ -28,28 +29,36 @@ pub(super) fn write(page: &mut Page, ctx: &Context) {
     of_stats(
         "cfgstore_notifications_delivered_total",
         "counter",
-        "Notifications that were taken.",
+        "Number of notifications delivered.",
         |stats| stats.deliveries,
     );
     of_stats(
         "cfgstore_notifications_failed_total",
         "counter",
-        "Attempts to deliver a notification that failed.",
+        "Number of failed delivery attempts.",
         |stats| stats.failures,
     );
     of_stats(
         "cfgstore_notifications_failing",
         "gauge",
-        "Whether the last attempt has failed.",
+        "Whether the last delivery attempt failed.",
         |stats| u64::from(stats.last_error.is_some()),
     );
     let name = "cfgstore_notifications_dead_letters";
-    page.family(name, "gauge", "Notifications that were given up, and are kept.");
+    page.family(
+        name,
+        "gauge",
+        "Number of abandoned notifications kept as dead letters.",
+    );
     for (rule, known, _) in &rules {
         page.sample(name, &[("rule", rule)], known.dead_letters.len());
     }
     let name = "cfgstore_notifications_lag_revisions";
-    page.family(name, "gauge", "Revisions that have not been looked at.");
+    page.family(
+        name,
+        "gauge",
+        "Number of revisions that the rule has not processed yet.",
+    );
     for (rule, known, _) in &rules {
         page.sample(
             name,

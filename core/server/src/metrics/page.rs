@@ -22,7 +22,8 @@ impl Page {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// Adds a sample. Labels are written in alphabetical order and `le` last, as Prometheus' own libraries do: scripts search the text.
+    /// Adds a sample. Labels are written in alphabetical order and `le` last, as Prometheus' own libraries
+    /// do: scripts search the text.
     pub fn sample(&mut self, name: &str, labels: &[Label<'_>], value: impl Display) {
         self.0.push_str(name);
         let mut labels = labels.to_vec();
@@ -47,7 +48,7 @@ impl Page {
         self.sample(name, &[], value);
     }
 
-    /// A gauge that is 1: what it says is in its label.
+    /// Writes a gauge with the constant value 1, whose label carries the information.
     pub fn info(&mut self, name: &str, help: &str, label: &str, value: &str) {
         self.family(name, "gauge", help);
         self.sample(name, &[(label, value)], 1);

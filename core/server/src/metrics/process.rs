@@ -1,10 +1,10 @@
-//! What the operating system knows about this process.
+//! Resource usage of this process, read from `/proc`.
 
 use std::fs;
 
 use crate::sys;
 
-/// A moment's view; what cannot be read is 0.
+/// A sample of the resource usage. Values that cannot be read are 0.
 #[derive(Debug, Default)]
 pub(super) struct Process {
     pub cpu_secs: f64,
@@ -24,7 +24,7 @@ impl Process {
         };
         let (ticks_per_sec, page_bytes) = sys::clock_ticks_and_page_bytes();
         let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-        // The name, in brackets, may hold anything; behind it come numbers, the first being field 3.
+        // The process name in parentheses can contain any character. Field 3 is the first one after it.
         let fields: Vec<&str> = stat
             .rsplit_once(')')
             .map(|(_, rest)| rest.split_whitespace().collect())
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_seen() {
+    fn resource_usage_is_plausible() {
         let process = Process::now();
         assert!(process.resident_bytes > 1 << 16, "{process:?}");
         assert!(process.virtual_bytes >= process.resident_bytes, "{process:?}");

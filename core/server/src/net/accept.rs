@@ -1,7 +1,7 @@
-//! Serves the connections of one listening socket: whoever speaks HTTP/2 is given to gRPC's server, whoever speaks
-//! HTTP/1 to a server of its own.
+//! The accept loop of one listening socket.
 //!
-//! The first bytes of a connection tell them apart. So gRPC's path is what it would be on a port of its own.
+//! The first bytes of a connection identify its protocol. HTTP/2 connections go to the gRPC server, and
+//! HTTP/1 connections to a separate server. Sharing the port therefore adds no cost to gRPC calls.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -25,34 +25,35 @@ use crate::net::connection::Connection;
 use crate::net::listen::Acceptor;
 use crate::net::slots::ConnectionSlots;
 
-/// How long a client may take to show what it speaks, and then for the head of each request. A connection that is kept
-/// open between requests ends after that time too.
+/// Time limit for the first bytes of a connection and for the head of each HTTP/1 request. It also closes
+/// idle keep-alive connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same where clients have taken every place: there are few for those who come then.
+/// A shorter limit for reserve slots, which are scarce.
 const HEAD_TIMEOUT_IN_RESERVE: Duration = Duration::from_secs(3);
-/// What a client over HTTP/2 is told that gets no place: empty settings, and GOAWAY with the reason REFUSED_STREAM and 0 as the last
-/// stream that was looked at.
+/// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
+/// last stream id 0.
 const REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x07";
-/// How long it may take to read that.
+/// Time that the client has to read the refusal.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes of a request's head, beyond which it is refused.
+/// Maximum size of the head of an HTTP/1 request.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
-/// HTTP/2 connections between their first bytes and gRPC's server: it takes them at once.
+/// Capacity of the channel that passes HTTP/2 connections to the gRPC server, which receives them
+/// immediately.
 pub(crate) const ARRIVALS: usize = 64;
 
-/// What is done with the connections of one listening socket.
+/// The services available on one listening socket.
 #[derive(Clone)]
 pub(crate) struct ListenerServices {
-    /// Who takes HTTP/2; such connections are closed when `None`.
+    /// Passes HTTP/2 connections to the gRPC server. If `None`, they are closed.
     pub http2: Option<mpsc::Sender<Result<Connection, Infallible>>>,
-    /// Who answers HTTP/1; such connections are closed when `None`.
+    /// Serves HTTP/1 connections. If `None`, they are closed.
     pub http1: Option<HttpService>,
-    /// Bounds how many connections are open at once, on all sockets that share it.
+    /// Limits the number of open connections.
     pub slots: Arc<ConnectionSlots>,
     pub ctx: Arc<Context>,
 }
 
-/// Serves until the server stops, and then until the last request over HTTP/1 is answered.
+/// Accepts connections until the server stops, and then waits for the remaining HTTP/1 requests.
 pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     let mut open = JoinSet::new();
     let mut stopped = pin!(services.ctx.stop.stopped());
@@ -78,9 +79,9 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     };
     let detected = async {
         let protocol = tokio::time::timeout(head_timeout, connection.protocol()).await;
-        // Too late, broken or closed: there is nobody to tell.
+        // After a timeout, an error or a disconnect, the connection is simply dropped.
         let protocol = protocol.ok()?.ok()??;
-        // Over HTTP/1, each request says whether it needs a place.
+        // Over HTTP/1, the path of each request determines whether it needs a client slot.
         if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
             refuse_http2(&mut connection).await;
             return None;
@@ -93,7 +94,7 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     };
     let Some(protocol) = protocol else { return };
     match (protocol, services.http2, services.http1) {
-        // Nobody takes it when the server stops.
+        // Sending fails only during shutdown.
         (Protocol::Http2, Some(grpc), _) => {
             let connection = connection.batch_writes(services.ctx.metrics.traffic.clone());
             drop(grpc.send(Ok(connection)).await);
@@ -102,20 +103,20 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
             serve_http1(connection, service, head_timeout, &services.ctx).await;
         }
         (Protocol::Http2, None, _) | (Protocol::Http1, _, None) => {
-            tracing::debug!(?protocol, "a client speaks what this socket does not serve");
+            tracing::debug!(?protocol, "this socket does not serve the client's protocol");
         }
     }
 }
 
-/// Tells a client that none of its calls was looked at: it may make them again, writes too.
+/// Notifies the client that none of its calls was processed, so it can safely retry them, including writes.
 async fn refuse_http2(connection: &mut Connection) {
     let refusal = async {
         connection.write_all(REFUSAL).await?;
         connection.shutdown().await?;
-        // To close before all is read would reset the connection, and the client might never see the refusal.
+        // Closing with unread data would reset the connection, and the client might miss the refusal.
         tokio::io::copy(connection, &mut tokio::io::sink()).await
     };
-    // However it ends, the connection does.
+    // The connection is closed in any case.
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, refusal).await;
 }
 
@@ -145,7 +146,8 @@ async fn serve_http1(
             }
             let mut response = service.respond(request).await;
             if came_to_reserve && !slot.is_reserve() {
-                // The next connection has the time between requests that clients have.
+                // This connection has the short timeout of the reserve. Make the client reconnect to get the
+                // normal one.
                 http::close_after(&mut response);
             }
             Ok::<_, Infallible>(response)

@@ -1,4 +1,5 @@
-//! Memory that many calls take together, within a limit. One connection gets no more than half of the room: it can't keep out all others.
+//! A memory budget that many calls share. One connection may use at most half of it, so it cannot starve the
+//! others.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -8,7 +9,7 @@ use tonic::Status;
 
 use crate::errors;
 
-/// The room that there is. Clones share it.
+/// A handle to a budget. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryBudget(Arc<Account>);
 
@@ -18,11 +19,11 @@ struct Account {
     limit: usize,
 }
 
-/// What the calls of one connection take of a room.
+/// The bytes of a budget that one connection uses.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionBytes(AtomicUsize);
 
-/// What one call takes of the room, until this is dropped.
+/// The bytes of a budget that one call uses. They are released on drop.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: MemoryBudget,
@@ -38,12 +39,12 @@ impl MemoryBudget {
         }))
     }
 
-    /// What one connection may take.
+    /// Returns the limit for one connection.
     pub fn half(&self) -> usize {
         self.0.limit / 2
     }
 
-    /// For a call that takes nothing yet.
+    /// Returns an empty share for a new call.
     pub fn share(&self, connection: Arc<ConnectionBytes>) -> Arc<Share> {
         Arc::new(Share {
             budget: self.clone(),
@@ -54,10 +55,11 @@ impl MemoryBudget {
 }
 
 impl Share {
-    /// Says that the call takes so many bytes now. One at a time says so.
+    /// Sets the number of bytes that the call uses. Must not be called concurrently on one share.
     ///
     /// # Errors
-    /// ResourceExhausted if there is no room for them. They count all the same, until this is dropped.
+    /// Returns `ResourceExhausted` if the budget is exceeded. The bytes are still charged until the share is
+    /// dropped.
     pub fn hold(&self, bytes: usize) -> Result<(), Status> {
         let before = self.bytes.swap(bytes, Relaxed);
         let Account { taken, limit } = &*self.budget.0;
@@ -82,7 +84,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        // Giving back never fails.
+        // Releasing bytes never fails.
         let _ = self.hold(0);
     }
 }

@@ -1,4 +1,7 @@
-//! Who calls: the one place where an identity is read off a request.
+//! Extracts the caller's identity from a request.
+//!
+//! A [`Caller`] accompanies each command from the service into the log. It is recorded, but not
+//! authenticated.
 
 use std::sync::Arc;
 
@@ -9,37 +12,36 @@ use tonic::metadata::MetadataMap;
 use crate::net::budget::ConnectionBytes;
 use crate::watch::WaitingBytes;
 
-/// Metadata in which a client says what it calls itself; nobody checks it.
+/// Metadata key for the client's self-reported name. The server does not verify it.
 pub(crate) const CLIENT_NAME: &str = "cfgstore-client-name";
 
-/// Metadata in which a client says why it writes.
+/// Metadata key for the client's comment on a write.
 pub(crate) const COMMENT: &str = "cfgstore-comment";
 
-/// Longest name kept; it goes into the log with every change.
+/// Maximum length of a client name, which is written to the log with every change.
 const MAX_CLIENT_NAME_BYTES: usize = 128;
 
-/// Longest comment kept.
 const MAX_COMMENT_BYTES: usize = 1_024;
 
-/// The connection that a call comes on.
+/// State shared by all calls on one connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peer {
-    /// An address, or the user of a local process.
+    /// The remote address, or the user id of a local process.
     pub address: Option<Arc<str>>,
-    /// The events of its watches that it has not read.
+    /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
-    /// What its requests take in memory.
+    /// Memory used by the connection's requests.
     pub requests: Arc<ConnectionBytes>,
-    /// What its large answers take in memory.
-    pub answers: Arc<ConnectionBytes>,
+    /// Memory used by the connection's large responses.
+    pub responses: Arc<ConnectionBytes>,
 }
 
-/// The connection of a request. One that came over HTTP/1 is alone on its own.
+/// Returns the state of the request's connection, or a fresh state if the request carries no connection.
 pub(crate) fn peer_of<T>(request: &Request<T>) -> Peer {
     request.extensions().get::<Peer>().cloned().unwrap_or_default()
 }
 
-/// The caller of a request. `user` stays empty until users can authenticate.
+/// Returns the caller of a request. `user` is always `None`, because there is no authentication yet.
 pub(crate) fn of<T>(request: &Request<T>) -> Caller {
     let metadata = request.metadata();
     let peer = request.extensions().get::<Peer>();
@@ -51,8 +53,8 @@ pub(crate) fn of<T>(request: &Request<T>) -> Caller {
     }
 }
 
-/// Metadata is ASCII; other characters come percent-encoded. What is longer than it may be is left out as a whole: half a
-/// name would be another one.
+/// Reads a percent-encoded metadata value. An overlong value is ignored, because a truncated name could be
+/// mistaken for another client's.
 fn text(metadata: &MetadataMap, name: &str, max_bytes: usize) -> Option<String> {
     let value = metadata.get(name)?.as_bytes();
     let decoded = percent_encoding::percent_decode(value).decode_utf8().ok()?;
@@ -71,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_name_is_taken_if_it_is_one() {
+    fn only_valid_client_names_are_accepted() {
         assert_eq!(of(&Request::new(())), Caller::default());
         assert_eq!(with(CLIENT_NAME, "php-fpm").client.as_deref(), Some("php-fpm"));
         let encoded = with(CLIENT_NAME, "J%C3%BCrgen 100%");
@@ -82,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_and_an_address_go_along() {
+    fn the_comment_and_address_are_recorded() {
         let commented = with(COMMENT, "move to db1");
         assert_eq!(commented.comment.as_deref(), Some("move to db1"));
         let mut request = Request::new(());

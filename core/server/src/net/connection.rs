@@ -1,4 +1,4 @@
-//! A connection of either kind.
+//! A client connection over TCP or a unix socket.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -19,23 +19,22 @@ use crate::net::local_stream::{LocalReading, LocalStream};
 use crate::net::outgoing::Outgoing;
 use crate::net::slots::Slot;
 
-/// Bytes read at once while the filter is at work.
+/// Size of each read while the `:authority` filter is active.
 const FILTERED_READ_BYTES: usize = 4_096;
 
-/// A connection of either kind.
+/// An accepted connection, with its slot and its per-connection state.
 #[derive(Debug)]
 pub(crate) struct Connection {
     socket: Socket,
-    /// `None` once there is nothing to look at any more: the usual case after the first request.
+    /// `None` once filtering is no longer needed, which is usually after the first request.
     filter: Option<Box<Filtered>>,
-    /// What is sent, once that is gathered.
+    /// The write buffer, after [`Connection::batch_writes`].
     outgoing: Option<Outgoing>,
-    /// Where bytes are counted, once the client is known to speak gRPC.
+    /// Byte counters. Set once the client is known to use HTTP/2.
     traffic: Option<Arc<Traffic>>,
     peer: Peer,
-    /// Ends it when its client takes nothing of what is sent; `None` where many answers share it.
+    /// `None` for HTTP/2, where many responses share the connection.
     write_timeout: Option<WriteTimeout>,
-    /// Its place among the connections that may be open at once.
     slot: Arc<Slot>,
 }
 
@@ -43,21 +42,21 @@ pub(crate) struct Connection {
 enum Socket {
     Tcp(TcpStream),
     Unix(LocalStream),
-    /// Their reading ends, while the others belong to [`Outgoing`].
+    /// Only the read half remains in these variants. [`Outgoing`] owns the write half.
     TcpReading(tcp::OwnedReadHalf),
     UnixReading(LocalReading),
 }
 
-/// How long nothing may be taken of what is sent.
+/// Limits how long writes may stay blocked because the client does not read.
 #[derive(Debug)]
 struct WriteTimeout {
     limit: Duration,
-    /// Runs while the client takes nothing.
+    /// The timer, which runs while writes are blocked.
     running: Option<Pin<Box<Sleep>>>,
 }
 
 impl WriteTimeout {
-    /// What became of a write, or an error when too many in a row could not be made.
+    /// Returns `written`, or an error if writes have been blocked for too long.
     fn bound(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if written.is_ready() {
             self.running = None;
@@ -68,12 +67,12 @@ impl WriteTimeout {
             .running
             .get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
         ready!(running.as_mut().poll(cx));
-        let text = format!("the client took nothing of its answer for {limit:?}");
+        let text = format!("the client did not read its response for {limit:?}");
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)))
     }
 }
 
-/// The filter, and what has passed it and was not yet asked for.
+/// The filter, and its output that has not been read yet.
 #[derive(Debug, Default)]
 struct Filtered {
     filter: Filter,
@@ -103,13 +102,14 @@ impl Connection {
                 address,
                 waiting: Arc::default(),
                 requests: Arc::default(),
-                answers: Arc::default(),
+                responses: Arc::default(),
             },
             slot: Arc::new(slot),
         }
     }
 
-    /// Counts bytes from here on, and gathers what is sent: for a client that has many answers ready at a time.
+    /// Starts to count traffic and to batch writes. For HTTP/2, where many responses are ready at the same
+    /// time.
     pub fn batch_writes(mut self, traffic: Arc<Traffic>) -> Connection {
         let (socket, outgoing) = match self.socket {
             Socket::Tcp(stream) => {
@@ -133,8 +133,8 @@ impl Connection {
         self
     }
 
-    /// Ends it with an error when its client takes nothing of what is sent for so long. For HTTP/1, where nothing else would end an
-    /// answer.
+    /// Fails the connection if the client reads nothing for `limit`. For HTTP/1, where responses have no
+    /// other timeout.
     pub fn with_write_timeout(self, limit: Duration) -> Connection {
         Connection {
             write_timeout: Some(WriteTimeout { limit, running: None }),
@@ -152,7 +152,8 @@ impl Connection {
         }
     }
 
-    /// Waits until the client has shown what it speaks; `None` if it closes before. What was read stays to be read.
+    /// Detects the protocol without consuming any bytes. Returns `None` if the client closes the connection
+    /// first.
     pub async fn protocol(&mut self) -> io::Result<Option<Protocol>> {
         std::future::poll_fn(|cx| self.poll_protocol(cx)).await
     }
@@ -179,8 +180,8 @@ impl Connected for Connection {
 }
 
 impl Filtered {
-    /// Reads once and passes on what may go on; `false` at the end of the stream. What is held back then is part of a
-    /// frame that will never be whole.
+    /// Reads once and feeds the filter. Returns `false` at the end of the stream; bytes still in the filter
+    /// then belong to an incomplete frame.
     fn read_more(&mut self, socket: &mut Socket, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut bytes = [0; FILTERED_READ_BYTES];
         let mut read = ReadBuf::new(&mut bytes);
@@ -189,7 +190,7 @@ impl Filtered {
         Poll::Ready(Ok(!read.filled().is_empty()))
     }
 
-    /// Moves what has passed into `buf`; `false` if there was nothing.
+    /// Moves filtered bytes into `buf`. Returns whether any were moved.
     fn copy_to(&mut self, buf: &mut ReadBuf<'_>) -> bool {
         let rest = &self.passed[self.taken..];
         let count = rest.len().min(buf.remaining());
@@ -217,7 +218,7 @@ impl Socket {
         }
     }
 
-    /// What can be written to; `None` once that is taken away.
+    /// Returns the write half, unless [`Outgoing`] owns it.
     fn writing(&mut self) -> Option<&mut (dyn AsyncWrite + Unpin)> {
         match self {
             Socket::Tcp(stream) => Some(stream),

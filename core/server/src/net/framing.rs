@@ -1,18 +1,18 @@
-//! Where the messages begin and end that the body of a call consists of.
+//! Finds the message boundaries in a gRPC body.
 
-/// Before each message: a flag and the length.
+/// Size of the prefix of each message: a compression flag and the length.
 const HEAD_BYTES: usize = 5;
 
-/// Follows a body as it passes.
+/// Tracks the position in a body that arrives in arbitrary chunks.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     head: [u8; HEAD_BYTES],
-    /// Bytes of the present message that have passed, its head included.
+    /// Bytes seen of the current message, including its prefix.
     passed: usize,
 }
 
 impl Messages {
-    /// Takes note of `data`. How many messages begin in it: those whose head is whole then.
+    /// Advances over `data` and returns the number of message prefixes that it completes.
     pub fn pass(&mut self, mut data: &[u8]) -> u64 {
         let mut count = 0;
         while !data.is_empty() {
@@ -34,12 +34,12 @@ impl Messages {
         count
     }
 
-    /// Bytes that have passed of a message of which the end has not.
+    /// Returns the number of bytes seen of the current, incomplete message.
     pub fn unfinished(&self) -> usize {
         self.passed
     }
 
-    /// Of the present message, with its head, which must be whole.
+    /// Returns the length of the current message including its prefix. The prefix must be complete.
     fn length(&self) -> usize {
         let [_, length @ ..] = self.head;
         HEAD_BYTES + u32::from_be_bytes(length) as usize

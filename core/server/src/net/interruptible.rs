@@ -46,7 +46,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Interruptible<B> {
         let Some(body) = &mut this.body else {
             return Poll::Ready(None);
         };
-        // What is ready goes out first: events that this member has are no worse for the lack of a leader.
+        // Frames that are ready are still valid, so send them before the error.
         if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
             return Poll::Ready(frame);
         }
@@ -81,7 +81,7 @@ mod tests {
 
     use super::*;
 
-    /// A body that sends as many frames as asked for, and then waits for ever.
+    /// A body that sends the given number of frames and then stays pending.
     struct Endless(usize);
 
     impl Body for Endless {
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_ends_with_etcds_error_when_the_member_is_cut_off() {
+    fn an_interrupted_stream_ends_with_the_given_status() {
         let (cut_off, interrupt) = tokio::sync::oneshot::channel::<()>();
         let mut body = Interruptible {
             body: Some(Endless(2)),
@@ -123,10 +123,10 @@ mod tests {
         };
         assert!(matches!(poll(&mut body), Poll::Ready(Some(frame)) if frame.is_data()));
         drop(cut_off);
-        // What is there already goes out before the end.
+        // Ready frames are sent before the error.
         assert!(matches!(poll(&mut body), Poll::Ready(Some(frame)) if frame.is_data()));
         let Poll::Ready(Some(end)) = poll(&mut body) else {
-            panic!("the stream goes on")
+            panic!("the stream did not end")
         };
         let (code, text) = status(end.into_trailers().unwrap());
         assert_eq!((&code[..], &text[..]), ("14", "etcdserver:%20no%20leader"));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn who_did_not_ask_for_a_leader_waits() {
+    fn a_stream_without_an_interrupt_stays_open() {
         let mut body = Interruptible {
             body: Some(Endless(0)),
             interrupt: None,

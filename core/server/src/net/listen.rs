@@ -1,4 +1,4 @@
-//! Listening sockets, and the connections that arrive at them.
+//! Binds listening sockets and accepts connections.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -15,19 +15,19 @@ use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
 use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
 
-/// Whoever may use the socket may change the configuration: the owner and the group.
+/// Access to the socket allows changing the configuration, so only the owner and the group have it.
 const SOCKET_MODE: u32 = 0o660;
-/// Where only metrics and health are served, everybody may connect.
+/// Every user may connect to a socket that serves only metrics and health checks.
 const MONITORING_SOCKET_MODE: u32 = 0o666;
-/// After a failed accept (no descriptors left, say): long enough not to spin, short enough not to be noticed.
+/// Delay after a failed accept, for example when descriptors are exhausted. It avoids a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A client on TCP that sends nothing for so long is looked after, by so many questions to its host.
+/// TCP keepalive settings: the idle time before the first probe, the interval and the number of probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 const PROBES: u32 = 4;
 
-/// A bound socket that does not yet answer.
+/// A bound socket that does not accept connections yet.
 #[derive(Debug)]
 pub(crate) enum Listener {
     Tcp(TcpListener),
@@ -39,12 +39,12 @@ pub(crate) enum Listener {
 pub(crate) struct UnixSocket {
     listener: Option<UnixListener>,
     path: PathBuf,
-    /// Bound under this name, out of sight, until it is published under `path`.
+    /// The temporary path of the socket until it is renamed to `path`.
     hidden: Option<PathBuf>,
 }
 
 impl Listener {
-    /// Binds `address`. A unix socket stays out of sight until [`Listener::publish`].
+    /// Binds `address`. A unix socket has a temporary name until [`Listener::publish`].
     pub async fn bind(address: &ListenAddress) -> Result<Listener, StartError> {
         match address {
             ListenAddress::Tcp(at) => match TcpListener::bind(at).await {
@@ -70,7 +70,8 @@ impl Listener {
         }
     }
 
-    /// Lets every user of the host connect to a unix socket. For addresses that serve nothing but metrics and health.
+    /// Lets every user of the host connect to a unix socket. For addresses that serve nothing but metrics and
+    /// health.
     pub fn allow_all_users(&self) -> Result<(), StartError> {
         let Listener::Unix(socket) = self else {
             return Ok(());
@@ -82,7 +83,8 @@ impl Listener {
         .map_err(|error| StartError::io("change the mode of", socket.file(), error))
     }
 
-    /// Starts to answer. A unix socket has to be published before; its file goes when the second part is dropped.
+    /// Starts accepting. A unix socket must already be published. Dropping the returned [`UnixSocket`]
+    /// removes its file.
     pub fn into_acceptor(self) -> (Acceptor, Option<UnixSocket>) {
         match self {
             Listener::Tcp(listener) => (Acceptor::Tcp(listener), None),
@@ -93,7 +95,7 @@ impl Listener {
         }
     }
 
-    /// Lets clients find the socket.
+    /// Moves a unix socket to the path at which clients expect it.
     pub fn publish(&mut self) -> Result<(), StartError> {
         match self {
             Listener::Tcp(_) => Ok(()),
@@ -113,7 +115,8 @@ fn listen_error(address: &ListenAddress, source: io::Error) -> StartError {
     }
 }
 
-/// A socket file stays behind when its process is killed, so its presence says nothing; an answer does.
+/// Fails if another process listens on `path`. A killed process leaves its socket file behind, so this tries
+/// to connect.
 async fn check_unused(path: &Path) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
         Ok(file) if file.file_type().is_socket() => {}
@@ -152,7 +155,7 @@ impl UnixSocket {
         Ok(socket)
     }
 
-    /// Takes the place of a stale socket in one step: at no time is there none, or one that does not answer.
+    /// Atomically replaces any stale socket file, so that clients never find the path missing.
     fn publish(&mut self) -> io::Result<()> {
         if let Some(hidden) = &self.hidden {
             std::fs::rename(hidden, &self.path)?;
@@ -168,12 +171,12 @@ impl UnixSocket {
 
 impl Drop for UnixSocket {
     fn drop(&mut self) {
-        // What cannot be removed does not answer, and the next process replaces it.
+        // If removal fails, the next process replaces the stale file.
         let _ = std::fs::remove_file(self.file());
     }
 }
 
-/// A name in the same folder that fits wherever `path` fits.
+/// Returns a temporary name in the same directory that fits in a socket address whenever `path` does.
 fn hidden_name(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push("~");
@@ -184,20 +187,20 @@ fn hidden_name(path: &Path) -> PathBuf {
     }
 }
 
-/// A bound socket that answers.
+/// A socket that accepts connections.
 pub(crate) enum Acceptor {
     Tcp(TcpListener),
     Unix(UnixListener),
 }
 
 impl Acceptor {
-    /// Waits for the next connection, and before that for a place for it. A failed accept is logged and tried again.
+    /// Waits for a free slot and then for the next connection. A failed accept is logged and retried.
     pub async fn accept(&self, slots: &Arc<ConnectionSlots>) -> Connection {
         let slot = slots.next().await;
         let connection = match self {
             Acceptor::Tcp(listener) => loop {
                 let stream = retry(|| listener.accept()).await;
-                // A failure says that the client is gone already.
+                // An error means that the client has already disconnected.
                 if prepare(&stream).is_ok() {
                     break Connection::tcp(stream, slot);
                 }
@@ -211,14 +214,14 @@ impl Acceptor {
                 Connection::unix(stream, slot)
             }
         };
-        // A client may have left since.
+        // A client slot may have become free in the meantime.
         connection.slot().try_upgrade();
         connection
     }
 }
 
-/// Sends at once what is to be sent, and has the kernel find out when a silent client's host is gone: over HTTP/1 nothing else does, and
-/// a watch may be silent for ever.
+/// Disables Nagle's algorithm and enables TCP keepalive. Over HTTP/1, nothing else detects the dead client of
+/// an idle watch.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
@@ -227,7 +230,7 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(sockopt::set_tcp_keepcnt(stream, PROBES)?)
 }
 
-/// Accepts one connection, however many tries it takes.
+/// Accepts one connection, retrying until it succeeds.
 async fn retry<S, A, F>(mut accept: impl FnMut() -> F) -> S
 where
     F: Future<Output = io::Result<(S, A)>>,
@@ -245,7 +248,7 @@ where
             continue;
         }
         if !std::mem::replace(&mut is_failing, true) {
-            tracing::warn!(%error, "a connection could not be accepted; it is tried again");
+            tracing::warn!(%error, "a connection could not be accepted; it will be retried");
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;
     }
@@ -278,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_is_no_socket_is_left_alone() {
+    async fn a_regular_file_is_not_replaced() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("s");
         std::fs::write(&path, b"mine").unwrap();
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everybody_may_look_at_metrics() {
+    async fn all_users_can_connect_to_a_metrics_socket() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("m");
         let mut listener = Listener::bind(&ListenAddress::Unix(path.clone())).await.unwrap();
@@ -300,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_kernel_looks_after_silent_clients() {
+    async fn tcp_keepalive_is_enabled() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
@@ -310,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_in_use_is_said_to_be() {
+    async fn a_port_in_use_is_reported() {
         let address = ListenAddress::Tcp(([127, 0, 0, 1], 0).into());
         let first = Listener::bind(&address).await.unwrap();
         let error = Listener::bind(&first.address().unwrap()).await.unwrap_err();

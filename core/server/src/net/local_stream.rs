@@ -1,8 +1,9 @@
-//! A unix socket that its peer's reading does not wake.
+//! A unix stream that avoids spurious wakeups when its peer reads.
 //!
-//! At each read of the peer the kernel reports a unix socket as writable, to whoever asked to be told (`unix_write_space`;
-//! of TCP it does so only once room was lacking). tokio's own type always asks, so that each message sent to a process of this host
-//! would wake us a second time, for nothing. This one asks only while a write waits for room.
+//! The kernel reports a unix socket as writable after every read by the peer (`unix_write_space`), whereas a
+//! TCP socket is reported only after its buffer was full. tokio's `UnixStream` is always registered for
+//! writability, so each message sent would cause a needless wakeup. This stream registers only while a write
+//! is blocked.
 
 use std::io::{self, IoSlice};
 use std::os::fd::OwnedFd;
@@ -17,12 +18,12 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
 use crate::sys;
 
-/// See the module.
+/// A connection from a local process.
 #[derive(Debug)]
 pub(crate) struct LocalStream {
     pub reading: LocalReading,
     pub writing: LocalWriting,
-    /// Who is at the other end, if the kernel says so.
+    /// The user id of the peer, if the kernel reports it.
     pub peer_user: Option<u32>,
 }
 
@@ -34,12 +35,12 @@ pub(crate) struct LocalReading(AsyncFd<Arc<OwnedFd>>);
 #[derive(Debug)]
 pub(crate) struct LocalWriting {
     socket: Arc<OwnedFd>,
-    /// Another descriptor of the socket, while a write waits for room.
+    /// A duplicate descriptor that is registered for writability while a write is blocked.
     writable: Option<AsyncFd<Arc<OwnedFd>>>,
 }
 
 impl LocalStream {
-    /// Of a connected socket. Within a tokio runtime.
+    /// Wraps a connected socket. Must be called within a tokio runtime.
     pub fn new(stream: tokio::net::UnixStream) -> io::Result<LocalStream> {
         let peer_user = stream.peer_cred().ok().map(|peer| peer.uid());
         let socket = Arc::new(OwnedFd::from(stream.into_std()?));
@@ -63,7 +64,8 @@ impl AsyncRead for LocalReading {
             match ready.try_io(|socket| Ok(rustix::io::read(socket.get_ref(), &mut *unfilled)?)) {
                 Ok(read) => {
                     let count = read?;
-                    // There is no more than that (epoll(7), question 9); what comes later is reported anew.
+                    // A short read has drained the socket (epoll(7), question 9). New data triggers a new
+                    // event.
                     if count > 0 && count < wanted {
                         ready.clear_ready();
                     }
@@ -103,7 +105,7 @@ impl AsyncWrite for LocalWriting {
             }
             let writable = match &mut this.writable {
                 Some(writable) => {
-                    // Reported since it was last looked for, or else this waits.
+                    // Wait until the socket has become writable since the last attempt.
                     ready!(writable.poll_write_ready(cx))?.clear_ready();
                     continue;
                 }
@@ -140,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// To be called within a runtime; the second end blocks.
+    /// Must be called within a runtime. The second stream is blocking.
     fn pair() -> (LocalStream, UnixStream) {
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_nonblocking(true).unwrap();
@@ -149,14 +151,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_peers_reading_wakes_nobody() {
+    async fn a_read_by_the_peer_causes_no_wakeup() {
         const ROUNDS: u64 = 500;
         let (mut ours, mut theirs) = pair();
         let peer = thread::spawn(move || {
             let mut message = [0; 100];
             for _ in 0..ROUNDS {
                 theirs.read_exact(&mut message).unwrap();
-                // A wake-up for nothing would come before the one for this.
+                // Give a spurious wakeup the chance to happen before the reply.
                 thread::yield_now();
                 theirs.write_all(&[1]).unwrap();
             }
@@ -168,12 +170,12 @@ mod tests {
             assert_eq!(ours.reading.read_u8().await.unwrap(), 1);
         }
         let parked = metrics.worker_park_count(0) - before;
-        assert!(parked <= ROUNDS, "waited {parked} times for {ROUNDS} answers");
+        assert!(parked <= ROUNDS, "waited {parked} times for {ROUNDS} responses");
         peer.join().unwrap();
     }
 
     #[tokio::test]
-    async fn more_than_fits_goes_both_ways_at_once() {
+    async fn large_transfers_run_in_both_directions_concurrently() {
         const BYTES: usize = 8 << 20;
         let (ours, theirs) = pair();
         let sent: Vec<u8> = (0..BYTES).map(|n| (n % 251) as u8).collect();
@@ -193,7 +195,7 @@ mod tests {
         let expected = sent.clone();
         let writes = tokio::spawn(async move {
             writing.write_all(&sent).await.unwrap();
-            assert!(writing.writable.is_none(), "nothing waits for room any more");
+            assert!(writing.writable.is_none(), "no write is blocked any more");
             writing.shutdown().await.unwrap();
         });
         let mut read = vec![0; BYTES];
@@ -205,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_comes_after_what_was_sent_before_it() {
+    async fn data_sent_before_closing_is_delivered() {
         let (mut ours, mut theirs) = pair();
         theirs.write_all(b"last words").unwrap();
         drop(theirs);

@@ -1,4 +1,4 @@
-//! How many files this process may have open, and how many of them may be connections of clients.
+//! Manages the limit on open files and derives the connection limit from it.
 
 use std::sync::OnceLock;
 
@@ -7,22 +7,21 @@ use tokio::process::Command;
 use crate::net::slots::MAX_EXTRA_CONNECTIONS;
 use crate::sys;
 
-/// Open files that are no connections of clients, at most: those of the log, the snapshots, the checkpoint and the mirror, and
-/// connections with other members. A member that can't open these can't go on, so clients never get them.
+/// Descriptors reserved for the log, snapshots, the checkpoint, the mirror and peer connections. A member
+/// cannot run without them, so clients never get them.
 const RESERVE: u64 = 256;
-/// Fewer connections than this are worth a warning.
 const WARN_BELOW_CONNECTIONS: usize = 1_000;
 
-/// The soft limit that this process was started with, once it was raised.
+/// The soft limit before it was raised.
 static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
 
-/// Raises the soft limit on open files to the hard one, as the usual soft limit of 1,024 is for programs that use `select`. For
-/// programs that are a server: whoever embeds one decides for their own process.
+/// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 exists only for
+/// programs that use `select`. An embedded server leaves this decision to the application.
 pub fn raise_open_files_limit() {
     match sys::raise_max_open_files() {
-        // The first call knows the limit from before.
+        // Only the first call sees the original limit.
         Ok(before) => drop(ORIGINAL_LIMIT.set(before)),
-        Err(error) => tracing::warn!(%error, "the limit on open files can't be raised to the hard limit"),
+        Err(error) => tracing::warn!(%error, "the limit on open files cannot be raised to the hard limit"),
     }
 }
 
@@ -33,8 +32,8 @@ pub(crate) fn restore_limit(command: &mut Command) {
     }
 }
 
-/// How many connections there may be at once on sockets of one kind, of which there are two: as many as are `allowed`, unless
-/// the limit on open files is lower.
+/// Returns the connection limit for each of the two socket kinds: `allowed`, or less if the limit on open
+/// files requires it.
 pub(crate) fn max_connections(allowed: usize) -> usize {
     let limit = sys::max_open_files();
     let connections = within(allowed, limit);

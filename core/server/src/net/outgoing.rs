@@ -1,8 +1,8 @@
-//! What one connection sends: gathered while its task runs, and written to the socket once the task has paused.
+//! Batches the writes of one connection.
 //!
-//! The HTTP/2 library below us makes a system call for each answer of some size. A busy connection has many answers ready
-//! at a time; written together they cost one. The writing is done by a task of its own, which the first byte wakes: it
-//! comes to its turn after the connection's task, and so after everything that this had to send.
+//! The HTTP/2 library makes a system call for each response above a small size, although a busy connection
+//! has many responses ready at once. This module buffers them, and a separate task writes the buffer. The
+//! first byte wakes that task, so it runs after the connection's task has produced all of its output.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -13,26 +13,26 @@ use std::task::{Context, Poll, Waker, ready};
 use cfgstore_common::IgnorePoison;
 use tokio::io::AsyncWrite;
 
-/// Bytes that may wait on one connection. When that many do, the connection's task waits until there is room.
+/// Maximum number of buffered bytes. Further writes wait.
 const MAX_WAITING_BYTES: usize = 256 * 1024;
-/// Memory that a connection keeps while nothing waits.
+/// Buffer capacity that an idle connection keeps.
 const KEPT_BYTES: usize = 16 * 1024;
 
-/// The connection's end of what it sends.
+/// The connection's handle to its write buffer.
 #[derive(Debug)]
 pub(crate) struct Outgoing(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     waiting: Vec<u8>,
-    /// Bytes of `waiting` that are written.
+    /// Number of bytes in `waiting` that were already written to the socket.
     written: usize,
     /// Wakes the task that writes.
     writer: Option<Waker>,
-    /// Wakes the connection's task, when it waits for room or for the end.
+    /// Wakes the connection's task when it waits for buffer space or for the shutdown.
     connection: Option<Waker>,
     stage: Stage,
-    /// Why the socket takes no more.
+    /// The socket error, if writing failed.
     failed: Option<io::ErrorKind>,
 }
 
@@ -40,29 +40,29 @@ struct State {
 enum Stage {
     #[default]
     Open,
-    /// What waits is written, then the socket is shut down.
+    /// The buffer is flushed, and then the socket is shut down.
     Ending,
-    /// The connection is gone: what the socket takes at once is written, and no more.
+    /// The connection was dropped. The buffer is written only as far as possible without waiting.
     Dropped,
     /// The socket is shut down.
     Ended,
 }
 
 impl Outgoing {
-    /// Takes over the writing end of a socket. What the second part is runs as a task, for as long as this is there.
+    /// Takes ownership of the write half of a socket. The caller must run the returned future as a task.
     fn new(socket: impl AsyncWrite + Unpin) -> (Outgoing, impl Future<Output = ()>) {
         let state = Arc::new(Mutex::new(State::default()));
         (Outgoing(state.clone()), write(state, socket))
     }
 
-    /// The same, with the task started.
+    /// Like [`Outgoing::new`], but also spawns the task.
     pub fn spawn(socket: impl AsyncWrite + Send + Unpin + 'static) -> Outgoing {
         let (outgoing, writer) = Outgoing::new(socket);
         tokio::spawn(writer);
         outgoing
     }
 
-    /// Takes what there is room for.
+    /// Buffers as many bytes as fit.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let mut state = self.0.lock().ignore_poison();
         state.check()?;
@@ -74,7 +74,7 @@ impl Outgoing {
             state.connection = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        // What is written goes in large pieces, so that little is moved.
+        // Remove written bytes only in large chunks, to limit copying.
         if state.written >= MAX_WAITING_BYTES / 2 {
             let written = std::mem::take(&mut state.written);
             state.waiting.drain(..written);
@@ -85,14 +85,14 @@ impl Outgoing {
             state.waiting.extend_from_slice(&buf[..count]);
             capacity -= count;
         }
-        // If there were bytes before, it has been woken, or waits for the socket.
+        // If the buffer was not empty, the writer is already awake or waiting for the socket.
         if before == MAX_WAITING_BYTES {
             state.wake_writer();
         }
         Poll::Ready(Ok(before - capacity))
     }
 
-    /// Succeeds at once: what waits is on its way.
+    /// Returns immediately, because the writer task flushes the buffer.
     pub fn poll_flush(&mut self) -> Poll<io::Result<()>> {
         Poll::Ready(self.0.lock().ignore_poison().check())
     }
@@ -141,7 +141,7 @@ impl State {
         }
     }
 
-    /// Writes everything, or as much as the socket takes.
+    /// Writes until the buffer is empty or the socket would block.
     fn poll_write_all(
         &mut self,
         cx: &mut Context<'_>,
@@ -152,7 +152,7 @@ impl State {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 count => self.written += count,
             }
-            // Who waits for room gets much of it at once.
+            // Wake the connection only when it can write a large amount.
             if self.waiting() <= MAX_WAITING_BYTES / 2 {
                 self.wake_connection();
             }
@@ -168,7 +168,8 @@ async fn write(state: Arc<Mutex<State>>, mut socket: impl AsyncWrite + Unpin) {
     let result = poll_fn(|cx| {
         let mut state = state.lock().ignore_poison();
         let written = state.poll_write_all(cx, &mut socket)?;
-        // While it waits for the socket too: the connection may be dropped meanwhile.
+        // Register the waker even while the socket is blocked, because the connection may be dropped in the
+        // meantime.
         state.writer = Some(cx.waker().clone());
         match state.stage {
             Stage::Dropped => Poll::Ready(Ok(())),
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_in_one_turn_arrives_at_once_and_in_order() {
+    async fn consecutive_writes_arrive_as_one_batch_in_order() {
         let (ours, mut theirs) = duplex(1 << 20);
         let (mut outgoing, writer) = Outgoing::new(ours);
         tokio::spawn(writer);
@@ -212,20 +213,20 @@ mod tests {
         }
         assert!(outgoing.poll_flush().is_ready());
         let mut read = vec![0; 20_000];
-        // A duplex gives what was written so far; all of it was, in one go.
+        // A single read returns everything, because it was written in one batch.
         assert_eq!(theirs.read(&mut read).await.unwrap(), 10_000);
         assert!((0..100).all(|n| read[n * 100..][..100] == [n as u8; 100]));
     }
 
     #[tokio::test]
-    async fn a_peer_that_does_not_read_holds_up_the_connection_not_the_memory() {
+    async fn a_stalled_peer_blocks_writes_and_memory_stays_bounded() {
         let (ours, mut theirs) = duplex(1_000);
         let (mut outgoing, writer) = Outgoing::new(ours);
         tokio::spawn(writer);
         assert!(fits(&mut outgoing, &vec![7; MAX_WAITING_BYTES]));
         assert!(!fits(&mut outgoing, b"x"));
         assert!(outgoing.0.lock().ignore_poison().waiting.capacity() <= 2 * MAX_WAITING_BYTES);
-        // It goes on when the peer reads, and nothing is lost or doubled.
+        // Writing resumes when the peer reads, and no byte is lost or duplicated.
         let more = vec![8; 10 * MAX_WAITING_BYTES];
         let (written, read) = tokio::join!(write_all(&mut outgoing, &more), async {
             let mut read = vec![0; 11 * MAX_WAITING_BYTES];
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_taken_before_the_connection_is_dropped_is_still_sent() {
+    async fn buffered_bytes_are_sent_after_the_connection_is_dropped() {
         let (ours, mut theirs) = duplex(1 << 20);
         let (mut outgoing, writer) = Outgoing::new(ours);
         let writer = tokio::spawn(writer);

@@ -1,5 +1,4 @@
-//! Requests beyond what is read at all are refused in grpc-go's words, which etcd's clients know, not in
-//! tonic's.
+//! Replaces tonic's error for oversized requests with the one of grpc-go, which etcd clients recognize.
 
 use std::task::{Context, Poll};
 
@@ -9,7 +8,7 @@ use tonic::codegen::http::{HeaderValue, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-/// How tonic begins its refusal; the sizes follow.
+/// The start of tonic's error message. The sizes follow it.
 const TONIC_ERROR_PREFIX: &str = "Error, decoded message length too large: found ";
 
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +42,7 @@ where
     }
 }
 
-/// A refusal comes before any message, so its status is among the headers.
+/// Rewrites the status. It is in the headers, because the error occurs before any message is sent.
 fn reword<B>(mut response: Response<B>) -> Response<B> {
     let headers = response.headers_mut();
     // 11 is OutOfRange.

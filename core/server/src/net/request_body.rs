@@ -1,7 +1,7 @@
-//! Bytes of requests that are on their way in, or being worked on.
+//! Limits the memory used by requests that are being received or processed.
 //!
-//! One request is bounded by its size and its time, and so is the number of calls on a connection; all of them together could still take
-//! any amount of memory. So they share a [`Room`](crate::net::budget::Room).
+//! The limits per request and per connection do not bound the total, so all requests share a
+//! [`MemoryBudget`](super::budget::MemoryBudget).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,27 +18,27 @@ use crate::errors;
 use crate::net::budget::Share;
 use crate::net::framing::Messages;
 
-/// The body of a request, which ends with an error when there is no room for it.
+/// A request body that fails when it exceeds the memory budget.
 #[derive(Debug)]
 pub(crate) struct Counted<B> {
     body: B,
     share: Arc<Share>,
-    /// For a body of any number of messages, each of which is done with when the next one comes.
+    /// Set for streams, in which each message is consumed before the next one is read.
     arriving: Option<Arriving>,
 }
 
-/// The message that is arriving.
+/// Tracks the message that is currently being received.
 #[derive(Debug)]
 struct Arriving {
     messages: Messages,
-    /// How long it may take.
+    /// Time limit for receiving one message.
     timeout: Duration,
-    /// Runs while it is not whole.
+    /// The timer, which runs while a message is incomplete.
     running: Option<Pin<Box<Sleep>>>,
 }
 
 impl<B> Counted<B> {
-    /// For a request of one message: its bytes count until the share is dropped.
+    /// Wraps a unary request. Its bytes are charged until the share is dropped.
     pub fn new(body: B, share: Arc<Share>) -> Counted<B> {
         Counted {
             body,
@@ -47,7 +47,8 @@ impl<B> Counted<B> {
         }
     }
 
-    /// For a request that may last for ever: a message counts until it is whole, which may take no longer than `timeout`.
+    /// Wraps a long-running request. Each message is charged until it is complete, and must be complete
+    /// within `timeout`.
     pub fn message_by_message(body: B, share: Arc<Share>, timeout: Duration) -> Counted<B> {
         let arriving = Arriving {
             messages: Messages::default(),
@@ -71,13 +72,13 @@ impl<B> Counted<B> {
 }
 
 impl Arriving {
-    /// How many bytes are here of a message that is not whole.
+    /// Advances over `data` and returns the number of bytes received of the incomplete message.
     fn take(&mut self, data: &[u8]) -> usize {
         let before = self.messages.unfinished();
         self.messages.pass(data);
         let unfinished = self.messages.unfinished();
         if unfinished < before + data.len() {
-            // A message has ended, and what is here belongs to another.
+            // A message was completed. Any remaining bytes belong to the next one.
             self.running = None;
         }
         if unfinished > 0 && self.running.is_none() {
@@ -86,7 +87,7 @@ impl Arriving {
         unfinished
     }
 
-    /// Is ready when the message has taken too long.
+    /// Completes when the current message has timed out.
     fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         let Some(running) = &mut self.running else {
             return Poll::Pending;
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_have_room_again_when_others_are_answered() {
+    async fn completed_requests_free_their_budget() {
         let budget = MemoryBudget::new(20);
         let read = |bytes: usize| {
             let share = budget.share(Arc::default());
@@ -174,7 +175,7 @@ mod tests {
         let body = http_body_util::StreamBody::new(frames);
         let mut body = Counted::message_by_message(body, share.clone(), TIMEOUT);
         let message = [0, 0, 0, 0, 4, b'a', b'b', b'c', b'd'];
-        // In pieces that begin and end anywhere, and far more than there is room for at a time.
+        // The chunks ignore message boundaries, and their total far exceeds the budget.
         let all = message.repeat(100);
         for piece in all.chunks(7) {
             let frame = Frame::data(Bytes::copy_from_slice(piece));
@@ -183,7 +184,7 @@ mod tests {
             assert!(share.held() < message.len());
         }
         assert_eq!(share.held(), 0);
-        // Between messages it may take as long as it likes.
+        // There is no timeout between messages.
         assert!(tokio::time::timeout(10 * TIMEOUT, body.frame()).await.is_err());
         sender.send(Ok(Frame::data(Bytes::from_static(&[0, 0])))).unwrap();
         body.frame().await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Every socket of a server, and who answers there.
+//! Connects each socket of a server to the services that it offers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use crate::net::oversize::OversizeLayer;
 use crate::net::slots::ConnectionSlots;
 use crate::service;
 
-/// Connections at once to the addresses for metrics and health.
+/// Maximum number of connections to the addresses for metrics and health checks.
 const MAX_MONITORS: usize = 64;
 
-/// Bound sockets, by what is served there.
+/// Bound sockets, grouped by the services that they offer.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    /// gRPC, and HTTP if `http` is empty. The host's own socket is among them.
+    /// These serve gRPC, and also HTTP if `http` is empty. They include the host's socket.
     pub clients: Vec<Listener>,
-    /// HTTP.
+    /// These serve only HTTP.
     pub http: Vec<Listener>,
-    /// Metrics and health.
+    /// These serve only metrics and health checks.
     pub metrics: Vec<Listener>,
 }
 
@@ -47,7 +47,7 @@ impl Listeners {
     }
 }
 
-/// The tasks that serve. Dropping it ends them, and removes the files of unix sockets.
+/// The serving tasks. Dropping this aborts them and removes the unix socket files.
 #[derive(Debug, Default)]
 pub(crate) struct Serving {
     tasks: JoinSet<()>,
@@ -55,7 +55,7 @@ pub(crate) struct Serving {
 }
 
 impl Serving {
-    /// Starts to answer on all sockets, until the server stops.
+    /// Starts serving all sockets until the server stops.
     pub fn start(ctx: &Arc<Context>, listeners: Listeners, mirror: &Mirror) -> Serving {
         let mut serving = Serving::default();
         let max_connections = open_files::max_connections(ctx.config.max_connections);
@@ -64,8 +64,8 @@ impl Serving {
             ConnectionSlots::new(max_connections),
         );
         let monitoring_slots = ConnectionSlots::without_reserve(MAX_MONITORS);
-        // The kernel tells when the other end of a unix socket is gone. To ping there would only lose clients that have
-        // no thread to answer between calls: PHP workers, with the locks they hold.
+        // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
+        // acknowledge pings between calls, so they would lose their connections and locks.
         let tcp = serving.handlers(ctx, mirror, false, Some(ctx.config.grpc_keepalive_interval));
         let unix = serving.handlers(ctx, mirror, true, None);
         let split = !listeners.http.is_empty();
@@ -97,7 +97,7 @@ impl Serving {
         serving
     }
 
-    /// Starts a server of gRPC for this host's clients (`local`) or for others.
+    /// Starts a gRPC server for either local or remote clients.
     fn handlers(
         &mut self,
         ctx: &Arc<Context>,
@@ -105,7 +105,7 @@ impl Serving {
         local: bool,
         ping_interval: Option<Duration>,
     ) -> Handlers {
-        // Not shared with the other kind: who fills one leaves the other alone.
+        // Local and remote clients have separate budgets, so neither group can starve the other.
         let request_budget = MemoryBudget::new(ctx.config.max_pending_bytes());
         let routes = service::routes(ctx, &request_budget, mirror, local);
         let count = CallMetricsLayer(ctx.metrics.calls.clone());
@@ -126,7 +126,7 @@ impl Serving {
             .serve_with_incoming_shutdown(incoming(arrivals), ctx.stop.stopped());
         self.tasks.spawn(async {
             if let Err(error) = server.await {
-                tracing::warn!(%error, "serving ended with an error");
+                tracing::warn!(%error, "the gRPC server failed");
             }
         });
         Handlers { grpc, http }
@@ -136,18 +136,18 @@ impl Serving {
     pub async fn ended(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
             if let Err(error) = ended {
-                tracing::warn!(%error, "serving ended with a panic");
+                tracing::warn!(%error, "a serving task panicked");
             }
         }
     }
 
-    /// Cuts off what is still open.
+    /// Aborts the serving tasks.
     pub async fn abort(&mut self) {
         self.tasks.shutdown().await;
     }
 }
 
-/// Who answers the clients of one kind.
+/// The gRPC and HTTP handlers for either local or remote clients.
 struct Handlers {
     grpc: mpsc::Sender<Result<Connection, Infallible>>,
     http: HttpService,

@@ -1,7 +1,8 @@
-//! How many connections may be open at once, and a reserve for those that ask how the process is.
+//! Limits the number of open connections, with a reserve for monitoring.
 //!
-//! Monitoring is needed most when clients have taken every place. So whoever comes then is let in all the same, and says what he wants:
-//! metrics and health are answered at once, anything else waits for a place.
+//! Monitoring matters most when all client slots are in use. New connections are then accepted into a reserve
+//! slot. Requests for metrics and health checks are served immediately, and all other requests wait for a
+//! client slot.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,16 +10,18 @@ use std::time::Duration;
 use cfgstore_common::IgnorePoison;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Connections beyond the places, of those who have not said what they want and of those who ask for metrics and health.
+/// Number of reserve slots, for monitoring and for connections that have not sent a request yet.
 const MAX_RESERVE: usize = 16;
-/// Connections that wait for a place. Further ones are closed, or nobody could be asked what he wants.
+/// Maximum number of connections waiting for a client slot. Further ones are closed to keep the reserve
+/// available.
 const MAX_WAITING: usize = 32;
-/// How long one waits. Some clients that wait have long given up, which nobody sees before their requests are read.
+/// Maximum wait for a client slot. The server cannot see that a waiting client has left until it reads the
+/// request.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// Connections of both kinds.
+/// Maximum number of connections in addition to the client slots.
 pub(crate) const MAX_EXTRA_CONNECTIONS: usize = MAX_RESERVE + MAX_WAITING;
 
-/// The places of all sockets that share them.
+/// A pool of connection slots, which several sockets can share.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlots {
     clients: Arc<Semaphore>,
@@ -26,7 +29,7 @@ pub(crate) struct ConnectionSlots {
     waiting: Arc<Semaphore>,
 }
 
-/// A connection's place.
+/// The slot of one connection, freed on drop.
 #[derive(Debug)]
 pub(crate) struct Slot {
     slots: Arc<ConnectionSlots>,
@@ -40,12 +43,12 @@ struct Permit {
 }
 
 impl ConnectionSlots {
-    /// So many for clients, and the reserve.
+    /// Creates a pool with `clients` slots and a reserve.
     pub fn new(clients: usize) -> Arc<ConnectionSlots> {
         ConnectionSlots::with_reserve(clients, MAX_RESERVE)
     }
 
-    /// For sockets on which nobody asks for metrics and health, or everybody does.
+    /// Creates a pool for sockets that serve either no monitoring requests or nothing else.
     pub fn without_reserve(clients: usize) -> Arc<ConnectionSlots> {
         ConnectionSlots::with_reserve(clients, 0)
     }
@@ -58,7 +61,7 @@ impl ConnectionSlots {
         })
     }
 
-    /// Waits for a place for the next connection, in the reserve if clients have taken all others.
+    /// Waits for a free slot, preferring a client slot to a reserve slot.
     pub async fn next(self: &Arc<ConnectionSlots>) -> Slot {
         let (permit, is_client) = tokio::select! {
             biased;
@@ -68,7 +71,7 @@ impl ConnectionSlots {
         Slot {
             slots: self.clone(),
             current: Mutex::new(Permit {
-                _permit: permit.expect("nobody closes the semaphore"),
+                _permit: permit.expect("the semaphore is never closed"),
                 is_client,
             }),
         }
@@ -76,12 +79,12 @@ impl ConnectionSlots {
 }
 
 impl Slot {
-    /// Whether it is none for a client.
+    /// Returns whether the connection has no client slot yet.
     pub fn is_reserve(&self) -> bool {
         !self.current.lock().ignore_poison().is_client
     }
 
-    /// Makes it a client's if one is free.
+    /// Switches to a client slot if one is free.
     pub fn try_upgrade(&self) {
         if self.is_reserve()
             && let Ok(permit) = self.slots.clients.clone().try_acquire_owned()
@@ -90,7 +93,7 @@ impl Slot {
         }
     }
 
-    /// Makes it a client's, and waits for that. `false`: none became free, or so many wait already that this one can't.
+    /// Waits for a client slot. Returns `false` on timeout or if too many connections are already waiting.
     pub async fn wait_for_client_slot(&self) -> bool {
         if !self.is_reserve() {
             return true;
@@ -98,13 +101,13 @@ impl Slot {
         let Ok(waiting) = self.slots.waiting.clone().try_acquire_owned() else {
             return false;
         };
-        // What it has in the reserve is the next one's.
+        // Free the reserve slot for the next connection.
         self.hold(waiting, false);
         let free = self.slots.clients.clone().acquire_owned();
         let Ok(permit) = tokio::time::timeout(MAX_WAIT, free).await else {
             return false;
         };
-        self.hold(permit.expect("nobody closes the semaphore"), true);
+        self.hold(permit.expect("the semaphore is never closed"), true);
         true
     }
 
@@ -124,7 +127,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_waits_for_a_place_leaves_the_reserve_to_others() {
+    async fn waiting_connections_free_their_reserve_slots() {
         let slots = ConnectionSlots::new(1);
         let client = slots.next().await;
         assert!(!client.is_reserve());
@@ -136,7 +139,7 @@ mod tests {
             waiting.push(wait);
         }
         assert!(!slots.next().await.wait_for_client_slot().await, "too many wait");
-        // Nobody who wants anything else keeps these out.
+        // Waiting clients do not block monitoring.
         let monitors: Vec<Slot> = (0..MAX_RESERVE)
             .map(|_| slots.next().now_or_never().expect("the reserve is free"))
             .collect();
@@ -150,10 +153,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_for_ever() {
+    async fn waiting_for_a_slot_times_out() {
         let slots = ConnectionSlots::new(1);
         let _client = slots.next().await;
-        // More than may wait at a time.
+        // Use more connections than may wait at the same time.
         for _ in 0..=MAX_WAITING {
             let slot = slots.next().await;
             assert!(!slot.wait_for_client_slot().await);

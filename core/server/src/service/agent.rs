@@ -1,4 +1,4 @@
-//! The agent of this host: `cfgstore.v1`.
+//! The `cfgstore.v1.Agent` service of a member: its status, and locks that are bound to a stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +22,14 @@ use crate::service::session;
 pub(super) struct AgentService {
     pub ctx: Arc<Context>,
     pub mirror: Mirror,
-    /// Whether it answers processes of this host.
+    /// Whether this instance serves local processes.
     pub local: bool,
 }
 
 #[tonic::async_trait]
 impl agent_server::Agent for AgentService {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        // Whoever asks here is about to read it.
+        // A local process that requests the status is about to read the mirror.
         let opened = if self.local {
             self.mirror.ensure_open().await
         } else {
@@ -60,11 +60,11 @@ impl agent_server::Agent for AgentService {
     }
 }
 
-/// Takes locks at this member.
+/// Holds a lock at this member.
 struct MemberHolder {
     ctx: Arc<Context>,
     caller: Caller,
-    /// The place in the queue goes with it.
+    /// Revoking this lease also removes the queue entry.
     lease: Option<i64>,
 }
 
@@ -78,7 +78,8 @@ impl Holder for MemberHolder {
         self.lease = Some(lease);
         let renew = || self.ctx.member.lease_keep_alive(lease);
         tokio::select! {
-            // First, so that nobody is told that he has a lock whose lease may have ended.
+            // Check the lease first, so that a lock whose lease may have expired is never reported as
+            // acquired.
             biased;
             reason = keep_alive(ttl, asked_at + ttl, renew) => HoldEnd::Lost(reason),
             end = self.wait_and_keep(lease, &acquire, stream) => end,
@@ -94,7 +95,7 @@ impl Holder for MemberHolder {
 }
 
 impl MemberHolder {
-    /// A lease, and its time to live.
+    /// Grants a lease and returns its id and TTL.
     async fn grant(&self, ttl_ms: u64) -> Result<(i64, Duration), Status> {
         let ttl_secs = i64::try_from(ttl_ms.div_ceil(1_000)).unwrap_or(i64::MAX);
         match session::grant(&self.ctx, self.caller.clone(), 0, ttl_secs)
@@ -113,7 +114,7 @@ impl MemberHolder {
             Err(status) => return HoldEnd::Failed(status),
         };
         let turn = tokio::select! {
-            // First, so that a free lock is had with no time to wait.
+            // Check the queue first, so that a free lock is acquired even with a wait time of zero.
             biased;
             turn = lock_queue::wait_for_turn(ctx, &entry) => turn,
             end = stream.released_or_closed() => return end,
@@ -136,7 +137,7 @@ impl MemberHolder {
     }
 }
 
-/// Waits until the place is no longer in the queue.
+/// Waits until the entry is no longer in the queue.
 async fn gone(ctx: &Context, entry: &QueueEntry) {
     loop {
         let deletion = ctx.hub.deletion(&entry.key);
@@ -147,13 +148,13 @@ async fn gone(ctx: &Context, entry: &QueueEntry) {
     }
 }
 
-/// Renews a lease as long as it can be renewed, and answers why it can no more: at `alive_until` at the latest, before which it has
-/// certainly not ended. After that, somebody else may have the lock.
+/// Renews a lease until it is lost, and returns the reason. The lease is known to be valid until
+/// `alive_until`. Without a renewal by then it counts as lost, because another client may hold the lock.
 async fn keep_alive<F>(ttl: Duration, mut alive_until: Instant, renew: impl Fn() -> F) -> String
 where
     F: Future<Output = Result<i64, ReadError>>,
 {
-    let mut last_error = "no answer".to_owned();
+    let mut last_error = "no response".to_owned();
     loop {
         let renewal = async {
             tokio::time::sleep(ttl / 3).await;

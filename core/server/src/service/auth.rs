@@ -1,5 +1,5 @@
-//! etcd's Auth service of a store without users: what can be said about none is said as etcd says it, and whoever would
-//! add or need one is told that authentication is not enabled.
+//! etcd's Auth service for a store without users. Queries return the same results as an etcd without users.
+//! Calls that add or require a user fail with "authentication is not enabled".
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::errors;
 
 pub(super) struct Auth(pub Arc<Context>);
 
-/// Revision of the users and roles; it has not changed since the beginning.
+/// The revision of users and roles, which never changes.
 const AUTH_REVISION: u64 = 1;
 
 fn no_user<T>() -> Result<Response<T>, Status> {
@@ -36,7 +36,7 @@ impl auth_server::Auth for Auth {
         &self,
         _: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        // It is off already, which etcd takes for success too.
+        // As in etcd, this succeeds when authentication is already disabled.
         Ok(Response::new(pb::AuthDisableResponse {
             header: Some(self.0.current_header()),
         }))

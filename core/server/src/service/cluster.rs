@@ -1,4 +1,5 @@
-//! etcd's Cluster service: who the members are, and changes of that. In its headers etcd leaves the revision out.
+//! etcd's Cluster service, which lists and changes the members. As in etcd, its response headers have no
+//! revision.
 
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ impl Cluster {
             id: info.id,
             name: info.name,
             peer_ur_ls: info.peer_urls,
-            // What this member serves on it knows before the others are told.
+            // This member knows its own URLs before they are replicated.
             client_ur_ls: if own && info.client_urls.is_empty() {
                 self.0.config.client_urls()
             } else {
@@ -40,7 +41,7 @@ impl Cluster {
         }
     }
 
-    /// For [`ANCESTORS_HEADER`].
+    /// Returns the value of [`ANCESTORS_HEADER`].
     fn ancestors(&self) -> String {
         let state = self.0.member.state();
         let ids = state
@@ -55,7 +56,7 @@ impl Cluster {
     }
 }
 
-/// Peer URLs as etcd takes them: scheme, host and port, and nothing else; sorted.
+/// Validates and sorts peer URLs. As in etcd, each must consist of exactly a scheme, a host and a port.
 fn peer_urls(mut urls: Vec<String>) -> Result<Vec<String>, Status> {
     if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
         return Err(errors::invalid_urls());
@@ -73,7 +74,7 @@ fn is_peer_url(url: &str) -> bool {
     let no_user = uri
         .authority()
         .is_some_and(|authority| !authority.as_str().contains('@'));
-    // The parser adds the slash, which etcd would take for a path.
+    // The parser reports an empty path as "/", but etcd rejects an explicit trailing slash.
     has_scheme && has_port && no_user && uri.path() == "/" && !url.ends_with('/') && uri.query().is_none()
 }
 

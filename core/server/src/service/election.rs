@@ -1,4 +1,4 @@
-//! etcd's Election service: a lock whose holder says something.
+//! etcd's Election service. An election is a lock whose holder publishes a value.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::service::session;
 
 pub(super) struct Elections(pub Arc<Context>);
 
-/// The words of etcd's concurrency package, which its server passes on without a code of its own.
+/// These messages come from etcd's concurrency package, and etcd returns them with the code `Unknown`.
 fn not_leader() -> Status {
     Status::unknown("election: not leader")
 }
@@ -35,7 +35,7 @@ fn missing_leader() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
 
-/// Runs `op` if the leader key is still the one the caller means. Answers whether it was.
+/// Runs `op` if the caller's leader key still exists with the same create revision. Returns whether it ran.
 async fn if_leading(
     ctx: &Context,
     caller: Caller,
@@ -87,8 +87,8 @@ impl election_server::Election for Elections {
         let caller = caller::of(&request);
         let mut request = request.into_inner();
         request.lease = session::lease_or_orphan(&self.0, caller.clone(), request.lease).await?;
-        // A task of its own: when the client goes away, this call is dropped wherever it stands, and the candidacy must be
-        // given up all the same.
+        // Use a separate task: this future is dropped when the client disconnects, but the candidacy must
+        // still be withdrawn.
         let (reply, waiting) = oneshot::channel();
         tokio::spawn(campaign(self.0.clone(), caller, request, reply));
         waiting
@@ -144,7 +144,7 @@ impl election_server::Election for Elections {
             key: leader.key.clone(),
             ..Default::default()
         });
-        // Who does not lead has nothing to give up, which is no error.
+        // Resigning without being the leader is not an error.
         let (_, header) = if_leading(&self.0, caller, &leader, delete).await?;
         Ok(Response::new(pb::ResignResponse { header: Some(header) }))
     }

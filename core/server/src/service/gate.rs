@@ -1,5 +1,7 @@
-//! What every call has to pass: a learner answers hardly any, a caller may ask not to be served without a leader, and no call
-//! lasts for ever without a reason.
+//! The layer that every call passes before it reaches a service, including calls from the JSON gateway.
+//!
+//! Rules that apply across services are enforced here, based on the [`rpc`] table: which calls a learner
+//! serves, which calls fail without a leader, the call timeout and the memory budgets.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,11 +25,11 @@ use crate::net::interruptible::Interruptible;
 use crate::net::request_body::Counted;
 use crate::rpc::{self, Rpc};
 
-/// By this a caller asks to be told when this member is cut off, rather than to wait in the dark.
+/// Metadata key with which a client requests an error, instead of waiting, when the member has no leader.
 const HAS_LEADER: &str = "hasleader";
 
-/// How long a call may take that neither streams nor waits for others, the arrival of its request included. The steps of each
-/// have shorter bounds; this one is for a request that never arrives whole.
+/// Time limit for calls that are not long-running, including receiving the request. The processing steps have
+/// shorter timeouts, so this one mainly catches incomplete requests.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
@@ -56,7 +58,7 @@ impl<S> Layer<S> for GateLayer {
 }
 
 impl<S> Gate<S> {
-    /// Why a call is not served.
+    /// Returns an error if this member must not serve the call.
     fn refusal(&self, rpc: &Rpc, wants_leader: bool) -> Option<Status> {
         if !rpc.on_learners && self.ctx.member.is_learner() {
             return Some(errors::not_for_learners());
@@ -109,7 +111,7 @@ where
         let idle_timeout = self.ctx.config.unread_answer_timeout;
         let budget = self.ctx.response_budget.clone();
         Either::Right(Box::pin(async move {
-            // Its bytes count until it is answered.
+            // The request is charged to the budget until the service responds.
             let _share = share;
             let mut response = if has_timeout {
                 match tokio::time::timeout(CALL_TIMEOUT, response).await {
@@ -121,7 +123,7 @@ where
             };
             let large = response.extensions_mut().remove::<LargeMessage>();
             let taken = match large
-                .map(|large| large.reserve(&budget, peer.answers))
+                .map(|large| large.reserve(&budget, peer.responses))
                 .transpose()
             {
                 Ok(taken) => taken,

@@ -1,4 +1,5 @@
-//! The hash by which etcd's members compare what they hold: the same history gives the same number here and there.
+//! The hash of `HashKV`, used to compare members. The same history gives the same hash in cfgstore and in
+//! etcd.
 
 use cfgstore_proto::mvccpb::KeyValue;
 use cfgstore_store::{CommandError, Range, Record, State};
@@ -6,10 +7,10 @@ use prost::Message;
 
 use crate::service::convert;
 
-/// What etcd's bucket of records is called; the hash begins with it.
+/// The name of etcd's bucket of records, which is the first input of the hash.
 const BUCKET: &[u8] = b"key";
 
-/// A hash, and what it covers.
+/// A hash and the revisions that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KvHash {
     pub hash: u32,
@@ -18,11 +19,11 @@ pub(crate) struct KvHash {
     pub compact_revision: i64,
 }
 
-/// CRC-32C over every record that etcd would hold after a compaction at the compact revision, up to `revision` (0 is the
-/// current one). Of the records that were made up to the compact revision, only those count that a compaction at
-/// `revision` would keep too: so members whose compaction is not finished get the same number.
+/// Computes the CRC-32C of all records that etcd would store, up to `revision` (0 means the current one).
+/// Records at or below the compact revision count only if a compaction at `revision` would keep them, so
+/// members with an unfinished compaction get the same hash.
 ///
-/// Once `is_cancelled` says so, the walk ends, and the hash means nothing.
+/// If `is_cancelled` returns true, the scan stops and the result is meaningless.
 ///
 /// # Errors
 /// [`CommandError::Compacted`] and [`CommandError::FutureRevision`].
@@ -36,11 +37,11 @@ pub(crate) fn hash_kv(
     hash(state, revision, any_kept, is_cancelled)
 }
 
-/// The hash that a compaction of `state` to `revision` gives, as [`hash_kv`] but for one thing: etcd's compaction counts a
-/// tombstone at the very revision among what it keeps.
+/// Computes the hash of a compaction of `state` to `revision`. Unlike [`hash_kv`], it counts a tombstone at
+/// exactly `revision` as kept, as etcd does.
 ///
 /// # Errors
-/// As [`hash_kv`].
+/// The same as for [`hash_kv`].
 pub(crate) fn hash_of_compaction(
     state: &State,
     revision: i64,
@@ -65,7 +66,8 @@ fn any_live_at(state: &State, revision: i64) -> Result<bool, CommandError> {
     Ok(live.count > 0)
 }
 
-/// `any_kept` says whether a compaction at `revision` would keep anything: if not, etcd counts all old records.
+/// `any_kept` is whether a compaction at `revision` would keep any record. If not, etcd hashes all old
+/// records.
 fn hash(
     state: &State,
     revision: i64,
@@ -81,7 +83,8 @@ fn hash(
             break;
         }
         if record.mod_revision() <= compact_revision {
-            // Later versions of etcd keep such a tombstone and earlier ones do not, so none of them counts it.
+            // Later versions of etcd keep such a tombstone and earlier ones do not, so none of them counts
+            // it.
             let tombstone_at_compaction = record.is_tombstone();
             if tombstone_at_compaction || (any_kept && !is_live_at(state, &record, revision)?) {
                 continue;

@@ -1,4 +1,5 @@
-//! gRPC's health service. The server as a whole, "", serves as long as it answers; it knows no parts.
+//! The gRPC health service. It reports only on the whole server (service name ""), which is serving whenever
+//! it responds.
 
 use std::collections::HashMap;
 use std::pin::Pin;

@@ -17,17 +17,17 @@ use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
 use crate::net::caller;
 use crate::service::convert;
 
-/// Calls that look at more keys than this do so on a thread of their own, so that other calls go on meanwhile.
+/// Calls that visit more keys run on a worker thread, so that they do not delay other calls.
 const INLINE_KEYS: usize = 4_096;
 
 pub(super) struct Kv {
     pub ctx: Arc<Context>,
-    /// This host's mirror, if it is this host's processes that are served: a write is answered once they all read it.
+    /// Set for local clients, whose writes return only once the mirror shows them.
     pub mirror: Option<watch::Receiver<MirrorProgress>>,
 }
 
 impl Kv {
-    /// Proposes a write of keys, and answers when it is applied and, for this host's own, in the mirror.
+    /// Proposes a write and waits until it is applied and, for local clients, visible in the mirror.
     async fn write(&self, caller: Caller, command: Command) -> Result<Done, Status> {
         let done = self.ctx.propose(caller, command).await?;
         if let Some(mirror) = &self.mirror {
@@ -43,12 +43,12 @@ impl Kv {
         Ok(())
     }
 
-    /// Answers a transaction without writes from this member's state.
+    /// Executes a read-only transaction on this member's state.
     async fn read_txn(&self, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
         let command = Command::Txn(txn);
         cfgstore_store::check(&command, &self.ctx.limits()).map_err(errors::of_command)?;
         let Command::Txn(txn) = command else {
-            unreachable!("it was made one above")
+            unreachable!("the command was built as a transaction above")
         };
         let state = self.ctx.member.state();
         let header = self.ctx.header(state.revision());
@@ -89,8 +89,8 @@ impl Kv {
     }
 }
 
-/// Puts together what a write answers, on another thread if that is long. Unlike a read it waits for a thread for as long as it takes: a
-/// refusal would say that nothing was written.
+/// Builds the response to a write, on another thread if `is_long`. Unlike a read, it waits for a thread
+/// without a timeout, because a rejection would imply that nothing was written.
 async fn build_write_response<T: Send + 'static>(
     is_long: bool,
     response: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -103,7 +103,7 @@ async fn build_write_response<T: Send + 'static>(
         .map_err(|_| errors::stopped())?
 }
 
-/// What a transaction may add to the data at most: the costlier of its paths.
+/// Returns the maximum quota cost of a transaction, which is that of its more expensive branch.
 fn cost_of_txn(txn: &Txn) -> usize {
     let cost_of_path = |ops: &[TxnOp]| -> usize {
         let cost = |op: &TxnOp| match op {
@@ -116,8 +116,8 @@ fn cost_of_txn(txn: &Txn) -> usize {
     cost_of_path(&txn.success).max(cost_of_path(&txn.failure))
 }
 
-/// Whether the transaction says that it is content with this member's state as it is: each of its ranges does. One that only compares
-/// can't say so.
+/// Returns whether the transaction accepts stale data, which requires that all of its ranges are
+/// serializable. A transaction with only comparisons is linearizable.
 fn is_serializable(txn: &pb::TxnRequest) -> bool {
     use pb::request_op::Request as Op;
     let mut ops = txn.success.iter().chain(&txn.failure).peekable();
@@ -129,10 +129,10 @@ fn is_serializable(txn: &pb::TxnRequest) -> bool {
         })
 }
 
-/// The member answered a command with the outcome of another kind: a mistake of ours.
+/// Returns the error for an outcome that does not match its command, which indicates a bug.
 pub(crate) fn mismatch(outcome: &Outcome) -> Status {
-    tracing::error!(?outcome, "a command was answered with the outcome of another");
-    Status::internal("cfgstore: a command was answered with the outcome of another")
+    tracing::error!(?outcome, "the outcome does not match the command");
+    Status::internal("cfgstore: the outcome does not match the command")
 }
 
 #[tonic::async_trait]
@@ -176,7 +176,8 @@ impl kv_server::Kv for Kv {
         }
         let (state, keys_only) = (self.ctx.member.state(), range.keys_only);
         let header = self.ctx.header(state.revision());
-        // The records are shared with the state, not copied: it is their conversion that costs, and that is spread.
+        // The records are shared with the state. Converting them is the expensive part, and that happens
+        // piece by piece.
         let is_long = state.keys_to_visit(&range) > INLINE_KEYS;
         let read = move || state.range(&range).map_err(errors::of_command);
         let outcome = self.read(is_long, read).await?;
@@ -239,7 +240,8 @@ impl kv_server::Kv for Kv {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         let caller = caller::of(&request);
-        // `physical` asks to wait until the space is free: in memory that is at once.
+        // `physical` asks to wait until the space is freed. It is ignored, because compaction in memory is
+        // immediate.
         let command = Command::Compact(convert::compact(request.get_ref()));
         let Done { header, .. } = self.ctx.propose(caller, command).await?;
         Ok(Response::new(pb::CompactionResponse { header: Some(header) }))
@@ -253,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_ranges_say_that_an_old_state_will_do() {
+    fn a_transaction_is_serializable_only_if_all_its_ranges_are() {
         let range = |serializable| {
             Op::RequestRange(pb::RangeRequest {
                 serializable,

@@ -37,7 +37,7 @@ impl Renewals {
     }
 
     async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        // A lease that is not (any more) there has a TTL of 0; it is no error.
+        // An unknown or expired lease is reported with a TTL of 0, not as an error.
         let ttl = self
             .ctx
             .member
@@ -113,7 +113,7 @@ impl lease_server::Lease for Leases {
         self.0.linearizable().await?;
         let state = self.0.member.state();
         let header = Some(self.0.header(state.revision()));
-        // The leader knows the time; it may have ended the lease since.
+        // Only the leader knows the remaining time. It may have expired the lease in the meantime.
         let times = self.0.member.lease_times(&[request.id]).await;
         let left = times.map_err(errors::of_read)?.first().copied().flatten();
         let (Some(lease), Some(ttl)) = (state.lease(request.id), left) else {
@@ -134,7 +134,7 @@ impl lease_server::Lease for Leases {
         if !request.keys {
             return Ok(Response::new(response));
         }
-        // It may have any number.
+        // A lease can have any number of keys, so copy them on a worker.
         let lease = lease.clone();
         let copy = |key: &Key| Bytes::copy_from_slice(key.as_bytes());
         let keys = self.0.short_work.run(move || lease.keys().map(copy).collect());

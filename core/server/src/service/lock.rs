@@ -24,8 +24,8 @@ impl lock_server::Lock for Locks {
         let lease = session::lease_or_orphan(&self.0, caller.clone(), lease)
             .await
             .map_err(errors::without_code)?;
-        // A task of its own: when the client goes away, this call is dropped wherever it stands, and the
-        // place in the queue must be given up all the same.
+        // Use a separate task: this future is dropped when the client disconnects, but the queue entry must
+        // still be withdrawn.
         let (reply, waiting) = oneshot::channel();
         tokio::spawn(lock(self.0.clone(), caller, name, lease, reply));
         waiting

@@ -1,12 +1,13 @@
-//! Locks and elections, as etcd's services and its client packages make them.
+//! The queue behind locks and elections, compatible with etcd's services and client libraries.
 //!
-//! Whoever wants the lock `name` puts the key `name/<lease in hexadecimal>`. The key with the lowest create
-//! revision has the lock, and that revision is its fencing token. Each one waiting watches only the key next
-//! before its own, so a release wakes one waiter. An election is the same queue: who has the lock leads, and the key's
-//! value is what it proclaims.
+//! A client joins the queue of lock `name` by writing the key `name/<lease in hexadecimal>`. The key with the
+//! lowest create revision holds the lock, and that revision is its fencing token. Each waiter watches only
+//! its predecessor, so a release wakes one waiter. In an election, the holder is the leader and the value of
+//! the key is its proclamation.
 //!
-//! A place belongs to the call that asked for it last. A call that finds a place of its lease writes the key again, and a call gives a place up
-//! only while the key has the mod revision that the call made: its client may have asked again at another member.
+//! A queue entry belongs to the latest call that requested it, because a client may retry at another member.
+//! A call that finds an entry for its lease rewrites the key. A call withdraws an entry only if the key still
+//! has the mod revision of its own write.
 
 use std::sync::Arc;
 
@@ -23,28 +24,28 @@ use crate::errors;
 use crate::service::mismatch;
 use crate::service::session;
 
-/// A place in the queue for a lock, first or not.
+/// An entry in the queue of a lock.
 #[derive(Clone, Debug)]
 pub(crate) struct QueueEntry {
-    /// The key that holds the place as long as it exists.
+    /// The key that represents the entry.
     pub key: Bytes,
-    /// The key's create revision: order in the queue, and fencing token.
+    /// The create revision of the key, which orders the queue and is the fencing token.
     pub create_revision: i64,
-    /// The header of the answer to the write that took the place.
+    /// The response header of the write that enqueued the entry.
     pub header: ResponseHeader,
-    /// Of the lock.
+    /// The name of the lock.
     name: Bytes,
-    /// The key's mod revision for as long as the place belongs to this call.
+    /// The mod revision that the key has as long as the entry belongs to this call.
     mod_revision: i64,
 }
 
-/// The key of a place: the name, a slash, and the lease without padding.
+/// Returns the key of an entry: the name, a slash and the unpadded lease id.
 fn key_of(name: &[u8], lease: i64) -> Bytes {
     [name, b"/", format!("{lease:x}").as_bytes()].concat().into()
 }
 
-/// Takes a place in the queue for the lock `name`, bound to the life of `lease`. With a lease that has one already, that place is taken
-/// over. The key gets the `value`; without one, it keeps what it has.
+/// Joins the queue of lock `name` with an entry attached to `lease`, or takes over the existing entry of that
+/// lease. If `value` is `None`, an existing key keeps its value.
 pub(crate) async fn enqueue(
     ctx: &Context,
     caller: Caller,
@@ -97,24 +98,24 @@ fn is_equal(key: &Bytes, target: CompareTarget) -> Compare {
     }
 }
 
-/// Waits until the place is the first one, and answers the revision at which it was seen to be.
+/// Waits until the entry is first in the queue, and returns the revision at which that was observed.
 ///
 /// # Errors
-/// When the place itself is gone: its lease has ended, or somebody deleted the key. When the server stops.
+/// Fails if the entry's lease ends, its key is deleted or the server stops.
 pub(crate) async fn wait_for_turn(ctx: &Context, entry: &QueueEntry) -> Result<i64, Status> {
     turn(ctx, entry).await?.ok_or_else(errors::session_expired)
 }
 
-/// As [`wait_for_turn`]; `None` says that the place is gone.
+/// Like [`wait_for_turn`], but returns `None` if the entry was removed.
 pub(crate) async fn turn(ctx: &Context, entry: &QueueEntry) -> Result<Option<i64>, Status> {
-    // To begin with, the state holds the entry that took the place.
+    // The state is current at first, because the write that enqueued the entry was just applied.
     let mut is_current = true;
     loop {
         let (before, create_revision) = match position(&ctx.member.state(), entry) {
             Position::Gone => return Ok(None),
             Position::First { revision } if is_current => return Ok(Some(revision)),
             Position::First { .. } => {
-                // This member may be behind: the turn may have come and gone, and be another's now.
+                // This member may lag, and the lock may already have passed to another client.
                 session::retry_until_stopped(&ctx.stop, || ctx.linearizable()).await?;
                 is_current = true;
                 continue;
@@ -124,8 +125,8 @@ pub(crate) async fn turn(ctx: &Context, entry: &QueueEntry) -> Result<Option<i64
         is_current = false;
         let before_gone = ctx.hub.deletion(&before);
         let own_gone = ctx.hub.deletion(&entry.key);
-        // A deletion between the look and the watch is in the state by now, and would not be reported. Other changes do not
-        // matter: with many writes there is always one.
+        // A deletion between the check and the subscription would not be reported, so check both keys again.
+        // Comparing store revisions instead would never succeed under constant writes.
         let both_live = {
             let state = ctx.member.state();
             is_live(&state, &before, create_revision) && exists(&state, entry)
@@ -142,14 +143,14 @@ pub(crate) async fn turn(ctx: &Context, entry: &QueueEntry) -> Result<Option<i64
     }
 }
 
-/// What a look at the queue shows. It keeps no state: a wait may be long, and would keep the memory of all that is deleted
-/// meanwhile.
+/// The position of an entry in its queue. It holds no [`State`], which would keep deleted records in memory
+/// during a long wait.
 enum Position {
     Gone,
     First {
         revision: i64,
     },
-    /// The place next before it.
+    /// The entry waits for this predecessor.
     Behind {
         key: Bytes,
         create_revision: i64,
@@ -171,7 +172,7 @@ fn position(state: &State, entry: &QueueEntry) -> Position {
     }
 }
 
-/// Whether the place is still in the queue.
+/// Returns whether the entry is still in the queue.
 pub(crate) fn exists(state: &State, entry: &QueueEntry) -> bool {
     is_live(state, &entry.key, entry.create_revision)
 }
@@ -182,7 +183,7 @@ fn is_live(state: &State, key: &[u8], create_revision: i64) -> bool {
         .is_some_and(|record| record.create_revision() == create_revision)
 }
 
-/// Gives the place up, unless it is gone or belongs to another call.
+/// Removes the entry, unless it no longer exists or belongs to another call.
 pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) -> Result<(), Status> {
     let txn = Txn {
         compare: vec![is_equal(&entry.key, CompareTarget::Mod(entry.mod_revision))],
@@ -199,12 +200,12 @@ pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) 
     }
 }
 
-/// Gives the place up for a client that is gone, however often that has to be tried.
+/// Removes the entry of a disconnected client in the background, retrying until the server stops.
 pub(crate) fn withdraw_later(ctx: Arc<Context>, caller: Caller, entry: QueueEntry) {
     tokio::spawn(async move {
         let withdraw = || withdraw(&ctx, caller.clone(), &entry);
         if session::retry_until_stopped(&ctx.stop, withdraw).await.is_err() {
-            tracing::warn!(key = %entry.key.escape_ascii(), "a place in a lock's queue was not given up");
+            tracing::warn!(key = %entry.key.escape_ascii(), "cannot remove an entry from a lock queue");
         }
     });
 }
@@ -216,7 +217,7 @@ mod tests {
     use super::*;
     use crate::context::open;
 
-    /// What was applied may be old news, as on a member that was cut off.
+    /// The applied state may be outdated, for example on a partitioned member.
     #[tokio::test]
     async fn a_turn_that_was_waited_for_is_confirmed() {
         let dir = tempfile::tempdir().unwrap();
@@ -235,13 +236,13 @@ mod tests {
         ctx.hub.dispatch(&ctx.member.state());
         assert!(
             (&mut waiting).now_or_never().is_none(),
-            "nobody can say whose turn it is"
+            "the turn cannot be confirmed"
         );
     }
 
-    /// The first may reach the cluster again after the second was answered.
+    /// The first call may reach the cluster after the second one has completed.
     #[tokio::test]
-    async fn a_place_is_given_up_only_by_the_call_that_asked_for_it_last() {
+    async fn only_the_latest_call_can_withdraw_an_entry() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
         let caller = Caller::default();
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_is_spelled_as_etcd_spells_it() {
+    fn the_key_format_matches_etcd() {
         assert_eq!(key_of(b"deploy", 0x1a2b), "deploy/1a2b");
         assert_eq!(key_of(b"deploy", -1), "deploy/ffffffffffffffff");
     }

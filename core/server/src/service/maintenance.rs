@@ -18,9 +18,9 @@ use crate::service::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 use crate::service::kv::mismatch;
 use crate::tasks::compaction_hashes::CompactionHash;
 
-/// The etcd whose API this server speaks. Clients look at it to tell what they may ask for.
+/// The etcd version whose API this server implements. Clients use it to detect features.
 pub(crate) const ETCD_API_VERSION: &str = "3.6.0";
-/// The same as a cluster has it, which is the version that all its members speak.
+/// The corresponding cluster version, which all members support.
 pub(crate) const ETCD_CLUSTER_VERSION: &str = "3.6";
 
 pub(super) struct Maintenance(pub Arc<Context>);
@@ -40,7 +40,7 @@ fn alarm_type(kind: AlarmKind) -> pb::AlarmType {
     }
 }
 
-/// Alarms as etcd names them: a member that has reached its quota and whose disk is full has one.
+/// Converts alarms to etcd's form, in which a member's quota alarm and disk alarm are one NOSPACE alarm.
 fn alarm_members<'a>(alarms: impl IntoIterator<Item = &'a Alarm>) -> Vec<pb::AlarmMember> {
     let mut members = Vec::new();
     for alarm in alarms {
@@ -55,7 +55,7 @@ fn alarm_members<'a>(alarms: impl IntoIterator<Item = &'a Alarm>) -> Vec<pb::Ala
     members
 }
 
-/// An alarm as etcd's status spells it, which is how Go's protobuf prints the message.
+/// Formats an alarm like etcd's status does, in Go's protobuf text format.
 fn alarm_text(alarm: &pb::AlarmMember) -> String {
     let name = alarm.alarm().as_str_name();
     match alarm.member_id {
@@ -74,7 +74,7 @@ fn hash_response(header: pb::ResponseHeader, hash: KvHash) -> pb::HashKvResponse
 }
 
 impl Maintenance {
-    /// The alarms of a kind, or of any.
+    /// Lists the alarms of the given kind, or all alarms.
     async fn alarms(&self, kind: Option<AlarmKind>) -> Result<pb::AlarmResponse, Status> {
         self.0.linearizable().await?;
         let state = self.0.member.state();
@@ -97,7 +97,8 @@ impl maintenance_server::Maintenance for Maintenance {
         let state = self.0.member.state();
         errors.extend(alarm_members(state.alarms()).iter().map(alarm_text));
         let quota = self.0.config.quota_backend_bytes;
-        // Nothing is fragmented, so both sizes are the same. Not 0 for an empty store, as JSON answers leave out 0.
+        // Both sizes are equal, because there is no fragmentation. The minimum is 1, because JSON responses
+        // omit zeros.
         let db_size = status.data_bytes.max(1) as i64;
         Ok(Response::new(pb::StatusResponse {
             header: Some(self.0.header(state.revision())),
@@ -132,7 +133,7 @@ impl maintenance_server::Maintenance for Maintenance {
             }
         };
         let Some(kind) = kind else {
-            // To raise or lower nothing is no error in etcd.
+            // As in etcd, the alarm type NONE is a no-op.
             return Ok(Response::new(pb::AlarmResponse {
                 header: Some(self.0.current_header()),
                 alarms: Vec::new(),
@@ -146,7 +147,8 @@ impl maintenance_server::Maintenance for Maintenance {
             kind: AlarmKind::DiskFull,
             ..alarm
         };
-        // To etcd's clients that one is NOSPACE too. While there is still no room, the leader raises it again.
+        // Clients see the disk alarm as NOSPACE, so clear it too. The leader raises it again if the disk is
+        // still full.
         let is_disk = kind == AlarmKind::NoSpace && !raised && self.0.member.state().alarms().contains(&full);
         if is_disk {
             let change = Command::Alarm(AlarmChange { alarm: full, raised });
@@ -163,22 +165,24 @@ impl maintenance_server::Maintenance for Maintenance {
         }
     }
 
-    /// Does nothing, at once: there is no file with holes. The log gives its space back when a snapshot covers it, and
-    /// the checkpoint is built anew by itself when it has outgrown its content.
+    /// Does nothing, because no file becomes fragmented. The log frees its space when a snapshot covers it,
+    /// and the checkpoint is rebuilt automatically when it grows too large.
     async fn defragment(
         &self,
         _: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
-        // etcd's answer has no header.
+        // etcd's response has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
 
-    /// Covers what this server holds, in its own encoding: to compare its members, not to compare it with an etcd.
+    /// Hashes the state in cfgstore's own encoding. The result is comparable between members, but not with
+    /// etcd.
     async fn hash(&self, _: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
         let state = self.0.member.state();
         let header = self.0.header(state.revision());
         let hash = self.0.long_work.run_cancellable(move |call| {
-            // Not 0 for an empty store, as JSON answers leave out 0. etcd's hash begins with the names of its buckets.
+            // Start with a bucket name, like etcd. The hash of an empty store is then not 0, which JSON
+            // responses would omit.
             let (mut hash, mut encoded) = (crc32c::crc32c(b"key"), Vec::new());
             for lease in state.leases() {
                 codec::encode_lease(lease, &mut encoded);
@@ -246,7 +250,7 @@ impl maintenance_server::Maintenance for Maintenance {
                 .await
                 .map_err(errors::of_membership)?;
         }
-        // etcd's answer has no header.
+        // etcd's response has no header.
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }
 
@@ -256,7 +260,7 @@ impl maintenance_server::Maintenance for Maintenance {
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
         let request = request.into_inner();
         Err(match DowngradeAction::try_from(request.action) {
-            // There is never one to cancel, which is no error in etcd.
+            // No downgrade is ever in progress. As in etcd, cancelling still succeeds.
             Ok(DowngradeAction::Cancel) => {
                 return Ok(Response::new(pb::DowngradeResponse {
                     header: Some(self.0.current_header()),

@@ -1,4 +1,11 @@
-//! The gRPC services, one file each.
+//! The gRPC services of a member.
+//!
+//! Every call first passes the [`gate`]. Its service then uses [`convert`] to build a store command, and
+//! either reads the member's state or proposes the command through the [`Context`], which runs schema
+//! [`validation`]. [`unread`] limits the responses that clients do not read.
+//!
+//! Each service has one module, and Watch is in [`crate::watch`]. Locks and elections share [`lock_queue`]
+//! and [`session`].
 
 mod agent;
 mod auth;
@@ -52,15 +59,16 @@ use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
 use crate::watch::WatchService;
 
-/// The largest answer that is sent as one message.
+/// Maximum size of a single response message.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
-/// The response of one message, unless that is too large. That of a read can be refused for want of room: see [`LargeMessage`].
+/// Wraps a message in a response, or fails if it is too large. The gate may still reject a large read; see
+/// [`LargeMessage`].
 fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status> {
     let bytes = response.encoded_len();
     if bytes > MAX_RESPONSE_BYTES {
         return Err(Status::resource_exhausted(format!(
-            "cfgstore: the answer has {bytes} bytes, and at most {MAX_RESPONSE_BYTES} are sent in one message: ask for fewer keys at a time, \
+            "cfgstore: the response has {bytes} bytes, and at most {MAX_RESPONSE_BYTES} are sent in one message: ask for fewer keys at a time, \
              or use RangeStream; writes of the same request were carried out"
         )));
     }
@@ -71,8 +79,8 @@ fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status
     Ok(response)
 }
 
-/// Every service of this server, for clients of this host (`local`) or for others. What is not among them answers
-/// Unimplemented.
+/// Returns the router with all services, for either local or remote clients. Unknown methods return
+/// `Unimplemented`.
 pub(crate) fn routes(
     ctx: &Arc<Context>,
     request_budget: &MemoryBudget,

@@ -1,4 +1,4 @@
-//! Who is told when keys change: `cfgstore.v1.Notifications`.
+//! The `cfgstore.v1.Notifications` service, which manages notification rules and dead letters.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::context::Context;
 use crate::net::caller;
 use crate::tasks::notify;
 
-/// How long one call goes on to send dead letters; what is left is for the next. An attempt takes no longer either.
+/// Time limit for resending dead letters in one call. The remaining ones need another call.
 const RETRY_FOR: Duration = Duration::from_secs(3);
-/// Most messages of one dead letter.
+/// Maximum number of messages resent for one dead letter.
 const MAX_MESSAGES_PER_LETTER: usize = 1_000;
 
 pub(super) struct Notifications(pub Arc<Context>);
@@ -112,7 +112,7 @@ impl notifications_server::Notifications for Notifications {
         Ok(Response::new(pb::DeadLettersResponse { dead_letters }))
     }
 
-    /// Whichever member is asked sends, as it is nothing that has to be in order with what the leader sends.
+    /// Any member can resend, because dead letters need no ordering relative to the leader's deliveries.
     async fn retry_dead_letters(
         &self,
         request: Request<pb::RetryDeadLettersRequest>,
@@ -135,7 +135,7 @@ impl notifications_server::Notifications for Notifications {
         for letter in letters {
             match self.resend(&rule, &letter, until).await {
                 Ok(true) => delivered.push(letter.id),
-                // Nothing is left of it to be sent.
+                // The changes of this dead letter were pruned.
                 Ok(false) => {}
                 Err(failure) => {
                     tracing::info!(rule = %rule.name, %failure, "a dead letter could not be delivered");
@@ -173,7 +173,7 @@ impl Notifications {
         self.0.propose(caller.clone(), command).await.map(drop)
     }
 
-    /// Sends all of a dead letter that the history still has. Answers whether there was anything.
+    /// Resends the changes of a dead letter that are still in the change log. Returns whether there were any.
     async fn resend(&self, rule: &Rule, letter: &DeadLetter, until: Instant) -> Result<bool, Failure> {
         if letter.reason == cfgstore_notify::LOST {
             return Ok(false);
@@ -198,7 +198,7 @@ impl Notifications {
             let attempt = self.0.notifier.sender.send(rule, message, notify::now_unix_ms());
             match tokio::time::timeout_at(until, attempt).await {
                 Ok(outcome) => outcome?,
-                Err(_) => return Err(Failure::transient("the time for one call is over")),
+                Err(_) => return Err(Failure::transient("the time limit for one call was reached")),
             }
         }
         Ok(true)
@@ -210,7 +210,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
         Ok(WireKind::Put) => Ok(Kind::Put),
         Ok(WireKind::Delete) => Ok(Kind::Delete),
         Err(_) => Err(Status::invalid_argument(format!(
-            "the kinds of the notification: {number} is none"
+            "{number} is not a valid kind of change for a notification"
         ))),
     };
     let mut kinds = wire.kinds.into_iter().map(kind).collect::<Result<Vec<_>, _>>()?;
@@ -234,7 +234,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
         }),
         None => {
             return Err(Status::invalid_argument(
-                "the target of the notification: there is none; give a webhook, Slack or e-mail",
+                "the notification has no target; specify a webhook, Slack or e-mail",
             ));
         }
     };
@@ -248,7 +248,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
     })
 }
 
-/// The rule for who lists it. A URL of Slack's that stands in the rule itself is a secret, of which only the host is told.
+/// Converts a rule for listing. A literal Slack URL is a secret, so only its host is shown.
 fn to_wire(rule: Rule) -> pb::Notification {
     let kind = |kind: &Kind| match kind {
         Kind::Put => WireKind::Put.into(),
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_comes_back_as_it_was_set_but_for_its_secrets() {
+    fn a_rule_round_trips_except_for_its_secrets() {
         let mut wire = pb::Notification {
             name: "ops".into(),
             key: "a".into(),

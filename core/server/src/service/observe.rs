@@ -1,4 +1,4 @@
-//! Who leads an election, from now on: every leader, and everything it proclaims.
+//! The `Observe` stream, which reports each leader of an election and each of its proclamations.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -15,15 +15,15 @@ use crate::errors;
 use crate::service::convert;
 use crate::watch::Interest;
 
-/// What Observe answers.
 pub(super) type Observed = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
-/// Records of history looked at before others have their turn, and what is kept for the client: each in whole revisions.
+/// Limits on the records scanned before yielding and on the buffered responses. They are checked between
+/// revisions.
 const MAX_SCANNED: usize = 4_096;
 const MAX_WAITING: usize = 256;
 const MAX_WAITING_BYTES: usize = 1 << 20;
 
-/// The stream begins with the present leader, if there is one.
+/// Starts a stream that begins with the current leader, if there is one.
 pub(super) fn observe(ctx: Arc<Context>, name: Bytes) -> Result<Observed, Status> {
     let queue_prefix = [&name[..], b"/"].concat();
     let interest = ctx.hub.interest(&queue_prefix, &prefix_range_end(&queue_prefix));
@@ -52,21 +52,17 @@ struct Observer {
     interest: Interest,
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
     leadership: Leadership,
-    /// Everything before it was looked at.
+    /// The first revision that has not been scanned.
     next_revision: i64,
     waiting: VecDeque<LeaderResponse>,
     waiting_bytes: usize,
 }
 
-/// What is known of the election before `next_revision`.
+/// The state of the election just before `next_revision`.
 enum Leadership {
     Unknown,
-    /// Nobody led.
     NoLeader,
-    Leader {
-        key: Bytes,
-        create_revision: i64,
-    },
+    Leader { key: Bytes, create_revision: i64 },
 }
 
 impl Observer {
@@ -94,7 +90,7 @@ impl Observer {
         }
     }
 
-    /// Looks at some of what is new. `true` says that there may be more.
+    /// Scans a bounded number of new records. Returns `true` if more may remain.
     fn scan(&mut self, state: &State) -> bool {
         if let Leadership::Unknown = self.leadership {
             self.next_revision = state.revision() + 1;
@@ -105,7 +101,7 @@ impl Observer {
             return false;
         }
         let Ok(changes) = state.changes(self.next_revision) else {
-            // Compacted meanwhile: what was proclaimed between is gone, so go on with what is.
+            // The intermediate proclamations were compacted, so continue with the current leader.
             self.leadership = Leadership::Unknown;
             return true;
         };
@@ -119,7 +115,7 @@ impl Observer {
                 }
             }
             match &self.leadership {
-                // It may be gone again.
+                // Report this leader even if it has resigned since.
                 Leadership::NoLeader if !record.is_tombstone() && record.is_in_queue(&self.name) => {
                     self.found(&record, revision);
                 }

@@ -1,4 +1,4 @@
-//! A range in pieces (etcd 3.7): for clients that would choke on it as one message.
+//! `RangeStream` (etcd 3.7), which returns a large range as several messages.
 
 use std::pin::Pin;
 
@@ -10,13 +10,13 @@ use tonic::Status;
 
 use crate::service::convert;
 
-/// What RangeStream answers.
 pub(super) type RangeStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 
-/// Records of the first piece (etcd's number): something to work on soon.
+/// Number of records in the first message (as in etcd). It is small so that the client can start early.
 const FIRST_RECORDS: usize = 10;
 
-/// Refuses ranges with revision filters or an order of their own, as etcd does. Without an order, the sort target does not count.
+/// Rejects revision filters and custom sort orders, as etcd does. Without a sort order, the sort target is
+/// ignored.
 pub(super) fn check(range: &cfgstore_store::Range) -> Result<(), Status> {
     let default_order = match range.sort_order {
         SortOrder::None => true,
@@ -33,12 +33,12 @@ pub(super) fn check(range: &cfgstore_store::Range) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::unimplemented(
-        "cfgstore: RangeStream takes no other order than that of the keys, and no revision filter; use Range",
+        "cfgstore: RangeStream supports only key order and no revision filter; use Range",
     ))
 }
 
-/// Sends what was read, in pieces of about `piece_bytes`. Only the last piece has header, count and whether there is
-/// more.
+/// Streams `outcome` in messages of about `piece_bytes`. Only the last message has `header`, `count` and
+/// `more`.
 pub(super) fn in_pieces(
     header: pb::ResponseHeader,
     outcome: RangeOutcome,

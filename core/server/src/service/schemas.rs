@@ -19,7 +19,7 @@ use crate::workers::Cancellation;
 pub(super) struct SchemaService(pub Arc<Context>);
 
 impl SchemaService {
-    /// Binds, unless existing values violate the schema.
+    /// Binds a schema to a pattern, unless existing values violate it.
     async fn bind(
         &self,
         caller: cfgstore_store::Caller,
@@ -67,7 +67,7 @@ impl SchemaService {
             (true, true) => {}
             (true, false) => {
                 return Err(invalid(
-                    "servers can't check sealed values against a schema; give either a schema or \"sealed\"",
+                    "servers cannot check sealed values against a schema; give either a schema or \"sealed\"",
                 ));
             }
             (false, true) => {
@@ -150,14 +150,14 @@ impl schemas_server::Schemas for SchemaService {
     }
 }
 
-/// What is to be bound, once it is known to be a schema.
+/// A binding whose pattern and schema are known to be valid.
 struct Checked {
     pattern: Pattern,
     schema: Bytes,
     sealed: bool,
 }
 
-/// Refuses, and names the values, if some under the pattern violate the schema.
+/// Fails with a list of violations if existing values under the pattern do not match the schema.
 fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> Result<(), Status> {
     let (key, range_end) = checked.pattern.range();
     let range = Range {
@@ -180,7 +180,7 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
         .filter(|record| !record.key().starts_with(RESERVED_PREFIX));
     for record in validated {
         if call.is_cancelled() {
-            return Err(Status::cancelled("the client is gone"));
+            return Err(Status::cancelled("the client has disconnected"));
         }
         let mut steps = Steps::new(Steps::PER_WRITE);
         let refusals = schemas.judge(record.key(), record.value(), &mut steps);
@@ -192,7 +192,7 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
         left = left.saturating_sub(Steps::PER_WRITE - steps.left());
         if left == 0 {
             return Err(Status::resource_exhausted(format!(
-                "cfgstore: the {} values under {} take too many steps to judge; bind a simpler schema, or bind to narrower \
+                "cfgstore: the {} values under {} take too many steps to validate; bind a simpler schema, or bind to narrower \
                  patterns",
                 found.records.len(),
                 checked.pattern
@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_judged_for_as_long_as_somebody_waits() {
+    fn validation_stops_when_the_call_is_cancelled() {
         let mut store = Store::new();
         let put = Command::Put(Put {
             key: "a".into(),

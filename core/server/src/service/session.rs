@@ -1,4 +1,4 @@
-//! Leases on behalf of clients and of this server itself.
+//! Grants and revokes leases, for clients and for the locks that the server holds on their behalf.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::errors;
 use crate::service::mismatch;
 use crate::stop::Stop;
 
-/// Life of the lease of a caller that brings none, in seconds. Nobody keeps it alive (as in etcd).
+/// TTL of the lease that is created when the caller provides no lease. As in etcd, it is never renewed.
 const ORPHAN_TTL_SECS: i64 = 60;
 
-/// The lease of a lock or an election: the caller's, or one that nobody keeps alive.
+/// Returns `lease`, or if it is 0, a new lease that is never renewed.
 pub(crate) async fn lease_or_orphan(ctx: &Context, caller: Caller, lease: i64) -> Result<i64, Status> {
     if lease != 0 {
         return Ok(lease);
@@ -25,10 +25,11 @@ pub(crate) async fn lease_or_orphan(ctx: &Context, caller: Caller, lease: i64) -
     }
 }
 
-/// What a lease counts towards the quota (etcd's number).
+/// Estimated quota cost of a lease (as in etcd).
 const LEASE_COST_BYTES: usize = 64;
 
-/// Grants a lease, if the quota has room for it. An `id` of 0 lets this server choose one; a `ttl_secs` below the minimum is raised to it.
+/// Grants a lease if the quota allows it. If `id` is 0, the server chooses one. `ttl_secs` is raised to the
+/// minimum TTL.
 pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64) -> Result<Done, Status> {
     ctx.check_quota(LEASE_COST_BYTES).await?;
     let ttl_secs = ttl_secs.max(ctx.config.min_lease_ttl_secs());
@@ -37,7 +38,7 @@ pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64)
             .propose(caller, Command::LeaseGrant(LeaseGrant { id, ttl_secs }))
             .await;
     }
-    // Two members may draw the same id at once, if hardly ever; then the second draws again.
+    // Retry in the unlikely case that the random id is already in use.
     for _ in 0..4 {
         let id = rand::rng().random_range(1..=i64::MAX);
         let grant = Command::LeaseGrant(LeaseGrant { id, ttl_secs });
@@ -49,15 +50,14 @@ pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64)
     Err(lease_exists())
 }
 
-/// How long to wait before another try.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Ends a lease, and with it all that is bound to it. Fails only because the server stops.
+/// Revokes a lease, which deletes its keys. Retries until it succeeds or the server stops.
 pub(crate) async fn revoke(ctx: &Context, caller: Caller, id: i64) -> Result<(), Status> {
     let revoke = || async {
         let revoke = Command::LeaseRevoke(LeaseRevoke { id });
         match ctx.propose(caller.clone(), revoke).await {
-            // It may have ended by itself, which a member that can't propose anything learns too.
+            // The lease may have expired. A member learns that even while its proposals are rejected.
             Err(status) if ctx.member.state().lease(id).is_some() => Err(status),
             _ => Ok(()),
         }
@@ -74,7 +74,7 @@ where
         let Err(error) = attempt().await else {
             return Ok(());
         };
-        tracing::debug!(%error, "what a lock needs of the cluster has failed, and is tried again");
+        tracing::debug!(%error, "a lock operation failed; it will be retried");
         tokio::select! {
             () = tokio::time::sleep(RETRY_DELAY) => {}
             () = stop.stopped() => return Err(error),
@@ -107,7 +107,7 @@ mod tests {
         let raise = Command::Alarm(AlarmChange { alarm, raised: true });
         ctx.propose(caller.clone(), raise).await.unwrap();
         let again = tokio::time::timeout(Duration::from_secs(20), revoke(&ctx, caller, lease)).await;
-        again.expect("it does not go on for ever").unwrap();
+        again.expect("the revocation returns").unwrap();
         ctx.member.shutdown().await.unwrap();
     }
 }

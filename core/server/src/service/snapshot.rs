@@ -1,4 +1,4 @@
-//! The Snapshot call: the state as etcd's database file, in pieces, and then its SHA-256.
+//! The `Snapshot` call, which streams the state as an etcd database file, followed by its SHA-256.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -14,19 +14,18 @@ use super::unread::Finite;
 use crate::context::Context;
 use crate::errors;
 
-/// What Snapshot answers.
 pub(super) type SnapshotStream = ReceiverStream<Result<SnapshotResponse, Status>>;
 
-/// Bytes of a piece (etcd's number).
+/// Size of each piece (as in etcd).
 const PIECE_BYTES: usize = 32 * 1024;
-/// Pieces made before the client has taken them.
+/// Number of pieces buffered ahead of the client.
 const PIECES_AHEAD: usize = 4;
 
-/// Begins to write a snapshot of the present state, once there is a place for it: a snapshot that nobody reads is given up
-/// after some time, so those that others hold become free.
+/// Waits for a permit and starts streaming a snapshot of the current state. Stalled snapshots time out, which
+/// frees their permits.
 ///
 /// # Errors
-/// ResourceExhausted if no place has become free.
+/// Returns `ResourceExhausted` if no permit becomes free in time.
 pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>, Status> {
     let permit = ctx.snapshots.clone().acquire_owned();
     let permit = tokio::select! {
@@ -37,7 +36,7 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
         return Err(errors::too_many_requests());
     };
     let status = ctx.member.status();
-    // After the status: the state holds what the index says at least.
+    // Read the state after the status, so that it includes at least the applied index.
     let state = ctx.member.state();
     let members = ctx.member.members().into_iter().map(|member| MemberEntry {
         id: member.id,
@@ -61,13 +60,13 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
             piece: Vec::with_capacity(PIECE_BYTES),
             pieces,
         };
-        // The only thing that fails is the channel, when the client has gone.
+        // Writing fails only when the client has disconnected.
         if snapshot
             .write_to(&mut pieces)
             .and_then(|()| pieces.flush())
             .is_err()
         {
-            tracing::info!("a client went away before its snapshot was complete");
+            tracing::info!("a client disconnected before its snapshot was complete");
         }
     });
     let mut response = Response::new(ReceiverStream::new(stream));
@@ -75,7 +74,7 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
     Ok(response)
 }
 
-/// Cuts what is written into pieces; the end of the database ends a piece.
+/// Splits the output into pieces. The checksum after the database starts a new piece.
 struct Pieces {
     /// Bytes of the database that were not sent yet.
     remaining: u64,
@@ -84,7 +83,7 @@ struct Pieces {
 }
 
 impl Pieces {
-    /// How much more goes into the present piece.
+    /// Returns the number of bytes that still fit in the current piece.
     fn capacity(&self) -> usize {
         let end = match self.remaining {
             0 => PIECE_BYTES,
@@ -104,7 +103,7 @@ impl Write for Pieces {
         Ok(taken)
     }
 
-    /// Sends what there is as a piece.
+    /// Sends the buffered bytes as one piece.
     fn flush(&mut self) -> io::Result<()> {
         if self.piece.is_empty() {
             return Ok(());

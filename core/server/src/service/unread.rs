@@ -1,8 +1,9 @@
-//! Answers that their client does not take.
+//! Limits the resources held by responses that clients do not read.
 //!
-//! An answer that has begun holds memory until it is taken: what is encoded, a version of the state, sometimes a thread. So large
-//! answers leave in pieces, and one of which nothing is taken for some time is dropped, with all that it holds. Large messages share a
-//! [`Room`]: a read is refused when there is none for its answer, and an answer that is taken too slowly is dropped.
+//! Until it is read, a response holds its encoded bytes, and sometimes a version of the state or a thread.
+//! Large responses are therefore sent in pieces, and dropped if the client stalls or reads too slowly. Large
+//! messages also share a [`MemoryBudget`]. A read is rejected if its response does not fit, but the response
+//! to a write is always sent.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
@@ -20,22 +21,21 @@ use tonic::codegen::http::HeaderMap;
 use crate::errors;
 use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 
-/// What leaves at once. A piece is a copy, so that the whole does not stay in memory for as long as its last byte waits
-/// to be sent.
+/// Size of each piece. Pieces are copied, so that a pending piece does not keep the whole message in memory.
 const PIECE_BYTES: usize = 64 * 1024;
-/// Answers up to this size are not cut: connections hold as much anyway.
+/// Responses up to this size are not split, because a connection buffers that much anyway.
 const MAX_WHOLE_BYTES: usize = 4 * PIECE_BYTES;
-/// How fast a client has to take a large message.
+/// Minimum rate at which a client must read a large message.
 const MIN_BYTES_PER_SECOND: usize = 256 << 10;
 
-/// Among a response's extensions: that its message will be large when it is encoded.
+/// A response extension that announces a large message before it is encoded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LargeMessage {
     bytes: usize,
     is_read: bool,
 }
 
-/// What a large message takes, from before it is encoded until its client has it.
+/// The budget reserved for a large message until the client has read it.
 #[derive(Debug)]
 pub(super) struct Reservation {
     message: LargeMessage,
@@ -43,15 +43,16 @@ pub(super) struct Reservation {
 }
 
 impl LargeMessage {
-    /// What the gate has to know of a message of so many bytes, which answers a read or a write.
+    /// Returns the extension for a message of this size, or `None` if the message is small.
     pub fn of(bytes: usize, is_read: bool) -> Option<LargeMessage> {
         (bytes > MAX_WHOLE_BYTES).then_some(LargeMessage { bytes, is_read })
     }
 
-    /// Takes room for the message. One that is larger than a connection's half of the room counts as that half.
+    /// Reserves memory for the message, at most half of the budget.
     ///
     /// # Errors
-    /// If there is none, and the message answers a read. What a write answers is sent all the same: it was carried out.
+    /// Fails if the budget is exhausted and the call is a read. A write has already been applied, so it never
+    /// fails here.
     pub fn reserve(
         self,
         budget: &MemoryBudget,
@@ -67,20 +68,20 @@ impl LargeMessage {
         })
     }
 
-    /// How long the client may take for all of it.
+    /// Returns the time limit for reading the whole message.
     fn time(self, idle_timeout: Duration) -> Duration {
         idle_timeout + Duration::from_secs((self.bytes / MIN_BYTES_PER_SECOND) as u64)
     }
 }
 
-/// Among a response's extensions: a stream that ends by itself, and holds much until then. It is dropped when its client takes
-/// nothing.
+/// A response extension for a finite stream that holds significant resources. The stream is dropped if its
+/// client stalls.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Finite;
 
-/// The body of an answer.
+/// A response body that enforces read deadlines once it is known to be large.
 pub(super) enum DeadlineBody<B> {
-    /// Nothing is known to be large about it.
+    /// The body has not produced a large frame so far.
     Small {
         body: Option<B>,
         idle_timeout: Duration,
@@ -88,25 +89,25 @@ pub(super) enum DeadlineBody<B> {
     Large(Watched<B>),
 }
 
-/// A body that is dropped when its client takes nothing of it.
+/// A body that a watchdog drops when the client stalls.
 pub(super) struct Watched<B> {
     source: Arc<Mutex<Source<B>>>,
     watchdog: JoinHandle<()>,
 }
 
 struct Source<B> {
-    /// With the room it takes. `None` once it was dropped.
+    /// The body and its reservation, or `None` after the watchdog dropped them.
     body: Option<(B, Option<Reservation>)>,
-    /// What is left of a large piece of the body.
+    /// The unsent remainder of a large frame.
     rest: Bytes,
-    /// How often something was given out.
     frames_sent: u64,
-    /// Whether nothing was asked for since something was given out, or at all: it is the client that takes its time.
+    /// Whether the body has not been polled since its last frame or its creation. Any delay is then caused by
+    /// the client.
     waits_for_client: bool,
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
-    /// `patience` is how long a client may take nothing.
+    /// `idle_timeout` is the time for which the client may read nothing.
     pub fn new(
         body: B,
         taken: Option<Reservation>,
@@ -146,9 +147,9 @@ impl<B> Drop for Watched<B> {
     }
 }
 
-/// Drops the body when its client has taken nothing of it for `patience`, or not all of it within `time`.
+/// Drops the body if the client reads nothing for `idle_timeout`, or does not finish within `time`.
 async fn watch<B>(source: Weak<Mutex<Source<B>>>, idle_timeout: Duration, time: Duration) {
-    // Whichever comes first.
+    // Both outcomes lead to dropping the body.
     let _ = timeout(time, stalled(&source, idle_timeout)).await;
     let Some(source) = source.upgrade() else { return };
     let mut source = source.lock().ignore_poison();
@@ -156,10 +157,10 @@ async fn watch<B>(source: Weak<Mutex<Source<B>>>, idle_timeout: Duration, time: 
     let body = source.body.take();
     drop(source);
     drop(body);
-    tracing::info!("a client took its answer too slowly, and it was dropped");
+    tracing::info!("dropped a response that the client read too slowly");
 }
 
-/// Returns once nothing was taken between two looks.
+/// Returns once the client has read nothing between two checks.
 async fn stalled<B>(source: &Weak<Mutex<Source<B>>>, idle_timeout: Duration) {
     let mut seen = None;
     loop {
@@ -200,12 +201,12 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
         Bytes::copy_from_slice(&self.rest.split_to(PIECE_BYTES))
     }
 
-    /// The end of an answer whose body was dropped.
+    /// Returns the trailers that end a dropped response.
     fn timeout_trailers(&self) -> Option<Result<Frame<Bytes>, B::Error>> {
         let mut trailers = HeaderMap::new();
-        // Unavailable, as etcd's clients open a watch again that ends so, where it was.
+        // With `Unavailable`, etcd clients resume a watch where it stopped.
         let status = Status::unavailable(
-            "cfgstore: the client took this answer too slowly, and it was given up; ask again",
+            "cfgstore: the client read this response too slowly, so it was dropped; retry the request",
         );
         status.add_header(&mut trailers).ok()?;
         Some(Ok(Frame::trailers(trailers)))
@@ -275,7 +276,7 @@ mod tests {
 
     const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-    /// A body of these pieces that holds something until it is dropped.
+    /// Returns a body with these frames, and a weak reference that shows whether the body was dropped.
     fn body(
         pieces: Vec<Bytes>,
     ) -> (
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_large_answer_leaves_in_pieces_and_whole() {
+    async fn a_large_response_is_sent_completely_in_pieces() {
         let sent: Vec<u8> = (0..1_000_000_u32).map(|number| number as u8).collect();
         let (whole, _) = body(vec![
             Bytes::from_static(b"first"),
@@ -311,14 +312,14 @@ mod tests {
             let data = frame.into_data().unwrap();
             assert!(data.len() <= PIECE_BYTES);
             read.extend_from_slice(&data);
-            // Slow, but not too slow.
+            // The client is slow, but within the limit.
             tokio::time::sleep(IDLE_TIMEOUT / 2).await;
         }
         assert_eq!(read, [b"first", &sent[..], b"last"].concat());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_nobody_takes_is_dropped_with_all_it_holds() {
+    async fn an_unread_response_is_dropped_with_its_resources() {
         let piece = || Bytes::from(vec![7; 2 * MAX_WHOLE_BYTES]);
         for finite in [None, Some(Finite)] {
             let (whole, holds) = body(vec![piece(), piece()]);
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_is_taken_too_slowly_gives_its_room_back() {
+    async fn a_response_that_is_read_too_slowly_frees_its_budget() {
         const BYTES: usize = 5 << 20;
         let budget = MemoryBudget::new(2 * BYTES);
         let other = take(&budget, BYTES, true).unwrap();
@@ -345,7 +346,7 @@ mod tests {
         let taken = take(&budget, BYTES, true).unwrap();
         let mut unread = DeadlineBody::new(whole, Some(taken), None, IDLE_TIMEOUT);
         assert!(take(&budget, BYTES, true).is_err());
-        // Some of it again and again, but never enough.
+        // The client keeps reading, but below the minimum rate.
         let started = tokio::time::Instant::now();
         while next(&mut unread).await.unwrap().is_data() {
             tokio::time::sleep(IDLE_TIMEOUT / 3).await;
@@ -357,9 +358,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_read_is_refused_for_want_of_room() {
+    fn only_reads_are_rejected_when_the_budget_is_exhausted() {
         let budget = MemoryBudget::new(1 << 20);
-        // Larger than the room, and so half of it.
+        // Each message exceeds the budget and therefore counts as half of it.
         let taken = [(); 2].map(|()| take(&budget, 5 << 20, true).unwrap());
         assert_eq!(
             take(&budget, 1 << 20, true).unwrap_err().code(),
@@ -371,7 +372,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_is_not_ready_is_waited_for() {
+    async fn a_slow_server_does_not_trigger_the_timeout() {
         let late = async {
             tokio::time::sleep(IDLE_TIMEOUT * 10).await;
             Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"late")))

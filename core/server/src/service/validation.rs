@@ -1,7 +1,9 @@
-//! Judges what clients write by the schemas of the state, before it is proposed.
+//! Validates written values against the schemas before they are proposed, never when they are applied.
 //!
-//! The store only checks that a judgement holds (`cfgstore_store::Judged`): that it was made by the schemas that are bound
-//! when the command is applied. So no value gets past a schema, though each member judges for itself and only once.
+//! All client writes pass through [`Context::propose`](crate::context::Context::propose), which attaches the
+//! result of the validation to the command. When the store applies the command, it only checks that the
+//! schemas have not changed since. No value can therefore bypass a schema, a slow schema delays only one
+//! caller, and members whose validators differ do not diverge.
 
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
@@ -19,25 +21,24 @@ use tonic::{Code, Status};
 use crate::errors;
 use crate::workers::{Cancellation, Workers};
 
-/// Metadata that goes with a refusal: an encoded `Violations`.
+/// Metadata key under which an error carries an encoded `Violations` message.
 const VIOLATIONS: &str = "cfgstore-violations-bin";
-/// The most of it, before it is encoded as text: some clients take no more than eight kilobytes of metadata.
+/// Maximum size of that message before base64 encoding. Some clients accept only 8 KiB of metadata.
 const MAX_REPORT_BYTES: usize = 4_096;
-/// Reports on one command; further ones only say that there is something wrong.
+/// Maximum total size of the reports in one command. Further violations have an empty report.
 const MAX_REPORTED_BYTES: usize = 64 * 1024;
-/// The violations that a refusal's text tells.
 const MAX_VIOLATIONS_IN_MESSAGE: usize = 3;
-/// Steps for which judging is not worth another thread: about a millisecond.
+/// Validation runs on the runtime thread up to this many steps (about a millisecond).
 const STEPS_INLINE: u64 = 50_000;
-/// Bytes of values that are read on this thread.
+/// Validation runs on the runtime thread up to this total size of values.
 const BYTES_INLINE: usize = 64 * 1024;
 
-/// The schemas of the state, compiled.
+/// Validates values and caches the compiled schemas.
 pub(crate) struct Validator {
     short_work: Workers,
-    /// For rollbacks, which may put every key.
+    /// Used for rollbacks, which may write every key.
     long_work: Workers,
-    /// Of the state that was last judged by.
+    /// The schemas of the most recently used state.
     compiled: Mutex<Arc<Compiled>>,
 }
 
@@ -56,7 +57,8 @@ impl Validator {
         }
     }
 
-    /// `command` with the judgement of its values by the schemas of `state`, or as it is where there never were schemas.
+    /// Wraps `command` with the result of validating it against the schemas of `state`. Returns it unchanged
+    /// if it has no puts or no schema was ever bound.
     pub async fn validated(&self, state: &State, command: Command) -> Result<Command, Status> {
         let schema_revision = state.schema_revision();
         if schema_revision == 0 || !command.has_puts() {
@@ -86,7 +88,7 @@ impl Validator {
         }))
     }
 
-    /// Refuses what `command` would be refused for if each of its puts ran, without proposing it.
+    /// Fails if any put in `command` violates a schema. Does not propose the command.
     pub async fn allow(&self, state: &State, command: Command) -> Result<(), Status> {
         let Command::Judged(validated) = self.validated(state, command).await? else {
             return Ok(());
@@ -97,7 +99,7 @@ impl Validator {
         }
     }
 
-    /// What a put of the value would be refused for.
+    /// Returns the violations that a put of this value would cause.
     pub async fn check(&self, state: &State, key: Bytes, value: Bytes) -> Result<pb::Violations, Status> {
         let compiled = self.compiled(state);
         let validate = move || {
@@ -109,7 +111,7 @@ impl Validator {
         self.short_work.run(validate).await
     }
 
-    /// The schemas of `state`. Those that are new are compiled when they are needed.
+    /// Returns the schemas of `state`. New schemas are compiled on first use.
     fn compiled(&self, state: &State) -> Arc<Compiled> {
         let mut compiled = self.compiled.lock().ignore_poison();
         let schema_revision = state.schema_revision();
@@ -128,7 +130,7 @@ impl Validator {
     }
 }
 
-/// The puts of a command that have a value of their own, by number (see `PutViolation`). Keys of cfgstore itself are left out.
+/// The number (see `PutViolation`), key and value of each put that sets a value. Reserved keys are excluded.
 struct Puts(Vec<(u32, Bytes, Bytes)>);
 
 impl Puts {
@@ -154,7 +156,7 @@ impl Puts {
     }
 
     fn add(&mut self, put: &Put, next: &mut u32) {
-        // The value that a key has already was judged when it was put, or when the schema was bound.
+        // An existing value was already validated when it was written or when the schema was bound.
         if !put.ignore_value && !put.key.starts_with(RESERVED_PREFIX) {
             self.0.push((*next, put.key.clone(), put.value.clone()));
         }
@@ -167,7 +169,7 @@ impl Puts {
     }
 }
 
-/// The values of a rollback are not in the command but in the history, and may be as many as there are keys.
+/// Validates the values that a rollback restores. They come from the history, and their number is unbounded.
 fn validate_rollback(
     state: &State,
     rollback: &Rollback,
@@ -181,10 +183,10 @@ fn validate_rollback(
     let mut steps = Steps::new(Steps::PER_BIND);
     for (number, old) in (0..).zip(&plan.puts) {
         if call.is_cancelled() {
-            return Err(Status::cancelled("the client is gone"));
+            return Err(Status::cancelled("the client has disconnected"));
         }
         if !old.key().starts_with(RESERVED_PREFIX) && schemas.apply_to(old.key()) {
-            // All puts of a rollback are made, so the first that violates a schema is what the answer tells.
+            // A rollback executes all of its puts, so the first violation rejects it.
             let violation = validate_put(schemas, number, (old.key(), old.value()), &mut steps);
             if let Some(violation) = violation {
                 return Ok(vec![violation]);
@@ -194,7 +196,7 @@ fn validate_rollback(
     Ok(Vec::new())
 }
 
-/// Judges on this thread, unless that would keep other calls waiting.
+/// Validates on the current thread. Returns `None` if that would delay other calls.
 fn validate_inline(schemas: &Schemas, puts: &Puts) -> Option<Vec<PutViolation>> {
     let bytes: usize = puts.0.iter().map(|(_, _, value)| value.len()).sum();
     if bytes > BYTES_INLINE || puts.0.iter().any(|(_, key, _)| !schemas.are_compiled_for(key)) {
@@ -233,7 +235,7 @@ fn validate_put(
     })
 }
 
-/// As the wire has them.
+/// Converts violations to their protobuf form.
 pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
     let mut all = pb::Violations::default();
     for Refusal { pattern, violations } in refusals {
@@ -251,7 +253,7 @@ pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
     all
 }
 
-/// As much of `violations` as fits, encoded.
+/// Encodes as many violations as fit in [`MAX_REPORT_BYTES`].
 fn report(mut violations: pb::Violations) -> Bytes {
     let mut size = 16;
     let fit = violations.violations.iter().take_while(|violation| {
@@ -263,12 +265,12 @@ fn report(mut violations: pb::Violations) -> Bytes {
     violations.encode_to_vec().into()
 }
 
-/// The refusal of what violates a schema.
+/// Returns the error status for schema violations.
 pub(crate) fn refusal(violations: pb::Violations) -> Status {
     refusal_of(report(violations))
 }
 
-/// The refusal of a put that was judged so.
+/// Returns the error status for an encoded report of violations.
 pub(crate) fn refusal_of(report: Bytes) -> Status {
     let violations = pb::Violations::decode(report.clone()).unwrap_or_default();
     let mut status = Status::new(Code::FailedPrecondition, text(&violations));
@@ -277,7 +279,8 @@ pub(crate) fn refusal_of(report: Bytes) -> Status {
     status
 }
 
-/// The first violations in words: `cfgstore: /shop/db: /password is required (schema of /shop/*)`.
+/// Describes the first violations, for example
+/// `cfgstore: /shop/db: /password is required (schema of /shop/*)`.
 fn text(violations: &pb::Violations) -> String {
     let listed: Vec<String> = violations
         .violations
@@ -304,7 +307,7 @@ fn text(violations: &pb::Violations) -> String {
     }
 }
 
-/// What is long is cut: the text goes into a header.
+/// Shortens long text, because the message is sent in a header.
 fn truncate(text: String) -> String {
     const LIMIT: usize = 200;
     if text.len() <= LIMIT {
@@ -355,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_fits_in_headers_and_tells_how_much_there_is() {
+    fn an_error_fits_in_headers_and_reports_the_total_count() {
         let violation = pb::Violation {
             key: "k".repeat(60_000).into(),
             path: format!("/{}", "é".repeat(600)),
@@ -392,7 +395,7 @@ mod tests {
         assert!(details(&status).violations.len() > 50);
         assert_eq!(details(&status).count, 7_000);
 
-        // Without room for even the first.
+        // Not even the first violation fits.
         let status = refuse(&violation);
         assert_eq!(status.message(), "cfgstore: the value violates its schema");
         assert_eq!(details(&status).count, 7_000);

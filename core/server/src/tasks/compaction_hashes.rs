@@ -1,5 +1,7 @@
-//! The hashes of the last compactions. etcd's members compare these: each covers the same records on all of them,
-//! whatever one or the other has compacted since.
+//! Hashes of the most recent compactions.
+//!
+//! etcd compares members by these hashes, because each covers the same records on every member regardless of
+//! later compactions.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,16 +13,16 @@ use tokio::sync::Notify;
 use crate::service::hash_kv::{KvHash, hash_of_compaction};
 use crate::workers::Workers;
 
-/// As many as etcd keeps.
+/// Number of hashes to keep (as in etcd).
 const KEPT: usize = 10;
 
-/// Clones share them.
+/// A handle to the hashes. Clones share the same list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CompactionHashes(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// The oldest first.
+    /// Ordered from oldest to newest.
     compactions: Mutex<VecDeque<Compaction>>,
     added: Notify,
 }
@@ -31,18 +33,19 @@ struct Compaction {
     hash: CompactionHash,
 }
 
-/// What is known of a compaction.
+/// The hash of a compaction, or the data needed to compute it.
 #[derive(Clone, Debug)]
 pub(crate) enum CompactionHash {
-    /// The state just before it, for as long as nobody has hashed it. It keeps what the compaction forgot, so this is not for long.
+    /// The state just before the compaction. It keeps the compacted records in memory, so it must be hashed
+    /// soon.
     Due(Arc<State>),
     Known(KvHash),
 }
 
 impl CompactionHashes {
-    /// Takes note of a compaction to `revision`, and of the state before it.
+    /// Schedules the hashing of a compaction to `revision`.
     pub fn compacting(&self, before: State, revision: i64) {
-        // To compact to revision 0 forgets nothing, and whoever asks for the hash of 0 means the present revision.
+        // Compacting to revision 0 discards nothing, and in a hash request 0 means the current revision.
         if revision == 0 {
             return;
         }
@@ -56,7 +59,7 @@ impl CompactionHashes {
         self.0.added.notify_one();
     }
 
-    /// What is known of the compaction to `revision`, if it is one of the last.
+    /// Returns the entry for the compaction to `revision`, if it is still kept.
     pub fn of(&self, revision: i64) -> Option<CompactionHash> {
         let compactions = self.0.lock();
         let found = compactions
@@ -65,18 +68,18 @@ impl CompactionHashes {
         found.map(|compaction| compaction.hash.clone())
     }
 
-    /// Hashes what is due, as long as the server lives.
+    /// Computes pending hashes until the task is aborted.
     pub async fn run(self, workers: Workers) {
         loop {
             while let Some((revision, before)) = self.next_due() {
                 let hashes = self.clone();
                 let hashed = workers.run_cancellable(move |task| {
                     let hash = hash_of_compaction(&before, revision, || task.is_cancelled());
-                    // What it replaces is freed on this thread, which takes a while.
+                    // Freeing the old state is slow, so it happens on this worker thread.
                     let _due = hashes.replace(revision, hash.ok());
                 });
                 if hashed.await.is_err() {
-                    // No thread was free for long. To wait for more would keep what was to be forgotten.
+                    // No worker became free in time. Skip the hash, so that the compacted records are freed.
                     self.replace(revision, None);
                 }
             }
@@ -84,7 +87,7 @@ impl CompactionHashes {
         }
     }
 
-    /// Sets the hash of a compaction, or forgets it; returns what was known.
+    /// Stores the hash of a compaction, or removes the entry if `hash` is `None`. Returns the previous value.
     fn replace(&self, revision: i64, hash: Option<KvHash>) -> Option<CompactionHash> {
         let mut compactions = self.0.lock();
         let position = compactions
@@ -112,7 +115,7 @@ impl CompactionHashes {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Compaction>> {
-        // Nothing panics halfway through a change of it.
+        // No update of the list can panic halfway.
         self.compactions.lock().ignore_poison()
     }
 }

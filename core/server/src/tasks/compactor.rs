@@ -1,4 +1,7 @@
-//! Automatic compaction: forgets history that is older than was asked for, or more than there is room for.
+//! Automatic compaction: discards history that is too old or too large.
+//!
+//! The embedded default needs no configuration, so it bounds its history by itself. A member that has client
+//! URLs or belongs to a cluster compacts only if it is configured to, like etcd.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,35 +14,36 @@ use crate::config::duration;
 use crate::context::Context;
 use crate::tasks::ticks;
 
-/// What compacts history by itself.
+/// The policy for automatic compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// Nothing does.
+    /// History is never compacted automatically.
     Off,
-    /// History older than this is forgotten, once per hour, or once per this time if it is shorter.
+    /// Discards history older than this duration. Runs hourly, or once per duration if that is shorter.
     Periodic(Duration),
-    /// All but this many of the last revisions are forgotten, every five minutes.
+    /// Keeps this many of the latest revisions. Runs every five minutes.
     Revisions(i64),
-    /// The last [`BOUNDED_REVISIONS`] revisions are kept (up to a tenth more, so that not every write compacts), as long as
-    /// history takes no more than half of the quota, and no more than a sixteenth of the disk's room; if it does, older halves of
-    /// it are forgotten. And a write never fails
-    /// for want of room that history takes: what is in the way is forgotten first. So a store that nobody looks after
-    /// goes on for as long as its live data fits.
+    /// Keeps the latest [`BOUNDED_REVISIONS`] revisions, plus up to 10% so that not every write compacts.
+    ///
+    /// While history uses more than half of the quota or a sixteenth of the available disk space, its older
+    /// half is discarded. History is also discarded before a write would exceed the quota. An unattended
+    /// store therefore keeps working as long as its live data fits.
     Bounded,
 }
 
-/// How many revisions a store keeps that nobody looks after.
+/// Number of revisions that [`AutoCompaction::Bounded`] keeps.
 pub const BOUNDED_REVISIONS: i64 = 10_000;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const REVISIONS_EVERY: Duration = Duration::from_secs(300);
 const BOUND_EVERY: Duration = Duration::from_secs(1);
-/// Below this, compaction would cost more than what it frees.
+/// With a shorter retention, compaction would cost more than it saves.
 const MIN_RETENTION: Duration = Duration::from_secs(1);
 
 impl AutoCompaction {
-    /// Reads etcd's `--auto-compaction-mode` and `--auto-compaction-retention`: a duration (a bare number
-    /// counts hours) in mode `periodic`, a number of revisions in mode `revision`; 0 is off.
+    /// Parses etcd's `--auto-compaction-mode` and `--auto-compaction-retention`. The retention is a duration
+    /// in mode `periodic` (a bare number means hours) and a number of revisions in mode `revision`. 0
+    /// disables compaction.
     pub fn parse(mode: &str, retention: &str) -> Result<AutoCompaction, String> {
         if retention == "0" || retention.is_empty() {
             return match mode {
@@ -69,10 +73,10 @@ impl AutoCompaction {
     }
 }
 
-/// Compacts as asked for, as long as the server lives. Every member runs it, as any may be the leader next; but only the
-/// leader compacts.
-pub(crate) async fn run(ctx: Arc<Context>, what: AutoCompaction) {
-    match what {
+/// Applies the policy until the task is aborted. Runs on every member, because any of them may become the
+/// leader, but only the leader compacts.
+pub(crate) async fn run(ctx: Arc<Context>, policy: AutoCompaction) {
+    match policy {
         AutoCompaction::Off => {}
         AutoCompaction::Revisions(keep) => {
             let mut ticks = ticks(REVISIONS_EVERY);
@@ -112,11 +116,11 @@ pub(crate) async fn run(ctx: Arc<Context>, what: AutoCompaction) {
     }
 }
 
-/// The part of the room on the disk that history may take. What is kept is there several times: in the log, in snapshots, and in the
-/// checkpoint.
+/// History may use `1 / DISK_SHARE` of the available disk space. It is stored several times: in the log, in
+/// snapshots and in the checkpoint.
 const DISK_SHARE: u64 = 16;
 
-/// What history may take under [`AutoCompaction::Bounded`].
+/// Returns the size limit of history under [`AutoCompaction::Bounded`].
 fn max_history_bytes(ctx: &Context) -> u64 {
     let quota = ctx.config.quota_backend_bytes / 2;
     let status = ctx.member.status();
@@ -126,8 +130,8 @@ fn max_history_bytes(ctx: &Context) -> u64 {
     }
 }
 
-/// Where history has to begin to be within the bounds of [`AutoCompaction::Bounded`], or a step on the way there; `None` if
-/// it is.
+/// Returns the next revision to compact to, or `None` if history is within the limits of
+/// [`AutoCompaction::Bounded`]. Several steps may be needed.
 fn beyond_bounds(state: &State, max_history_bytes: u64) -> Option<i64> {
     if state.history_bytes() > max_history_bytes {
         return newer_half(state);
@@ -136,15 +140,15 @@ fn beyond_bounds(state: &State, max_history_bytes: u64) -> Option<i64> {
     (kept > BOUNDED_REVISIONS + BOUNDED_REVISIONS / 10).then(|| state.revision() - BOUNDED_REVISIONS)
 }
 
-/// Where the newer half of history begins; `None` if nothing is left to forget.
+/// Returns the first revision of the newer half of history, or `None` if nothing is left to compact.
 fn newer_half(state: &State) -> Option<i64> {
     let (oldest, newest) = (state.compact_revision(), state.revision());
     (oldest < newest).then(|| newest - (newest - oldest.max(1)) / 2)
 }
 
-/// Forgets history, the oldest first, until `fits`, or none is left.
+/// Discards the oldest history until `fits` returns true or no history is left.
 pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) {
-    // One at a time: whoever waited finds the room that the one before made.
+    // Callers take turns, so that each benefits from the space that the previous one freed.
     let _compacting = ctx.quota_compaction.lock().await;
     loop {
         let state = ctx.member.state();
@@ -160,13 +164,13 @@ pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) 
     }
 }
 
-/// Compacts to `revision`; not at once beyond what the watches that keep up were handed, or they would be told that they
-/// missed something. Answers whether anything was compacted.
+/// Compacts towards `revision` and returns whether anything was compacted. If possible, stops at the last
+/// revision that the hub has dispatched, so that synced watches are not cancelled.
 async fn compact_to_free_space(ctx: &Context, revision: i64) -> bool {
     let before = ctx.member.state().compact_revision();
-    let handed_out = ctx.hub.dispatched();
-    let revision = if handed_out > before {
-        revision.min(handed_out)
+    let dispatched = ctx.hub.dispatched();
+    let revision = if dispatched > before {
+        revision.min(dispatched)
     } else {
         revision
     };
@@ -175,7 +179,7 @@ async fn compact_to_free_space(ctx: &Context, revision: i64) -> bool {
 }
 
 async fn compact(ctx: &Context, revision: i64) {
-    // What a member that was paused for long takes for old is not what the present leader does.
+    // A member that was paused must not impose its outdated decision on a newer leader.
     let Some(mandate) = ctx.member.mandate() else {
         return;
     };
@@ -189,12 +193,12 @@ async fn compact(ctx: &Context, revision: i64) {
             Err(error) => tracing::debug!(revision, %error, "compaction was not needed"),
         },
         Err(error) => {
-            tracing::warn!(revision, %error, "automatic compaction failed, the next one makes up for it")
+            tracing::warn!(revision, %error, "automatic compaction failed; it will be retried")
         }
     }
 }
 
-/// Which revision was current when. Holds as many samples as ticks fit into the retention.
+/// Records which revision was current at each tick of the retention period.
 struct Samples {
     retention: Duration,
     taken: VecDeque<(Instant, i64)>,
@@ -205,7 +209,8 @@ impl Samples {
         self.taken.push_back((at, revision));
     }
 
-    /// The newest revision that is as old as the retention; forgets older samples.
+    /// Removes the samples that are at least as old as the retention, and returns the newest of their
+    /// revisions.
     fn expired(&mut self, now: Instant) -> Option<i64> {
         let count = self
             .taken
@@ -274,7 +279,7 @@ mod tests {
         );
         let state = put(1, 1);
         assert_eq!(beyond_bounds(&state, u64::MAX), Some(1_002));
-        // The newer half of it, as often as it takes.
+        // Each step keeps the newer half.
         assert_eq!(beyond_bounds(&state, 1_000_000), Some(5_502));
         let state = put(1, 100_000);
         let all = state.history_bytes();
@@ -283,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_history_there_is_a_newer_half_until_nothing_is_left() {
+    fn history_is_halved_until_nothing_is_left() {
         let mut store = Store::new();
         let mut steps = Vec::new();
         assert_eq!(newer_half(&store.state()), Some(1));
@@ -305,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_enough_is_compacted() {
+    fn expired_revisions_are_compacted() {
         let start = Instant::now();
         let mut samples = Samples {
             retention: Duration::from_secs(10),

@@ -1,4 +1,7 @@
-//! Has all members refuse what makes the data larger while a majority has no room for it, and take it again once there is room.
+//! Raises the `DiskFull` alarm while the voters that have free disk space are not a majority.
+//!
+//! The alarm makes all members reject writes that add data, and it is cleared automatically when space is
+//! available again. A full disk on a member that the majority does not need does not stop the cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +14,8 @@ use crate::tasks::ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looks as long as the server lives, for the first time when the member has had time to find out whose disks are full. The leader
-/// decides. What fails is tried again at the next look.
+/// Checks the disks periodically until the task is aborted. The first check is delayed so that members can
+/// report their disk state. A failed update is retried at the next check.
 pub(crate) async fn watch(ctx: Arc<Context>) {
     let mut ticks = ticks(CHECK_INTERVAL);
     ticks.reset();
@@ -23,11 +26,11 @@ pub(crate) async fn watch(ctx: Arc<Context>) {
     }
 }
 
-/// What one look shows: the voters whose disks are full, and by which mandate this member leads. `None` where it does not lead.
+/// The leader's mandate and the voters whose disks are full, or `None` if this member is not the leader.
 type Observation = Option<(Mandate, Vec<u64>)>;
 
-/// Looks once, and has the alarms follow if the look before, of the same mandate, showed the same: members may be making room for
-/// themselves just now, and a new leader has not heard from all of them.
+/// Updates the alarms if two consecutive checks in the same term agree. One check is not enough: members may
+/// be freeing space, and a new leader has not received every member's state yet.
 async fn check(ctx: &Context, before: Observation) -> Observation {
     let (mandate, full) = (ctx.member.mandate()?, ctx.member.full_voters());
     let seen = Some((mandate, full.clone()));
@@ -37,7 +40,7 @@ async fn check(ctx: &Context, before: Observation) -> Observation {
     seen
 }
 
-/// Raises the alarm of these members, and lowers that of all others, be they members still or not.
+/// Raises the alarm for the members in `full` and clears it for all others, including removed members.
 async fn set_alarms(ctx: &Context, mandate: Mandate, full: &[u64]) {
     let state = ctx.member.state();
     let alarms = state.alarms().iter();
@@ -58,9 +61,9 @@ async fn set_alarms(ctx: &Context, mandate: Mandate, full: &[u64]) {
         };
         let change = Command::Alarm(AlarmChange { alarm, raised });
         match ctx.member.propose_as_leader(mandate, change).await {
-            Ok(_) => tracing::warn!(member_id, raised, "the alarm of a full disk has changed"),
+            Ok(_) => tracing::warn!(member_id, raised, "the disk-full alarm has changed"),
             Err(error) => {
-                tracing::warn!(member_id, raised, %error, "the alarm of a full disk could not be changed")
+                tracing::warn!(member_id, raised, %error, "the disk-full alarm could not be changed")
             }
         }
     }
@@ -93,12 +96,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_alarm_of_a_full_disk_ends_by_itself_after_a_restart_too() {
+    async fn the_disk_alarm_is_cleared_automatically_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
         let kinds = [AlarmKind::DiskFull, AlarmKind::NoSpace];
         let own = kinds.map(|kind| (kind, ctx.member_id));
-        // That of a member that was removed is among them.
+        // Member 7 stands for a removed member.
         for (kind, member_id) in own.into_iter().chain([(AlarmKind::DiskFull, 7)]) {
             let alarm = Alarm { kind, member_id };
             let raise = Command::Alarm(AlarmChange { alarm, raised: true });
@@ -106,18 +109,18 @@ mod tests {
         }
         ctx.member.shutdown().await.unwrap();
 
-        // There is room when the member starts again.
+        // The disk has free space when the member restarts.
         let ctx = open(&dir).await;
         assert_eq!(ctx.member.state().alarms().len(), 3);
         let watching = tokio::spawn(watch(ctx.clone()));
-        // The quota's alarm is for a person to lower.
+        // Only an operator clears the quota alarm.
         wait_for_alarms(&ctx, &[AlarmKind::NoSpace]).await;
         watching.abort();
         ctx.member.shutdown().await.unwrap();
     }
 
     #[tokio::test]
-    async fn the_first_look_of_a_term_never_decides() {
+    async fn the_first_check_of_a_term_changes_no_alarm() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
         set_alarms(&ctx, ctx.member.mandate().unwrap(), &[7]).await;
@@ -134,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn exactly_those_that_are_named_have_the_alarm() {
+    async fn exactly_the_listed_members_have_the_alarm() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
         for full in [&[7, 8][..], &[8, 9], &[]] {

@@ -1,4 +1,4 @@
-//! Tells streams that asked for it when this member has been without a leader for too long.
+//! Detects that this member has had no leader for too long, so that streams that require a leader can end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use tokio::sync::watch;
 use crate::context::Context;
 use crate::tasks::ticks;
 
-/// Election timeouts without a leader after which streams are cut (etcd's number).
+/// Number of election timeouts without a leader after which these streams end (as in etcd).
 const MAX_ELECTION_TIMEOUTS: u32 = 3;
 
-/// Whether this member is cut off: it has had no leader for [`PATIENCE`] election timeouts.
+/// Signals that this member has had no leader for [`MAX_ELECTION_TIMEOUTS`] election timeouts.
 #[derive(Debug)]
 pub(crate) struct LeaderLoss(watch::Sender<bool>);
 
@@ -22,17 +22,17 @@ impl Default for LeaderLoss {
 }
 
 impl LeaderLoss {
-    /// Waits until this member is cut off.
+    /// Waits until the leader is considered lost.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut receiver = self.0.subscribe();
         async move {
-            // An error means that the sender, and so the server, is gone.
+            // An error means that the server was dropped.
             let _ = receiver.wait_for(|lost| *lost).await;
         }
     }
 }
 
-/// Counts as long as the server lives.
+/// Updates the signal until the task is aborted.
 pub(crate) async fn watch(ctx: Arc<Context>) {
     let mut ticks = ticks(Duration::from_millis(ctx.config.election_timeout_ms));
     let mut without = 0;
@@ -63,7 +63,7 @@ mod tests {
             let names = std::iter::once("default").chain(others.iter().copied());
             let member = |(number, name): (usize, &str)| InitialMember {
                 name: name.to_owned(),
-                // Nobody listens on these ports.
+                // Nothing listens on these ports.
                 peer_urls: vec![format!("http://127.0.0.1:{}", number + 1)],
             };
             let members: Vec<_> = names.enumerate().map(member).collect();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_without_a_leader_is_cut_off_after_a_while() {
+    async fn a_missing_leader_is_reported_after_a_delay() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = context(&dir, &["b", "c"]).await;
         let watching = tokio::spawn(watch(ctx.clone()));
@@ -87,13 +87,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn with_a_leader_nobody_is_cut_off() {
+    async fn a_member_with_a_leader_reports_no_loss() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = context(&dir, &[]).await;
         let watching = tokio::spawn(watch(ctx.clone()));
         let ticks = Duration::from_millis(100 * u64::from(MAX_ELECTION_TIMEOUTS) * 2);
         let lost = tokio::time::timeout(ticks, ctx.leader_loss.lost());
-        assert!(lost.await.is_err(), "it was cut off");
+        assert!(lost.await.is_err(), "the leader was reported as lost");
         watching.abort();
         ctx.member.shutdown().await.unwrap();
     }

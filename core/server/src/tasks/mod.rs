@@ -1,9 +1,9 @@
 //! Background tasks that run as long as a member serves.
 //!
-//! [`compactor`], [`disk_alarm`] and [`notify`] run on every member but act only on the leader. They decide by
-//! this member's clock and state, which are outdated if it was paused or disconnected. They therefore propose
-//! each command with a [`Mandate`](cfgstore_replica::Mandate), so that it is appended in the term of the
-//! decision or dropped.
+//! [`compactor`], [`disk_alarm`] and [`notify`] run on every member but act only on the leader. They decide
+//! by this member's clock and state, which are outdated if it was paused or disconnected. They therefore
+//! propose each command with a [`Mandate`](cfgstore_replica::Mandate), so that it is appended in the term of
+//! the decision or dropped.
 //!
 //! [`compaction_hashes`] and [`leader_loss`] maintain local information for the services.
 

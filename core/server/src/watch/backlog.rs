@@ -1,39 +1,39 @@
-//! Bytes of events that wait until clients read them.
+//! Limits the memory used by events that clients have not read yet.
 //!
-//! They are counted for each stream (`Queue`), for each connection and for this member. Where there is no room, a watch falls
-//! behind and is served from history later: this bounds memory, and not what a client sees.
+//! There are limits per stream (`Queue`), per connection and per member. A watch that reaches one falls
+//! behind and is later served from history, so its client still receives the events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use cfgstore_proto::mvccpb::{Event, KeyValue};
 
-/// What may wait on one stream, on all streams of a connection, and on this member.
+/// Maximum size of the queued events per stream, per connection and per member.
 pub(super) const MAX_STREAM_BYTES: usize = 1 << 20;
 const MAX_CONNECTION_BYTES: usize = 8 << 20;
 const MAX_MEMBER_BYTES: usize = 128 << 20;
 
-/// What an event takes besides its keys and values.
+/// Overhead of an event in addition to its keys and values.
 const EVENT_COST_BYTES: usize = 256;
 
-/// What an event takes in memory, and about what it takes on the wire.
+/// Estimates the size of an event in memory, which is similar to its encoded size.
 pub(super) fn event_bytes(event: &Event) -> usize {
     let bytes = |kv: &Option<KeyValue>| kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
     EVENT_COST_BYTES + bytes(&event.kv) + bytes(&event.prev_kv)
 }
 
-/// The bytes that wait for one connection, or on one member.
+/// The size of the queued events of one connection or one member.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingBytes(AtomicUsize);
 
-/// What the events of one stream count towards.
+/// The counters to which the events of one stream are charged.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backlog {
     pub connection: Arc<WaitingBytes>,
     pub member: Arc<WaitingBytes>,
 }
 
-/// Room for some events, free again when this is dropped.
+/// Bytes reserved for queued events, released on drop.
 #[derive(Debug)]
 pub(super) struct Reservation {
     backlog: Backlog,
@@ -41,9 +41,9 @@ pub(super) struct Reservation {
 }
 
 impl Backlog {
-    /// `None` if there is no room for so many bytes.
+    /// Reserves `bytes`, or returns `None` if that would exceed a limit.
     pub fn take(&self, bytes: usize) -> Option<Reservation> {
-        // Only the hub's task takes, so nothing comes between the look and the step.
+        // Only the hub reserves, under its lock, so the check and the update cannot race.
         let fits = |waiting: &WaitingBytes, limit| waiting.0.load(Relaxed) + bytes <= limit;
         if !fits(&self.connection, MAX_CONNECTION_BYTES) || !fits(&self.member, MAX_MEMBER_BYTES) {
             return None;
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_and_a_member_have_only_so_much_room() {
+    fn connections_and_members_have_separate_limits() {
         let member = Arc::<WaitingBytes>::default();
         let connection = || Backlog {
             connection: Arc::default(),

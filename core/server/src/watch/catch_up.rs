@@ -1,4 +1,4 @@
-//! A watch's way through history.
+//! Reads history for a watch that is behind.
 
 use std::iter::Peekable;
 
@@ -8,48 +8,49 @@ use cfgstore_store::{Changes, CommandError, Record, State};
 use super::backlog::event_bytes;
 use super::spec::{self, Spec};
 
-/// Revisions with events in one response (etcd's number).
+/// Maximum number of revisions with events in one response (as in etcd).
 const MAX_REVISIONS: usize = 1_000;
-/// Events and bytes in one response, unless one revision has more. Previous values count as much as new ones.
+/// Limits on the events and bytes (including previous values) in one response. A single revision may exceed
+/// them.
 const MAX_EVENTS: usize = 1_024;
 const MAX_BYTES: usize = 256 << 10;
-/// Previous values that go with the events of one response. Beyond that events go without: a client has to expect that, as those
-/// that are compacted are missing too, while a message of any size would be of no use to it.
+/// Maximum total size of previous values in one response. Further events omit them. Clients must handle that
+/// anyway after a compaction, and could not receive a message of unbounded size.
 const MAX_PREVIOUS_BYTES: usize = 64 << 20;
-/// Records looked at in one step.
+/// Maximum number of records scanned in one step.
 const MAX_SCANNED: usize = 8_192;
 
-/// Reads history for one watch, in steps that let others run.
+/// Reads history for one watch in short steps, so that other tasks can run in between.
 pub(super) struct Reader {
     next_revision: i64,
-    /// While it is in the middle of a revision.
+    /// Set while the reader is paused within a revision.
     walk: Option<Walk>,
 }
 
-/// What a step came to.
+/// The result of one step.
 pub(super) enum Step {
-    /// These are the watch's events before `next_revision`, where the next step goes on. They are all of their revisions.
+    /// The events of complete revisions before `next_revision`, where the next step continues.
     Read { events: Vec<Event>, next_revision: i64 },
-    /// A revision is not at its end yet.
+    /// The step paused within a revision.
     Unfinished,
-    /// What the watch needs next is gone; history begins at `compact_revision`.
+    /// The next revision of the watch was compacted. History starts at `compact_revision`.
     Compacted { compact_revision: i64 },
 }
 
 struct Walk {
     state: State,
     changes: Peekable<Changes>,
-    /// Of the last record that was looked at.
+    /// The revision of the last scanned record.
     revision: i64,
     events: Vec<Event>,
-    /// Revisions that have events.
+    /// Number of revisions in `events`.
     revisions: usize,
     bytes: usize,
     previous_bytes: usize,
 }
 
 impl Reader {
-    /// Goes on at `next_revision`.
+    /// Creates a reader that starts at `next_revision`.
     pub fn new(next_revision: i64) -> Reader {
         Reader {
             next_revision,
@@ -57,7 +58,7 @@ impl Reader {
         }
     }
 
-    /// Reads on, in whole revisions, up to the end of history or for about as much as fits into one response.
+    /// Reads complete revisions until history ends or one response is full.
     pub fn step(&mut self, state: &State, spec: &Spec) -> Step {
         let mut walk = match self.walk.take() {
             Some(walk) => walk,
@@ -113,7 +114,7 @@ impl Walk {
         }
     }
 
-    /// The revision of the next record, if it is another than that of the last one.
+    /// Returns the revision of the next record if that record starts a new revision.
     fn next_revision(&mut self) -> Option<i64> {
         let next = self.changes.peek()?.mod_revision();
         (next != self.revision).then_some(next)

@@ -6,8 +6,8 @@ use cfgstore_proto::etcdserverpb::WatchResponse;
 use prost::Message;
 use prost::encoding::encoded_len_varint;
 
-/// The response in pieces of at most `max_bytes`; an event that is larger by itself has a piece of its own.
-/// All but the last say that more follows.
+/// Splits a response into fragments of at most `max_bytes`. A larger event gets its own fragment. All but the
+/// last have `fragment` set.
 pub(super) fn split(mut response: WatchResponse, max_bytes: usize) -> VecDeque<WatchResponse> {
     if response.encoded_len() <= max_bytes || response.events.len() < 2 {
         return VecDeque::from([response]);
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_fit_and_together_are_the_whole() {
+    fn fragments_fit_the_limit_and_contain_all_events() {
         let whole = response(&[100, 100, 100, 3_000, 1, 1, 990]);
         let pieces = split(whole.clone(), 1_000);
         let (last, others) = pieces
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_stays_whole() {
+    fn small_responses_and_single_events_are_not_split() {
         assert_eq!(split(response(&[1, 2]), 1_000).len(), 1);
         assert_eq!(split(response(&[5_000]), 1_000).len(), 1);
     }

@@ -1,4 +1,4 @@
-//! Hands new events to the watches that are up to date.
+//! Dispatches new events to synced watches.
 
 use std::collections::HashMap;
 use std::iter::Peekable;
@@ -18,48 +18,49 @@ use super::interest::{Interest, Touched};
 use super::queue::{Item, MAX_QUEUED_EVENTS, Queue};
 use super::spec::{self, Spec};
 
-/// Records looked at, and events gathered from them, before the hub lets other tasks run.
+/// Number of scanned records plus collected events after which the hub yields to other tasks.
 const SLICE_WORK: usize = 4_096;
-/// Bytes gathered before they are sent, at the end of a revision: bounds a response of many small revisions.
+/// Size of collected events at which they are sent at the next revision boundary. It bounds responses with
+/// many small revisions.
 const SEND_BYTES: usize = 256 << 10;
 
-/// Hands new events to the watches that are up to date, and wakes who waits for a key's deletion.
+/// Dispatches new events to synced watches, and wakes tasks that wait for the deletion of a key.
 #[derive(Debug, Clone)]
 pub(crate) struct Hub {
     inner: Arc<Mutex<Inner>>,
-    /// Of all watches.
+    /// The size of the queued events of all watches.
     waiting: Arc<WaitingBytes>,
 }
 
 #[derive(Debug)]
 struct Inner {
-    /// Everything up to this revision has been handed out.
+    /// All events up to this revision have been dispatched.
     dispatched: i64,
-    /// What comes after it, when others have their turn before all of that is handed out.
+    /// The scan in progress, while the hub has yielded.
     walk: Option<Walk>,
-    /// What compactions have forgotten that was not handed out: the states before them, oldest first.
+    /// States from before compactions that removed undispatched events, oldest first.
     uncompacted: Vec<State>,
     last_id: u64,
     index: Index,
     synced: HashMap<u64, Synced>,
     interested: HashMap<u64, Interested>,
     deletions: HashMap<Bytes, HashMap<u64, oneshot::Sender<()>>>,
-    /// Watches, synced or not.
+    /// Number of watches, including those that are behind.
     watches: usize,
     max_watches: usize,
-    /// Events handed to watches so far.
+    /// Total number of dispatched events.
     events: u64,
-    /// Ids of the watches that the present event matches; kept for its memory.
+    /// A reusable buffer for the ids of the watches that match the current event.
     matched: Vec<u64>,
 }
 
-/// A walk through a stretch of history. It may pause in the middle of a revision, which may have any number of records.
+/// A scan of new history. It can pause within a revision, because a revision can have any number of records.
 struct Walk {
     state: State,
     changes: Peekable<Changes>,
-    /// Of the last record that was looked at.
+    /// The revision of the last scanned record.
     revision: i64,
-    /// Watches that have gathered events since something was sent, and the bytes of these.
+    /// The watches that have unsent events. `bytes` is the total size of these events.
     touched: Vec<u64>,
     bytes: usize,
 }
@@ -77,15 +78,15 @@ impl std::fmt::Debug for Walk {
 struct Synced {
     spec: Arc<Spec>,
     watch_id: i64,
-    /// Older events are not for this watch.
+    /// Events before this revision are skipped.
     min_revision: i64,
     queue: Arc<Queue>,
-    /// Its events that were not sent yet, and their bytes.
+    /// Events that were collected but not sent yet.
     gathered: Vec<Event>,
     gathered_bytes: usize,
 }
 
-/// A range whose changes somebody looks for himself.
+/// The hub's side of an [`Interest`].
 #[derive(Debug)]
 struct Interested {
     key: Bytes,
@@ -93,19 +94,19 @@ struct Interested {
     touched: Arc<Touched>,
 }
 
-/// What a hub has.
+/// Statistics of a hub.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Counts {
-    /// Watches, those that are behind among them.
+    /// Number of watches, including those that are behind.
     pub watches: usize,
-    /// Watches that are served from history until they have caught up.
+    /// Number of watches that are catching up from history.
     pub behind: usize,
-    /// Events handed to watches that were up to date.
+    /// Total number of events dispatched to synced watches.
     pub events: u64,
 }
 
 impl Hub {
-    /// A hub that has handed out everything up to `revision`.
+    /// Creates a hub that dispatches the events after `revision`.
     pub fn new(revision: i64, max_watches: usize) -> Hub {
         let inner = Inner {
             dispatched: revision,
@@ -127,12 +128,12 @@ impl Hub {
         }
     }
 
-    /// The events that wait on streams of this hub.
+    /// Returns the member-wide counter of queued event bytes.
     pub(super) fn waiting(&self) -> &Arc<WaitingBytes> {
         &self.waiting
     }
 
-    /// Counts one more watch, unless there are as many as allowed: that number is the error.
+    /// Registers a watch. If the watch limit is reached, returns the limit as the error.
     pub(super) fn admit(&self) -> Result<Admission, usize> {
         let mut inner = self.inner.lock().ignore_poison();
         if inner.watches >= inner.max_watches {
@@ -146,7 +147,7 @@ impl Hub {
         })
     }
 
-    /// Tells of changes in a range that are made after this call, unless there are as many watches as allowed: that number is the
+    /// Subscribes to future changes in a range. If the watch limit is reached, returns the limit as the
     /// error.
     pub fn interest(&self, key: &[u8], range_end: &[u8]) -> Result<Interest, usize> {
         let admission = self.admit()?;
@@ -163,8 +164,8 @@ impl Hub {
         Ok(Interest::new(touched, admission))
     }
 
-    /// Takes over a watch that has had, or does not want, everything before `min_revision`. `false`, if
-    /// events after that have been handed out already: then it has to catch up first.
+    /// Starts dispatching to a watch from `min_revision`. Returns `false` if the hub has already started on
+    /// that revision, in which case the watch must catch up first.
     pub(super) fn sync(
         &self,
         id: &Admission,
@@ -191,17 +192,17 @@ impl Hub {
         true
     }
 
-    /// Whether the watch is up to date at the revision handed out so far, and wants to hear of that revision.
-    /// Answers that revision.
+    /// Returns the revision for a progress notification, or `None` if the watch is behind or starts at a
+    /// later revision.
     pub(super) fn progress(&self, id: &Admission) -> Option<i64> {
         let inner = self.inner.lock().ignore_poison();
         let synced = inner.synced.get(&id.id)?;
-        // A watch from a future revision hears of nothing before it.
+        // A watch that starts in the future must not receive an earlier revision.
         let from = synced.spec.start_revision.max(synced.min_revision - 1);
         (inner.dispatched >= from).then_some(inner.dispatched)
     }
 
-    /// The revision up to which all events were handed to the watches that keep up.
+    /// Returns the revision up to which all events were dispatched to synced watches.
     pub fn dispatched(&self) -> i64 {
         self.inner.lock().ignore_poison().dispatched
     }
@@ -226,7 +227,6 @@ impl Hub {
         }
     }
 
-    /// What there is at this moment.
     pub fn counts(&self) -> Counts {
         let inner = self.inner.lock().ignore_poison();
         Counts {
@@ -236,16 +236,17 @@ impl Hub {
         }
     }
 
-    /// Takes note of the state before a compaction to `revision`: watches that keep up get what it forgets all the same.
+    /// Keeps the state before a compaction to `revision`, so that synced watches still receive the compacted
+    /// events.
     pub fn compacting(&self, before: &State, revision: i64) {
         let mut inner = self.inner.lock().ignore_poison();
-        // Else nothing is forgotten that was not handed out.
+        // Otherwise the compaction removes only dispatched events.
         if revision > inner.dispatched + 1 {
             inner.uncompacted.push(before.clone());
         }
     }
 
-    /// Hands out the events up to `state`, or some thousand of them: `true` says that there are more.
+    /// Dispatches events up to `state`, at most a few thousand per call. Returns `true` if more remain.
     pub fn dispatch(&self, state: &State) -> bool {
         self.inner.lock().ignore_poison().dispatch(state)
     }
@@ -278,7 +279,7 @@ impl Inner {
         state.revision() > self.dispatched
     }
 
-    /// Begins to hand out what is new in `state`; `None` if nothing has to be handed out.
+    /// Starts a scan of the new events in `state`. Returns `None` if there is nothing to dispatch.
     fn begin(&mut self, state: &State) -> Option<Walk> {
         if state.revision() <= self.dispatched {
             return None;
@@ -288,10 +289,11 @@ impl Inner {
             return None;
         }
         let from = self.dispatched + 1;
-        // The newest that has all of it. What comes after that is handed out next.
+        // Use the newest state that still has revision `from`. The next scan covers any later events.
         let mut states = std::iter::once(state).chain(self.uncompacted.iter().rev());
         let Some(changes) = states.find_map(|state| state.changes(from).ok()) else {
-            // Compacted in the snapshot that another member has sent. Each watch finds that out by itself.
+            // A snapshot from another member skipped these events. Each watch detects the compaction when it
+            // catches up.
             let ids: Vec<u64> = self.synced.keys().copied().collect();
             ids.into_iter().for_each(|id| self.fall_behind(id, from));
             self.interested.values().for_each(|one| one.touched.touch(from));
@@ -308,12 +310,12 @@ impl Inner {
         })
     }
 
-    /// Gives the event to the watches that want it, and says how many those are.
+    /// Adds the record's event to all matching watches and returns their number.
     fn gather(&mut self, walk: &mut Walk, record: &Record) -> usize {
         if record.is_tombstone()
             && let Some(waiting) = self.deletions.remove(record.key())
         {
-            // Who no longer waits needs no word.
+            // Sending fails only if the receiver has stopped waiting.
             waiting.into_values().for_each(|deleted| {
                 let _ = deleted.send(());
             });
@@ -321,7 +323,7 @@ impl Inner {
         let mut matched = std::mem::take(&mut self.matched);
         matched.clear();
         self.index.watching(record.key(), |id| matched.push(id));
-        // Made once, shared by all watches: a clone is three counts.
+        // Each form of the event is built once. Cloning it only increments reference counts.
         let (mut plain, mut with_prev) = (None, None);
         let mut count = 0;
         for id in &matched {
@@ -351,7 +353,7 @@ impl Inner {
             synced.gathered_bytes += *bytes;
             walk.bytes += *bytes;
             count += 1;
-            // No queue has room for that, however long the revision goes on.
+            // The events already exceed the capacity of any queue, so stop collecting them.
             if synced.gathered.len() > MAX_QUEUED_EVENTS || synced.gathered_bytes > MAX_STREAM_BYTES {
                 let first = synced.gathered.first().map_or(0, spec::revision);
                 self.fall_behind(*id, first);
@@ -362,7 +364,7 @@ impl Inner {
         count
     }
 
-    /// Sends what was gathered, which is everything up to `revision`.
+    /// Queues the collected events, which are complete up to `revision`.
     fn send(&mut self, walk: &mut Walk, revision: i64) {
         walk.bytes = 0;
         for id in walk.touched.drain(..) {
@@ -371,7 +373,7 @@ impl Inner {
             };
             let events = std::mem::take(&mut synced.gathered);
             let bytes = std::mem::take(&mut synced.gathered_bytes);
-            // Named twice: it has fallen behind since, and caught up again.
+            // The id is listed twice, because the watch fell behind and caught up again.
             let Some(first) = events.first().map(spec::revision) else {
                 continue;
             };
@@ -388,13 +390,13 @@ impl Inner {
         self.reached(revision);
     }
 
-    /// Everything up to `revision` has been handed out.
+    /// Records that all events up to `revision` were dispatched.
     fn reached(&mut self, revision: i64) {
         self.dispatched = revision;
         self.uncompacted.retain(|before| before.revision() > revision);
     }
 
-    /// Leaves the watch to its stream, which goes on with it at `next_revision`.
+    /// Returns the watch to its stream, which serves it from history starting at `next_revision`.
     fn fall_behind(&mut self, id: u64, next_revision: i64) {
         if let Some(synced) = self.remove_synced(id) {
             let next_revision = next_revision.max(synced.min_revision);
@@ -413,7 +415,7 @@ impl Inner {
     }
 }
 
-/// One watch's right to be there, and its name in the hub. The hub forgets the watch when this is dropped.
+/// The registration of one watch. Dropping it removes the watch from the hub.
 #[derive(Debug)]
 pub(super) struct Admission {
     id: u64,
@@ -451,7 +453,8 @@ impl Future for Deletion {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        // An error says that the hub could not tell (the history was compacted): look again.
+        // An error means that history was compacted and the hub may have missed the deletion. The caller
+        // checks the key again.
         Pin::new(&mut self.waiting).poll(cx).map(|_| ())
     }
 }

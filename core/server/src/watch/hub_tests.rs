@@ -1,4 +1,4 @@
-//! The hub against a store without a server around it.
+//! Tests of the hub with a store but no server.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl Watch {
         hub.sync(&self.admission, &self.spec, 7, min_revision, &self.queue)
     }
 
-    /// The revisions of the events in the queue, and where the watch fell behind, if it did.
+    /// Returns the revisions of the queued events, and the revision at which the watch fell behind, if any.
     fn take(&self) -> (Vec<i64>, Option<i64>) {
         let mut revisions = Vec::new();
         while let Some(item) = self.queue.pop() {
@@ -101,7 +101,7 @@ fn a_watch_is_taken_over_only_if_nothing_is_missed() {
     assert!(early.sync(&hub, 2));
     assert!(!hub.dispatch(&store.state()));
     let late = Watch::new(&hub, "k");
-    assert!(!late.sync(&hub, 2), "revision 2 has been handed out");
+    assert!(!late.sync(&hub, 2), "revision 2 was dispatched");
     assert!(late.sync(&hub, 4));
     put(&mut store, "k");
     put(&mut store, "k");
@@ -111,7 +111,7 @@ fn a_watch_is_taken_over_only_if_nothing_is_missed() {
 }
 
 #[test]
-fn a_long_history_is_handed_out_in_slices_of_whole_revisions() {
+fn a_long_history_is_dispatched_in_slices_of_whole_revisions() {
     let mut store = Store::new();
     let hub = Hub::new(1, 10);
     let watch = Watch::new(&hub, "k");
@@ -124,7 +124,7 @@ fn a_long_history_is_handed_out_in_slices_of_whole_revisions() {
     let mut next = 2;
     loop {
         let more = hub.dispatch(&store.state());
-        // More than the queue holds: the watch falls behind, and is given back as its stream would.
+        // The queue overflows, so the watch falls behind. Sync it again, as its stream would.
         let (revisions, behind) = watch.take();
         seen.extend(revisions);
         if let Some(from) = behind {
@@ -143,7 +143,7 @@ fn a_long_history_is_handed_out_in_slices_of_whole_revisions() {
     assert_eq!(seen, (2..=20_001).collect::<Vec<_>>());
 }
 
-/// How far the hub is, told by a watch that wants everything.
+/// Finds the hub's revision by probing where a new watch can sync.
 fn hub_revision(hub: &Hub) -> i64 {
     let probe = Watch::new(hub, "probe");
     let mut revision = 1;
@@ -154,7 +154,7 @@ fn hub_revision(hub: &Hub) -> i64 {
 }
 
 #[test]
-fn a_full_queue_makes_a_watch_fall_behind_at_the_first_event_without_room() {
+fn a_watch_falls_behind_at_the_first_event_that_does_not_fit() {
     let mut store = Store::new();
     let hub = Hub::new(1, 10);
     let watch = Watch::new(&hub, "k");
@@ -168,7 +168,7 @@ fn a_full_queue_makes_a_watch_fall_behind_at_the_first_event_without_room() {
     assert_eq!(behind, Some(revisions.last().unwrap() + 1));
     assert!(
         hub.progress(&watch.admission).is_none(),
-        "a watch that is behind has no progress to tell"
+        "a watch that is behind has no progress to report"
     );
 }
 
@@ -182,7 +182,7 @@ fn put_value(store: &mut Store, key: &str, bytes: usize) {
 }
 
 #[test]
-fn a_queue_holds_bytes_not_only_events() {
+fn a_queue_is_also_limited_in_bytes() {
     const VALUE_BYTES: usize = 100_000;
     let mut store = Store::new();
     let hub = Hub::new(1, 10);
@@ -232,7 +232,7 @@ fn previous_values_count_towards_a_response() {
 }
 
 #[test]
-fn a_revision_of_many_records_is_handed_out_in_steps() {
+fn a_revision_of_many_records_is_dispatched_in_steps() {
     let mut store = Store::new();
     for number in 0..20_000 {
         put_value(&mut store, &format!("k{number:05}"), 0);
@@ -248,11 +248,11 @@ fn a_revision_of_many_records_is_handed_out_in_steps() {
     };
     apply(&mut store, Command::DeleteRange(delete));
     assert!(hub.dispatch(&store.state()));
-    // In the middle of it, nobody can join who wants all of it, and it is not handed out.
+    // A partly scanned revision is not sent, and a new watch cannot sync at it.
     let late = Watch::new(&hub, "k00000");
     assert!(!late.sync(&hub, before + 1) && late.sync(&hub, before + 2));
     assert_eq!((hub.dispatched(), first.take()), (before, (vec![], None)));
-    // What is applied in the meantime is handed out as well, without another write.
+    // A write during the scan is dispatched too, without a further wakeup.
     put(&mut store, "k00000");
     while hub.dispatch(&store.state()) {}
     assert_eq!(hub.dispatched(), before + 2);
@@ -262,7 +262,7 @@ fn a_revision_of_many_records_is_handed_out_in_steps() {
 }
 
 #[test]
-fn who_keeps_up_gets_what_is_compacted_in_the_same_moment() {
+fn synced_watches_receive_events_that_are_compacted_before_dispatch() {
     let mut store = Store::new();
     let hub = Hub::new(1, 10);
     let watch = Watch::new(&hub, "k");
@@ -292,13 +292,13 @@ fn compaction_in_the_same_moment_leaves_no_gap() {
     }
     apply(&mut store, Command::Compact(Compact { revision: 8 }));
     hub.dispatch(&store.state());
-    // Each goes on where it was; its stream then finds what is compacted.
+    // Each watch resumes at its own position, and its stream then detects the compaction.
     assert_eq!(present.take(), (vec![], Some(2)));
     assert_eq!(future.take(), (vec![], Some(100)));
 }
 
 #[tokio::test]
-async fn a_deletion_wakes_who_waits_for_it() {
+async fn a_deletion_wakes_its_waiter() {
     let mut store = Store::new();
     put(&mut store, "a");
     put(&mut store, "b");
@@ -321,12 +321,12 @@ async fn a_deletion_wakes_who_waits_for_it() {
     put(&mut store, "c");
     apply(&mut store, Command::Compact(Compact { revision: 7 }));
     hub.dispatch(&store.state());
-    // Not seen, but told all the same: whoever waits has to look.
+    // The hub missed the deletion but still wakes the waiter, which must check the key.
     b.await;
 }
 
 #[test]
-fn what_is_dropped_makes_room() {
+fn a_dropped_watch_no_longer_counts_towards_the_limit() {
     let hub = Hub::new(1, 2);
     let (one, _two) = (hub.admit().unwrap(), hub.admit().unwrap());
     assert_eq!(hub.admit().unwrap_err(), 2);
@@ -334,7 +334,7 @@ fn what_is_dropped_makes_room() {
     hub.admit().unwrap();
 }
 
-/// The same state as a member has it that was sent it whole.
+/// Returns the state as a member has it after receiving it in a snapshot.
 fn sent(state: &State) -> State {
     let mut loader = StateLoader::new(StateHeader::of(state)).unwrap();
     let mut bytes = Vec::new();
@@ -346,7 +346,7 @@ fn sent(state: &State) -> State {
     loader.finish().unwrap().state()
 }
 
-/// A watch with what its stream does: serves it from history while it is behind.
+/// A watch with a simulated stream that serves it from history while it is behind.
 struct Follower {
     watch: Watch,
     seen: Vec<i64>,
@@ -356,7 +356,7 @@ struct Follower {
 }
 
 impl Follower {
-    /// One that wants everything from `next` on, and is not handed over to the hub yet.
+    /// Creates a watch that starts at `next` and is not synced yet.
     fn new(hub: &Hub, key: &'static str, next: i64) -> Follower {
         Follower {
             watch: Watch::new(hub, key),
@@ -376,7 +376,7 @@ impl Follower {
         }
     }
 
-    /// Catches up with `state`, and is handed over to the hub, unless it learns of a compaction.
+    /// Catches up with `state` and syncs with the hub, unless history was compacted.
     fn catch_up(&mut self, hub: &Hub, state: &State) {
         let mut reader = Reader::new(self.next);
         while self.behind && self.compacted.is_none() {
@@ -396,8 +396,8 @@ impl Follower {
     }
 }
 
-/// A member lags, its leader sends it a snapshot, and its state jumps: watches that were up to date, and those that
-/// were not, go on without a gap and without a repetition, or learn of the compaction that came with it.
+/// A lagging member receives a snapshot, so its state jumps ahead. Every watch, synced or not, must either
+/// continue without gaps and duplicates or report a compaction.
 #[test]
 fn a_jump_of_the_state_leaves_no_watch_with_a_gap() {
     const BEFORE: i64 = 10;
@@ -415,7 +415,7 @@ fn a_jump_of_the_state_leaves_no_watch_with_a_gap() {
             up_to_date.take();
             assert_eq!(up_to_date.seen, (2..=BEFORE).collect::<Vec<_>>());
 
-            // What the leader did meanwhile. The member's own state saw nothing of it.
+            // The leader applies writes that the member does not see.
             let mut leader = Store::new();
             while leader.state().revision() < last {
                 put(&mut leader, "k");
@@ -425,7 +425,7 @@ fn a_jump_of_the_state_leaves_no_watch_with_a_gap() {
             }
             let state = sent(&leader.state());
             while hub.dispatch(&state) {
-                // Sooner or later a stream gets to it, in the middle of the jump or not.
+                // A stream may read its queue during the jump or after it.
                 if last % 7 == compact % 7 {
                     up_to_date.take();
                 }
@@ -446,7 +446,7 @@ fn a_jump_of_the_state_leaves_no_watch_with_a_gap() {
                     }
                 }
             }
-            // The watches that are left go on with what comes after.
+            // The remaining watches receive later events.
             put(&mut leader, "k");
             hub.dispatch(&leader.state());
             up_to_date.take();
@@ -459,9 +459,9 @@ fn a_jump_of_the_state_leaves_no_watch_with_a_gap() {
     }
 }
 
-/// Who waits for a lock's predecessor must not wait for ever when its deletion is part of a jump.
+/// A lock waiter must wake up even if the deletion of its predecessor arrives in a snapshot.
 #[tokio::test]
-async fn a_deletion_within_a_jump_wakes_who_waits_for_it() {
+async fn a_deletion_in_a_snapshot_wakes_its_waiter() {
     for compacted in [false, true] {
         let mut store = Store::new();
         put(&mut store, "held");
@@ -478,7 +478,7 @@ async fn a_deletion_within_a_jump_wakes_who_waits_for_it() {
 }
 
 #[test]
-fn who_follows_a_range_is_woken_by_its_changes_alone() {
+fn an_interest_is_woken_only_by_changes_in_its_range() {
     let mut store = Store::new();
     let hub = Hub::new(store.state().revision(), 2);
     let interest = hub.interest(b"a/", b"a0").unwrap();
@@ -490,7 +490,7 @@ fn who_follows_a_range_is_woken_by_its_changes_alone() {
     put(&mut store, "a/2");
     hub.dispatch(&store.state());
     assert_eq!((reported(&interest), reported(&interest)), (Some(3), None));
-    // Of what was compacted meanwhile nobody knows whether it was in the range.
+    // The compacted changes might have been in the range.
     put(&mut store, "b");
     put(&mut store, "b");
     apply(&mut store, Command::Compact(Compact { revision: 6 }));

@@ -1,4 +1,4 @@
-//! Which watches want to hear of a key.
+//! Finds the watches that match a key.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -7,7 +7,7 @@ use cfgstore_store::KeyRange;
 
 use super::range_tree::{End, RangeTree};
 
-/// Ids of watches by what they watch: one lookup for those of a single key, a walk down a tree for ranges.
+/// Watch ids indexed by key: a hash map for single keys and an interval tree for ranges.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     single: HashMap<Bytes, BTreeSet<u64>>,
@@ -27,7 +27,7 @@ impl Index {
         }
     }
 
-    /// Removes what was inserted with the same arguments; nothing if it was not.
+    /// Removes the entry that was inserted with the same arguments, if any.
     pub fn remove(&mut self, keys: KeyRange<'_>, id: u64) {
         match bounds(keys) {
             None => {
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_range_is_found_and_forgotten() {
+    fn every_kind_of_range_is_found_and_removed() {
         let ranges = [
             KeyRange::new(b"a", b""),
             KeyRange::new(b"a", b"c"),

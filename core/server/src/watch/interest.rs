@@ -1,4 +1,5 @@
-//! Waking those who read history themselves, when keys of theirs have changed: so a write costs nothing for those it does not concern.
+//! Wakes streams that read history themselves when a key in their range changes. Unrelated writes cost them
+//! nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -8,10 +9,10 @@ use tokio::sync::Notify;
 
 use super::hub::Admission;
 
-/// What the hub tells.
+/// The signal from the hub to an [`Interest`].
 #[derive(Debug, Default)]
 pub(super) struct Touched {
-    /// The first revision that was not taken note of yet; 0: there is none.
+    /// The first changed revision that was not consumed yet, or 0.
     first: AtomicI64,
     wake: Notify,
 }
@@ -25,11 +26,11 @@ impl Touched {
     }
 }
 
-/// A range of keys that somebody follows. It counts as a watch.
+/// A subscription to changes in a key range. It counts towards the watch limit.
 #[derive(Debug)]
 pub(crate) struct Interest {
     touched: Arc<Touched>,
-    /// The hub forgets it with this.
+    /// Dropping this unsubscribes.
     _admission: Admission,
 }
 
@@ -41,7 +42,7 @@ impl Interest {
         }
     }
 
-    /// Waits for a change that was not told of yet, and answers its revision. There may be more after it, and none before.
+    /// Waits for a change and returns the revision of the earliest one since the last call.
     pub async fn changed(&self) -> i64 {
         loop {
             match self.touched.first.swap(0, Relaxed) {

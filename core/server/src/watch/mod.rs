@@ -1,16 +1,14 @@
-//! Watches: from the store's history to the streams of clients.
+//! Watches: delivers the store's history to client streams.
 //!
-//! A watch is *synced* or *behind*. The [`Hub`] walks each new stretch of history once and hands every event
-//! to the synced watches that want it, found by key, not by asking each. What it hands over waits in the
-//! bounded queue of the stream; a watch whose stream has no room falls behind. A watch that is behind is
-//! served by its own stream, which reads history at the pace its client takes it, and gives the watch back to
-//! the hub when it has caught up.
+//! A watch is either *synced* or *behind*. The [`Hub`] scans new history once, finds the matching synced
+//! watches in an index, and adds each event to the bounded queue of their streams. If a queue is full, the
+//! watch falls behind. Its stream then reads history at the client's pace, and returns the watch to the hub
+//! once it has caught up.
 //!
 //! Invariants:
-//! * A watch sees every event it asked for once, in order, or a compaction notice.
-//! * The hub has handed out everything up to its revision `dispatched`; a synced watch has all of that in its
-//!   queue.
-//! * The events of one revision are in one response (or in the fragments that the client allowed).
+//! - A watch receives every matching event once and in order, or else a compaction notice.
+//! - All events up to the hub's `dispatched` revision have been queued for every synced watch.
+//! - The events of one revision are in one response (or in its fragments, if the client allows them).
 
 mod backlog;
 mod catch_up;
@@ -35,7 +33,7 @@ use std::sync::Arc;
 
 use crate::context::Context;
 
-/// Hands out events as long as the server lives.
+/// Dispatches events until the member stops.
 pub(crate) async fn run(ctx: Arc<Context>) {
     let mut applied = ctx.member.applied();
     loop {

@@ -1,4 +1,4 @@
-//! What waits to be sent on one stream.
+//! The send queue of one watch stream.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -10,15 +10,15 @@ use cfgstore_proto::mvccpb::Event;
 
 use super::backlog::{Backlog, MAX_STREAM_BYTES, Reservation};
 
-/// Events that may wait on one stream. Their bytes are bounded too (`backlog`).
+/// Maximum number of queued events per stream. The `backlog` module limits their size.
 pub(super) const MAX_QUEUED_EVENTS: usize = 1_024;
 
-/// One thing to send, or to do, in its turn.
+/// An entry of the queue.
 #[derive(Debug)]
 pub(super) enum Item {
     /// A response to a request, or a progress notification.
     Response(WatchResponse),
-    /// Events of one watch, all it has up to `revision`.
+    /// The events of one watch, complete up to `revision`.
     Events {
         watch_id: i64,
         hub_id: u64,
@@ -42,7 +42,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Events have room in the backlog.
+    /// Items with events carry their reservation in the backlog.
     items: VecDeque<(Item, Option<Reservation>)>,
     events: usize,
     bytes: usize,
@@ -57,7 +57,7 @@ impl Queue {
         }
     }
 
-    /// Adds events that take `bytes`; `false` if there is no room.
+    /// Queues events of total size `bytes`. Returns `false` if they do not fit.
     pub fn push_events(&self, item: Item, bytes: usize) -> bool {
         let count = match &item {
             Item::Events { events, .. } => events.len(),
@@ -76,7 +76,8 @@ impl Queue {
         true
     }
 
-    /// Adds what is bounded by other means: one per request, or one per watch.
+    /// Queues an item without events. These need no limit here, because there is one per request or per
+    /// watch.
     pub fn push(&self, item: Item) {
         assert!(!matches!(item, Item::Events { .. }));
         self.inner.lock().ignore_poison().push(item, None);
@@ -96,7 +97,7 @@ impl Queue {
         self.inner.lock().ignore_poison().items.is_empty()
     }
 
-    /// Has `waker` woken by the next item; `false` if there is one already.
+    /// Registers `waker` for the next item. Returns `false` if the queue is not empty.
     pub fn wait(&self, waker: &Waker) -> bool {
         let mut inner = self.inner.lock().ignore_poison();
         if !inner.items.is_empty() {

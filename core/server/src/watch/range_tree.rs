@@ -1,15 +1,14 @@
-//! Which of many ranges hold a key.
+//! An interval tree that finds the ranges containing a key.
 //!
-//! A treap (a search tree kept balanced by random priorities) over the distinct ranges, ordered by start and
-//! end, in which every node knows the greatest end below it: a lookup skips whole subtrees that end before
-//! the key.
+//! It is a treap (a search tree balanced by random priorities) of the distinct ranges, ordered by start and
+//! end. Each node stores the greatest end in its subtree, so a lookup skips subtrees that end before the key.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-/// The end of a range, not part of it.
+/// The exclusive end of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Before(Bytes),
@@ -70,7 +69,7 @@ impl Node {
     }
 }
 
-/// Ids, each under one range; many may share a range.
+/// Maps ranges to ids. Many ids can share a range.
 #[derive(Debug, Default)]
 pub(super) struct RangeTree {
     root: Link,
@@ -84,7 +83,7 @@ impl RangeTree {
         insert(&mut self.root, start, end, id, priority);
     }
 
-    /// Removes what was inserted with the same arguments; nothing if it was not.
+    /// Removes the entry that was inserted with the same arguments, if any.
     pub fn remove(&mut self, start: &[u8], end: &End, id: u64) {
         remove(&mut self.root, start, end, id);
     }
@@ -94,7 +93,7 @@ impl RangeTree {
         holding(&self.root, key, &mut found);
     }
 
-    /// splitmix64: balance needs no better.
+    /// Uses splitmix64, which is random enough for balancing.
     fn next_priority(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.random;
@@ -165,7 +164,7 @@ fn remove(link: &mut Link, start: &[u8], end: &End, id: u64) {
     node.update();
 }
 
-/// One tree of two, all of whose ranges are in order: `left` before `right`.
+/// Merges two trees. All ranges in `left` must sort before those in `right`.
 fn merge(left: Link, right: Link) -> Link {
     match (left, right) {
         (None, other) | (other, None) => other,
@@ -189,7 +188,7 @@ fn holding(link: &Link, key: &[u8], found: &mut impl FnMut(u64)) {
         return;
     }
     holding(&node.left, key, found);
-    // What is to the right starts no earlier.
+    // Ranges in the right subtree start at or after this node's start.
     if &node.start[..] <= key {
         if node.end.is_after(key) {
             node.ids.iter().for_each(|id| found(*id));
@@ -233,7 +232,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn finds_what_a_list_finds(steps in proptest::collection::vec(step(), 0..60)) {
+        fn lookups_match_a_linear_search(steps in proptest::collection::vec(step(), 0..60)) {
             let mut tree = RangeTree::default();
             let mut list: Vec<(Vec<u8>, Option<Vec<u8>>, u64)> = Vec::new();
             for step in steps {

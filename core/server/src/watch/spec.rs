@@ -1,4 +1,4 @@
-//! What one watch asked for.
+//! The parameters of a watch, and the conversion of records to events.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::WatchCreateRequest;
@@ -9,12 +9,12 @@ use cfgstore_store::{KeyRange, Record, State};
 
 use crate::service::convert;
 
-/// What one watch asked for.
+/// The key range, filters and options of one watch.
 #[derive(Debug)]
 pub(super) struct Spec {
     key: Bytes,
     range_end: Bytes,
-    /// As given: 0 is from now on.
+    /// The first revision to report. 0 means the next one.
     pub start_revision: i64,
     no_put: bool,
     no_delete: bool,
@@ -33,10 +33,10 @@ impl Spec {
             &request.key
         };
         Spec {
-            // Copied, since a watch would pin the buffer of its request for as long as it lives.
+            // Copy the keys, because a slice would keep the request buffer alive as long as the watch.
             key: Bytes::copy_from_slice(key),
             range_end: Bytes::copy_from_slice(&request.range_end),
-            // A negative one asks for all there was, as in etcd.
+            // As in etcd, a negative revision requests the whole history.
             start_revision: match request.start_revision {
                 ..0 => 1,
                 revision => revision,
@@ -53,7 +53,7 @@ impl Spec {
         KeyRange::new(&self.key, &self.range_end)
     }
 
-    /// Whether the filters let `record` through; its key is not looked at.
+    /// Returns whether `record` passes the event filters. Does not check its key.
     pub fn wants(&self, record: &Record) -> bool {
         if record.is_tombstone() {
             !self.no_delete
@@ -63,7 +63,7 @@ impl Spec {
     }
 }
 
-/// The event that `record` is on the wire, with what it replaced if `prev_kv`. `state` is one that holds the
+/// Converts `record` to an event, with the previous value if `prev_kv` is set. `state` must contain the
 /// record.
 pub(super) fn event(state: &State, record: &Record, prev_kv: bool) -> Event {
     let prev_kv = if prev_kv {

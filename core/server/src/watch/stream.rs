@@ -1,7 +1,7 @@
-//! One stream of watches, as its client reads it.
+//! The response stream of one `Watch` call.
 //!
-//! Nothing happens here unless the client takes what is sent: requests are read, and history is walked, only
-//! when the transport asks for the next response. So a slow client costs its bounded queue and no more.
+//! Requests are read and history is scanned only when the transport polls for the next response. A slow
+//! client therefore costs no more than its bounded queue.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
@@ -27,24 +27,24 @@ use crate::context::Context;
 use crate::errors;
 use crate::tasks::ticks;
 
-/// In place of the id of a watch that was refused, and of one when all watches are meant.
+/// The watch id in responses that reject a watch or apply to all watches.
 const NO_WATCH_ID: i64 = -1;
 
 /// One stream of watches.
 pub(crate) struct WatchStream {
     ctx: Arc<Context>,
-    /// On whose behalf the watches run.
+    /// The client that opened the stream.
     _caller: Caller,
     requests: Streaming<WatchRequest>,
-    /// The client sends no more requests; its watches go on.
+    /// The client has closed its side of the stream. Its watches continue.
     requests_ended: bool,
     queue: Arc<Queue>,
     watches: HashMap<i64, Watch>,
     /// Watches that are behind, served in turn.
     behind: VecDeque<i64>,
-    /// Whether the turn is with those that are behind, or with the queue.
+    /// Whether history or the queue is served in this turn. They alternate.
     turn_of_behind: bool,
-    /// What is left of a response that is sent in fragments.
+    /// The unsent fragments of the current response.
     fragments: VecDeque<WatchResponse>,
     next_watch_id: i64,
     progress: Option<Interval>,
@@ -55,7 +55,7 @@ pub(crate) struct WatchStream {
 struct Watch {
     admission: Admission,
     spec: Arc<Spec>,
-    /// Goes on in history while the watch is behind.
+    /// Reads history while the watch is behind.
     reader: Reader,
     /// Whether events were sent since the last progress notification was due.
     had_events: bool,
@@ -92,7 +92,7 @@ impl WatchStream {
             Some(RequestUnion::CreateRequest(request)) => self.create(&request),
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => self.progress_of_all(),
-            // From a newer client; etcd takes no notice either.
+            // As in etcd, unknown requests from newer clients are ignored.
             None => {}
         }
     }
@@ -114,7 +114,7 @@ impl WatchStream {
                 });
             }
         };
-        // Into the queue before the hub can put events behind it.
+        // Queue the confirmation before the hub can queue any event.
         self.respond(WatchResponse {
             header: Some(self.ctx.header(state.revision())),
             watch_id,
@@ -146,7 +146,7 @@ impl WatchStream {
         );
     }
 
-    /// Finds the watch an id and a place, or says why it is refused.
+    /// Assigns an id and registers the watch with the hub, or returns the reason for rejecting it.
     fn admit(&mut self, request: &WatchCreateRequest, spec: &Spec) -> Result<(i64, Admission), String> {
         if spec.keys().is_empty() {
             return Err(errors::EMPTY_WATCH_RANGE.to_owned());
@@ -191,8 +191,7 @@ impl WatchStream {
 
     // ---- progress ----
 
-    /// Answers a request for progress, if every watch has been given everything up to one revision; else says
-    /// nothing.
+    /// Responds to a progress request if all watches are synced. Otherwise the request is ignored.
     fn progress_of_all(&mut self) {
         let state = self.ctx.member.state();
         if self.watches.is_empty() {
@@ -211,7 +210,7 @@ impl WatchStream {
         }
     }
 
-    /// Tells quiet watches that asked for it how far they have got.
+    /// Sends progress notifications to the idle watches that requested them.
     fn progress_is_due(&mut self) {
         let mut responses = Vec::new();
         for (watch_id, watch) in &mut self.watches {
@@ -239,7 +238,7 @@ impl WatchStream {
 
     // ---- events ----
 
-    /// The next item of the queue as a response; `None` if it was none, or there is none.
+    /// Processes the next item in the queue and returns its response, if it has one.
     fn take_from_queue(&mut self) -> Option<WatchResponse> {
         match self.queue.pop()? {
             Item::Response(response) => Some(response),
@@ -266,8 +265,8 @@ impl WatchStream {
         }
     }
 
-    /// The watch, if it is still the one that the item was made for: a client may cancel one and reuse its
-    /// id.
+    /// Returns the watch for which an item was queued. `hub_id` is compared because a client can cancel a
+    /// watch and reuse its id.
     fn watch_of(&mut self, watch_id: i64, hub_id: u64) -> Option<&mut Watch> {
         self.watches
             .get_mut(&watch_id)
@@ -306,7 +305,7 @@ impl WatchStream {
             }
             Step::Compacted { compact_revision } => {
                 self.watches.remove(&watch_id);
-                // The header shows no revision: nothing is said about what was not sent.
+                // The header has no revision, which would imply that the events up to it were delivered.
                 Some(WatchResponse {
                     header: Some(self.ctx.header(0)),
                     watch_id,
@@ -339,7 +338,7 @@ impl WatchStream {
 
     // ---- the stream ----
 
-    /// Handles at most one request. `true`, if there was one.
+    /// Handles at most one request and returns whether there was one.
     fn poll_requests(&mut self, cx: &mut TaskContext<'_>) -> Result<bool, Status> {
         if self.requests_ended {
             return Ok(false);
@@ -375,7 +374,7 @@ impl WatchStream {
         }
         self.poll_progress(cx);
         loop {
-            // One request for each turn, so that neither requests nor events wait for the other to end.
+            // Handle one request per turn, so that requests and events cannot starve each other.
             let had_request = self.poll_requests(cx)?;
             self.turn_of_behind = !self.behind.is_empty() && (!self.turn_of_behind || self.queue.is_empty());
             let response = if self.turn_of_behind {
@@ -387,7 +386,7 @@ impl WatchStream {
                 return Poll::Ready(Ok(response));
             }
             if self.turn_of_behind {
-                // A stretch of history without a response: let others run before the next one.
+                // This step through history produced no response. Yield before the next one.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -398,7 +397,7 @@ impl WatchStream {
     }
 }
 
-/// As long as asked for, and up to a tenth more, so that streams opened together do not all speak at once.
+/// Returns a timer with up to 10% jitter, so that streams opened together do not all send at the same time.
 fn progress_timer(interval: Duration) -> Interval {
     let period = interval.mul_f64(1.0 + rand::rng().random_range(0.0..0.1));
     let mut ticks = ticks(period);

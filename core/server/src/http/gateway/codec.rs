@@ -1,10 +1,10 @@
-//! Messages as they are on the wire: the gateway turns them into JSON itself.
+//! A gRPC codec for raw message bytes. The gateway converts them to and from JSON itself.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Encodes and decodes nothing.
+/// Passes messages through unchanged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RawCodec;
 

@@ -1,4 +1,4 @@
-//! Refusals, with grpc-gateway's HTTP status for each code.
+//! Error responses, with the same HTTP status codes as grpc-gateway.
 
 use serde_json::json;
 use tonic::body::Body;
@@ -7,12 +7,12 @@ use tonic::{Code, Status};
 
 use crate::http::response;
 
-/// A refusal before any message was answered.
+/// Returns the response for an error that occurred before any message was sent.
 pub(super) fn refusal(status: &Status) -> Response<Body> {
     response::json(http_status(status.code()), body(status))
 }
 
-/// The refusal of a body that is larger than anything the services take.
+/// Returns the response for an oversized request body.
 pub(super) fn too_large(limit: usize) -> Response<Body> {
     let status = Status::resource_exhausted(format!(
         "the request's body is larger than {limit} bytes: see --max-request-bytes"
@@ -29,7 +29,7 @@ fn body(status: &Status) -> String {
     .to_string()
 }
 
-/// The refusal that ends a stream: a line of its own. It has the fields of either generation of grpc-gateway.
+/// Returns the last line of a failed stream. It has the fields of both grpc-gateway v1 and v2.
 pub(super) fn stream_error(status: &Status) -> String {
     let http = http_status(status.code());
     let error = json!({

@@ -1,4 +1,4 @@
-//! JSON to a message's bytes and back.
+//! Converts between JSON and encoded protobuf messages.
 
 use prost::Message;
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
@@ -7,13 +7,13 @@ use tonic::codegen::Bytes;
 
 use crate::workers::Workers;
 
-/// What is larger is turned into a message, or into JSON, on another thread, so that other calls go on meanwhile.
+/// Larger inputs are converted on a worker thread, so that they do not delay other calls.
 const INLINE_BYTES: usize = 16 * 1024;
-/// The largest answer that is turned into JSON: that takes many times its size in memory.
+/// Maximum size of a response to convert. The conversion needs many times that size in memory.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// The message that `json` describes; nothing at all describes an empty one. Names of fields may be written as in the
-/// `.proto` file or in camel case; unknown ones, and what follows the first value, are ignored, as etcd does.
+/// Encodes `json` as a message. Empty input gives an empty message. Field names may be in `.proto` style or
+/// camel case. As in etcd, unknown fields and trailing data are ignored.
 pub(super) fn encode(kind: MessageDescriptor, json: &[u8]) -> Result<Bytes, String> {
     if json.iter().all(u8::is_ascii_whitespace) {
         return Ok(Bytes::new());
@@ -25,7 +25,7 @@ pub(super) fn encode(kind: MessageDescriptor, json: &[u8]) -> Result<Bytes, Stri
         .map_err(|error| format!("the request is not the JSON that was expected: {error}"))
 }
 
-/// The same, off this thread if the text is long. The inner error is what is wrong with the text.
+/// Like [`encode`], but uses a worker for large input. The inner error describes invalid JSON.
 pub(super) async fn encode_off_thread(
     workers: &Workers,
     kind: MessageDescriptor,
@@ -37,9 +37,9 @@ pub(super) async fn encode_off_thread(
     workers.run(move || encode(kind, &json)).await
 }
 
-/// The JSON of a message.
+/// Converts an encoded message to JSON.
 fn decode(kind: MessageDescriptor, message: Bytes) -> Result<String, Status> {
-    let failed = |error: String| Status::internal(format!("the answer cannot be written as JSON: {error}"));
+    let failed = |error: String| Status::internal(format!("the response cannot be written as JSON: {error}"));
     let message = DynamicMessage::decode(kind, message).map_err(|error| failed(error.to_string()))?;
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
@@ -52,7 +52,7 @@ fn decode(kind: MessageDescriptor, message: Bytes) -> Result<String, Status> {
     String::from_utf8(json).map_err(|error| failed(error.to_string()))
 }
 
-/// The same, off this thread if the message is large.
+/// Like [`decode`], but uses a worker for a large message.
 pub(super) async fn decode_off_thread(
     workers: &Workers,
     kind: MessageDescriptor,
@@ -63,7 +63,7 @@ pub(super) async fn decode_off_thread(
     }
     if message.len() > MAX_RESPONSE_BYTES {
         return Err(Status::resource_exhausted(format!(
-            "cfgstore: the answer has {} bytes, and at most {MAX_RESPONSE_BYTES} are written as JSON: ask for less at a time, or use gRPC",
+            "cfgstore: the response has {} bytes, and at most {MAX_RESPONSE_BYTES} are written as JSON: ask for less at a time, or use gRPC",
             message.len()
         )));
     }
@@ -123,11 +123,12 @@ mod tests {
         ] {
             encode(message("etcdserverpb.RangeRequest"), json.as_bytes()).expect_err(json);
         }
-        encode(message("etcdserverpb.TxnRequest"), deep.as_bytes()).expect_err("a stack is not endless");
+        encode(message("etcdserverpb.TxnRequest"), deep.as_bytes())
+            .expect_err("the nesting depth is limited");
     }
 
     #[test]
-    fn answers_have_the_shape_of_etcds() {
+    fn responses_match_the_format_of_etcd() {
         let response = pb::TxnResponse {
             header: Some(pb::ResponseHeader {
                 cluster_id: u64::MAX,

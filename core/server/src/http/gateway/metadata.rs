@@ -1,16 +1,16 @@
-//! What of a request's headers goes on with the call.
+//! Converts HTTP headers to gRPC metadata.
 
 use tonic::codegen::http::{HeaderMap, HeaderName, header};
 use tonic::metadata::MetadataMap;
 
 use crate::net::caller::{CLIENT_NAME, COMMENT};
 
-/// A header that is metadata under the rest of its name.
+/// Headers with this prefix become metadata, with the prefix removed.
 const PREFIX: &str = "grpc-metadata-";
-/// What etcd's own clients call the token.
+/// The metadata key that etcd clients use for the auth token.
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
-/// The metadata of the call.
+/// Returns the metadata for a request with these headers.
 pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {

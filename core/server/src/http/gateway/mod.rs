@@ -1,8 +1,8 @@
-//! etcd's JSON gateway: each path stands for a method of gRPC, whose messages are given as JSON.
+//! etcd's JSON gateway, which exposes each gRPC method at an HTTP path.
 //!
-//! Nothing here knows a message: the descriptors of the `.proto` files say how JSON becomes one. A call goes through the
-//! very services that clients of gRPC reach, in this process. The shapes are those of etcd 3.5 (grpc-gateway v1) with the
-//! field `code` that 3.6 has: 64-bit numbers are strings, bytes are base64, what is zero is left out.
+//! The gateway has no code per message: it converts JSON by using the descriptors of the `.proto` files, and
+//! then calls the same services as gRPC clients do. The format is that of etcd 3.5 (grpc-gateway v1), plus
+//! the `code` field of 3.6. 64-bit numbers are strings, bytes are base64, and default values are omitted.
 
 mod codec;
 mod error;
@@ -37,18 +37,17 @@ use crate::workers::Workers;
 use codec::RawCodec;
 use error::{refusal, too_large};
 
-/// gRPC's services with everything around them that a client's call passes, too.
+/// The gRPC services with all the layers that a client's call passes.
 pub(crate) type GrpcStack = CallMetrics<Oversize<Routes>>;
 
 /// How long one message of a request may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Most that is read of a body after it was refused …
+/// Maximum number of bytes drained from a rejected body.
 const MAX_DISCARDED_BYTES: usize = 16 << 20;
-/// … as long as no pause in it is longer, nor all of it.
+/// Draining also stops after a pause of this length, or after [`DISCARD_TIMEOUT`] in total.
 const DISCARD_PAUSE: Duration = Duration::from_millis(100);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The gateway.
 pub(super) struct Gateway {
     grpc: GrpcStack,
     calls: HashMap<String, Call>,
@@ -57,7 +56,7 @@ pub(super) struct Gateway {
     request_budget: MemoryBudget,
 }
 
-/// What a path stands for.
+/// The gRPC method behind a path.
 #[derive(Clone)]
 struct Call {
     method: MethodDescriptor,
@@ -69,14 +68,14 @@ impl Gateway {
         Gateway {
             grpc,
             calls: paths::calls(),
-            // In base64, and with room for the names of fields.
+            // Allow for base64 encoding and field names.
             max_body_bytes: 2 * ctx.config.max_wire_bytes(),
             workers: ctx.short_work.clone(),
             request_budget,
         }
     }
 
-    /// Answers a request to a path below `/v3/`.
+    /// Handles a request to a path below `/v3/`.
     pub async fn respond(&self, head: &request::Parts, body: Body) -> Response<Body> {
         let Some(call) = self.calls.get(head.uri.path()) else {
             return text(StatusCode::NOT_FOUND, "Not Found\n");
@@ -85,9 +84,9 @@ impl Gateway {
             return text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         }
         let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
-        // Never fails, and is ready at once.
+        // In practice, the services are always ready.
         if grpc.ready().await.is_err() {
-            return refusal(&Status::unavailable("the server is ending"));
+            return refusal(&Status::unavailable("the server is shutting down"));
         }
         if call.method.is_client_streaming() || call.method.is_server_streaming() {
             return stream::respond(self, grpc, call, head, body).await;
@@ -105,7 +104,7 @@ impl Gateway {
         head: &request::Parts,
         body: Body,
     ) -> Result<String, Box<Response<Body>>> {
-        // Its bytes count until it is answered.
+        // The request is charged to the budget until the call completes.
         let share = self.request_budget.share(Arc::default());
         let body = read_all(body, &share, self.max_body_bytes).await?;
         let message = messages::encode_off_thread(&self.workers, call.method.input(), body)
@@ -123,19 +122,19 @@ impl Gateway {
     }
 }
 
-/// Why there is no answer to a call that was carried out. A write must not look like one that was refused: its client would make it
-/// again.
+/// Returns the error for a successful call whose response cannot be converted. A write must not appear
+/// rejected, because the client would repeat it.
 fn conversion_failure(path: &str, status: Status) -> Status {
     if rpc::properties(path).retryable {
         return status;
     }
     let reason = status.message();
     Status::unknown(format!(
-        "cfgstore: the call was carried out, but its answer can't be given as JSON: {reason}"
+        "cfgstore: the call was carried out, but its response cannot be converted to JSON: {reason}"
     ))
 }
 
-/// Gives a request what the one over HTTP came with: headers, and the connection.
+/// Copies the headers and the connection state of the HTTP request to the gRPC request.
 fn with_head<T>(mut request: tonic::Request<T>, head: &request::Parts) -> tonic::Request<T> {
     *request.metadata_mut() = metadata::of(&head.headers);
     if let Some(peer) = head.extensions.get::<Peer>() {
@@ -144,8 +143,8 @@ fn with_head<T>(mut request: tonic::Request<T>, head: &request::Parts) -> tonic:
     request
 }
 
-/// Takes and drops what a refused client is still sending, as far as it comes soon: to close before it is read would reset the
-/// connection, and the client might never see the refusal.
+/// Drains the body of a rejected request, within limits. Closing with unread data would reset the connection,
+/// and the client might miss the error.
 async fn discard(body: &mut Body) {
     let mut discarded = 0;
     let discarding = async {
@@ -155,7 +154,7 @@ async fn discard(body: &mut Body) {
             discarded += frame.data_ref().map_or(0, Bytes::len);
         }
     };
-    // However it ends, the refusal goes out.
+    // The error response is sent in any case.
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, discarding).await;
 }
 
@@ -194,14 +193,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_without_an_answer_does_not_look_refused() {
+    fn a_failed_conversion_does_not_make_a_write_appear_rejected() {
         let of = |path| conversion_failure(path, Status::resource_exhausted("too large")).code();
         assert_eq!(of("/etcdserverpb.KV/Range"), Code::ResourceExhausted);
         assert_eq!(of("/etcdserverpb.KV/DeleteRange"), Code::Unknown);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_refused_body_that_drips_in_does_not_hold_up_the_refusal() {
+    async fn draining_a_slow_body_times_out() {
         let drops = stream::unfold((), async |()| {
             tokio::time::sleep(DISCARD_PAUSE / 2).await;
             Some((Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x"))), ()))

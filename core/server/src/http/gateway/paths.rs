@@ -29,7 +29,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_method_of_etcd_has_a_path_but_the_one_that_has_none_there() {
+    fn every_etcd_method_except_range_stream_has_a_path() {
         let reached: BTreeSet<String> = calls().values().map(|call| call.path.to_string()).collect();
         let missing: Vec<String> = rpc::client_methods()
             .into_iter()

@@ -1,4 +1,4 @@
-//! Calls with streams of messages: on either side one JSON object after the other.
+//! Streaming calls, whose request and response bodies are sequences of JSON objects.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use crate::http::response;
 use crate::net::budget::Share;
 use crate::workers::Workers;
 
-/// Makes the call and answers with its messages as they come. The answer begins with the first one, so that a refusal
-/// before it has its HTTP status.
+/// Makes the call and streams its messages. The response starts only with the first message, so that an
+/// earlier error gets its HTTP status.
 pub(super) async fn respond(
     gateway: &Gateway,
     mut grpc: Grpc<GrpcStack>,
@@ -40,7 +40,8 @@ pub(super) async fn respond(
         has_begun: false,
         workers: workers.clone(),
     };
-    // Read before the call is made: a mistake in it is the answer. In later ones it only ends the requests.
+    // Read the first message before calling, so that an error in it can be returned. An invalid later message
+    // only ends the request stream.
     let first = match requests.next().await {
         Ok(first) => first,
         Err(error) => {
@@ -81,7 +82,7 @@ fn streamed(lines: impl Stream<Item = String> + Send + 'static) -> Response<Body
     response
 }
 
-/// Each message as a line; a line with the error, if there is one, is the last.
+/// Converts each message to a line. An error becomes the last line.
 fn lines(
     workers: Workers,
     kind: MessageDescriptor,
@@ -116,9 +117,9 @@ struct Requests {
     kind: MessageDescriptor,
     body: Body,
     values: Values,
-    /// What `values` holds.
+    /// Charges the buffer of `values` to the memory budget.
     share: Arc<Share>,
-    /// Whether there was a message.
+    /// Whether a message has been received.
     has_begun: bool,
     workers: Workers,
 }
@@ -130,14 +131,14 @@ impl Requests {
         loop {
             if let Some(json) = self.values.next()? {
                 self.has_begun = true;
-                // Never more than before.
+                // This cannot fail, because the buffer has shrunk.
                 let _ = self.share.hold(self.values.len());
                 return match messages::encode_off_thread(&self.workers, self.kind.clone(), json).await {
                     Ok(message) => message.map(Some),
                     Err(status) => Err(status.message().to_owned()),
                 };
             }
-            // Between messages a client may take as long as it likes: it reads the answers.
+            // There is no timeout between messages, because the client may only be reading responses.
             let is_awaited = !self.has_begun || !self.values.is_empty();
             let frame = if is_awaited {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + BODY_TIMEOUT);
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_has_to_arrive_in_time_and_the_next_may_begin_when_it_likes() {
+    async fn the_timeout_applies_within_messages_but_not_between_them() {
         let long = 2 * BODY_TIMEOUT;
         let error = requests(after(long, "{}")).next().await.unwrap_err();
         assert!(error.contains("did not arrive"), "{error}");

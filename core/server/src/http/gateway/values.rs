@@ -1,17 +1,18 @@
-//! Cuts a stream of bytes into the JSON objects that follow each other in it.
+//! Splits a byte stream into consecutive JSON objects.
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// Finds the ends of objects as bytes come in. What is inside is left to the parser; brackets and strings suffice.
+/// Finds object boundaries incrementally. It tracks only brackets and strings, and leaves validation to the
+/// parser.
 #[derive(Debug)]
 pub(super) struct Values {
     buffer: BytesMut,
-    /// Bytes of `buffer` that have been looked at.
+    /// Number of bytes in `buffer` that were already scanned.
     scanned: usize,
     depth: usize,
     in_string: bool,
     escaped: bool,
-    /// Longest object that is kept while it is not complete.
+    /// Maximum size of an incomplete object.
     limit: usize,
 }
 
@@ -31,20 +32,20 @@ impl Values {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Bytes that are held.
+    /// Returns the number of buffered bytes.
     pub fn len(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Whether nothing is held but space.
+    /// Returns whether the buffer contains only whitespace.
     pub fn is_empty(&self) -> bool {
         self.buffer.iter().all(u8::is_ascii_whitespace)
     }
 
-    /// The next whole object; `None` until more bytes come.
+    /// Returns the next complete object, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// What is wrong. The stream can't be read on then.
+    /// Fails if the value is not an object or is too large. The stream is then unusable.
     pub fn next(&mut self) -> Result<Option<Bytes>, String> {
         if self.scanned == 0 {
             let space = self
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_refused() {
+    fn other_values_than_objects_are_rejected() {
         for input in ["[]", "{} 7", "\"a\"", "{}]"] {
             cut(input, 1).expect_err(input);
         }

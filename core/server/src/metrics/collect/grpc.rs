@@ -8,11 +8,11 @@ use crate::context::Context;
 use crate::metrics::calls::{CODE_NAMES, Counts};
 use crate::metrics::page::Page;
 
-/// What etcd counts where it handles requests, from the counts of calls.
+/// Derives etcd's request metrics from the call counters.
 pub(super) fn requests(page: &mut Page, ctx: &Context) {
     let calls = &ctx.metrics.calls;
     let name = "etcd_server_client_requests_total";
-    page.family(name, "counter", "Calls by clients, of one message or as streams.");
+    page.family(name, "counter", "Number of client calls, by type.");
     for (kind, unary) in [("unary", true), ("stream", false)] {
         let started: u64 = calls
             .methods()
@@ -20,7 +20,7 @@ pub(super) fn requests(page: &mut Page, ctx: &Context) {
             .filter(|counts| counts.is_unary() == unary)
             .map(Counts::started)
             .sum();
-        // What a client calls its version is not looked at.
+        // The API version that a client reports is ignored.
         page.sample(
             name,
             &[("type", kind), ("client_api_version", "unknown")],
@@ -28,7 +28,7 @@ pub(super) fn requests(page: &mut Page, ctx: &Context) {
         );
     }
     let name = "etcd_server_request_duration_seconds";
-    page.family(name, "histogram", "How long requests of keys take.");
+    page.family(name, "histogram", "Latency of key-value requests.");
     for (kind, method) in [
         ("range", "Range"),
         ("put", "Put"),
@@ -41,12 +41,12 @@ pub(super) fn requests(page: &mut Page, ctx: &Context) {
         }
     }
     let name = "etcd_server_range_duration_seconds";
-    page.family(name, "histogram", "How long ranges take.");
+    page.family(name, "histogram", "Latency of range requests.");
     page.histogram_sample(name, &[("success", "true")], &durations(ctx, KV, "Range", true));
     page.histogram_sample(name, &[("success", "false")], &durations(ctx, KV, "Range", false));
 }
 
-/// Calls, under the names of go-grpc-prometheus.
+/// Writes the call metrics with the names of go-grpc-prometheus.
 pub(super) fn calls(page: &mut Page, ctx: &Context) {
     let methods = ctx.metrics.calls.methods();
     let labels = |counts: &Counts| {
@@ -60,15 +60,19 @@ pub(super) fn calls(page: &mut Page, ctx: &Context) {
     for (name, help, value) in [
         (
             "grpc_server_started_total",
-            "Calls started.",
+            "Number of calls started.",
             Counts::started as fn(&Counts) -> u64,
         ),
         (
             "grpc_server_msg_received_total",
-            "Messages received.",
+            "Number of messages received.",
             Counts::received,
         ),
-        ("grpc_server_msg_sent_total", "Messages sent.", Counts::sent),
+        (
+            "grpc_server_msg_sent_total",
+            "Number of messages sent.",
+            Counts::sent,
+        ),
     ] {
         page.family(name, "counter", help);
         for counts in methods {
@@ -81,12 +85,12 @@ pub(super) fn calls(page: &mut Page, ctx: &Context) {
         }
     }
     let name = "grpc_server_handled_total";
-    page.family(name, "counter", "Calls ended, by their outcome.");
+    page.family(name, "counter", "Number of calls completed, by status code.");
     for counts in methods {
         let labels = labels(counts);
         for (code, text) in CODE_NAMES.into_iter().enumerate() {
             let handled = counts.handled(Code::from_i32(code as i32));
-            // Sixteen more series for each method are worth their cost only once there is something to see.
+            // Omit error codes that never occurred, which saves up to sixteen series per method.
             if code != Code::Ok as usize && handled == 0 && !ctx.config.extensive_metrics {
                 continue;
             }
@@ -97,7 +101,7 @@ pub(super) fn calls(page: &mut Page, ctx: &Context) {
     }
     if ctx.config.extensive_metrics {
         let name = "grpc_server_handling_seconds";
-        page.family(name, "histogram", "How long calls take that are no streams.");
+        page.family(name, "histogram", "Latency of unary calls.");
         for counts in methods.iter().filter(|counts| counts.is_unary()) {
             let labels = labels(counts);
             let all = sum(counts.durations(true), &counts.durations(false));

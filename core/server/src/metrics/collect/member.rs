@@ -11,20 +11,20 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
     let id = format!("{:x}", status.member_id);
     page.info(
         "etcd_server_version",
-        "Version of etcd that is spoken.",
+        "Version of the etcd API that this member serves.",
         "server_version",
         ETCD_API_VERSION,
     );
     page.info(
         "etcd_cluster_version",
-        "Version that all members speak.",
+        "Version of the etcd API that the cluster serves.",
         "cluster_version",
         ETCD_CLUSTER_VERSION,
     );
     page.info("etcd_server_id", "Id of this member.", "server_id", &id);
     page.info(
         "etcd_server_go_version",
-        "Not written in Go.",
+        "Placeholder for compatibility with etcd; cfgstored does not use Go.",
         "server_go_version",
         "none",
     );
@@ -33,8 +33,8 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
         Bootstrap::Alone => "embedded",
         _ => "member",
     };
-    page.family(name, "gauge", "Version of cfgstored, and what the process is.");
-    // Not "version", which monitoring systems use for that of the application.
+    page.family(name, "gauge", "Version and role of this cfgstored process.");
+    // The label is not named "version", which monitoring systems use for the application's version.
     let labels = [("cfgstore_version", env!("CARGO_PKG_VERSION")), ("role", role)];
     page.sample(name, &labels, 1);
     let mut flag = |name, help, on: bool| page.gauge(name, help, u8::from(on));
@@ -45,66 +45,66 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
     );
     flag(
         "etcd_server_is_leader",
-        "Whether this member leads.",
+        "Whether this member is the leader.",
         status.is_leader,
     );
     flag(
         "etcd_server_is_learner",
-        "Whether this member has no vote.",
+        "Whether this member is a learner.",
         status.is_learner,
     );
     let mut counter = |name, help, value: u64| page.counter(name, help, value);
     counter(
         "etcd_server_leader_changes_seen_total",
-        "Changes of the leader seen.",
+        "Number of leader changes seen.",
         stats.leader_changes,
     );
     counter(
         "etcd_server_proposals_failed_total",
-        "Proposals that failed.",
+        "Number of failed proposals.",
         stats.proposals_failed,
     );
     counter(
         "etcd_server_slow_apply_total",
-        "Entries that took long to apply.",
+        "Number of log entries that were slow to apply.",
         stats.slow_applies,
     );
     counter(
         "etcd_server_slow_read_indexes_total",
-        "Confirmations of leadership that took long.",
+        "Number of slow read index requests.",
         stats.read_indexes_slow,
     );
     counter(
         "etcd_server_read_indexes_failed_total",
-        "Confirmations of leadership that failed.",
+        "Number of failed read index requests.",
         stats.read_indexes_failed,
     );
     counter(
         "etcd_server_heartbeat_send_failures_total",
-        "Heartbeats that this member sent late.",
+        "Number of heartbeats that this member sent late.",
         stats.heartbeat_send_failures,
     );
     counter(
         "etcd_server_learner_promote_successes",
-        "Learners promoted while this member led.",
+        "Number of learners promoted while this member was the leader.",
         stats.learner_promotions,
     );
     counter(
         "etcd_debugging_lease_granted_total",
-        "Leases granted.",
+        "Number of leases granted.",
         stats.leases_granted,
     );
     counter(
         "etcd_debugging_lease_revoked_total",
-        "Leases revoked or expired.",
+        "Number of leases revoked or expired.",
         stats.leases_revoked,
     );
     counter(
         "etcd_debugging_lease_renewed_total",
-        "Leases renewed by the leader.",
+        "Number of lease renewals handled as the leader.",
         stats.leases_renewed,
     );
-    // Gauges in etcd, too, whatever their names say.
+    // These are gauges in etcd too, despite their names.
     let mut gauge = |name, help, value: u64| page.gauge(name, help, value);
     gauge(
         "etcd_server_proposals_committed_total",
@@ -118,30 +118,30 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
     );
     gauge(
         "etcd_server_proposals_pending",
-        "Proposals under way.",
+        "Number of pending proposals.",
         stats.proposals_pending,
     );
     gauge(
         "etcd_server_quota_backend_bytes",
-        "Size of the data above which puts are refused.",
+        "Data size in bytes above which puts are rejected.",
         ctx.config.quota_backend_bytes,
     );
     gauge(
         "etcd_server_snapshot_apply_in_progress_total",
-        "Snapshots being installed.",
+        "Number of snapshots being installed.",
         stats.snapshot_installs_in_progress,
     );
-    // etcd does not count those that are done.
+    // etcd has no counter for completed installations.
     page.counter(
         "cfgstore_snapshots_installed_total",
-        "Snapshots of a leader that took the place of this member's state.",
+        "Number of snapshots received from a leader and installed.",
         stats.snapshots_installed,
     );
     let labels = [("version", "v3"), ("op", "Entry"), ("success", "true")];
     page.family(
         "etcd_server_apply_duration_seconds",
         "histogram",
-        "How long it takes to apply an entry.",
+        "Latency of applying a log entry.",
     );
     page.histogram_sample("etcd_server_apply_duration_seconds", &labels, &stats.apply);
 }
@@ -150,17 +150,17 @@ pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats:
     let mut histogram = |name, help, histogram: &Histogram| page.histogram(name, help, histogram);
     histogram(
         "etcd_disk_wal_fsync_duration_seconds",
-        "How long it takes to sync the log.",
+        "Latency of writing and syncing the write-ahead log.",
         &stats.wal_fsync,
     );
     histogram(
         "etcd_disk_backend_commit_duration_seconds",
-        "How long applying an entry holds up the next one.",
+        "Time for which applying a log entry delays the next one.",
         &stats.backend_commit,
     );
     histogram(
         "cfgstore_checkpoint_duration_seconds",
-        "How long it takes to write a checkpoint.",
+        "Duration of writing a checkpoint.",
         &stats.checkpoint,
     );
     for name in [
@@ -171,29 +171,29 @@ pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats:
     ] {
         histogram(
             name,
-            "How long it takes to write a snapshot file, with its sync.",
+            "Duration of writing and syncing a snapshot file.",
             &stats.snapshot_save,
         );
     }
     // The log is written and synced in one step, which is timed as the sync.
     histogram(
         "etcd_disk_wal_write_duration_seconds",
-        "Timed together with the sync of the log.",
+        "Always empty; writes are included in the fsync latency.",
         &Histogram::default(),
     );
     histogram(
         "etcd_disk_backend_defrag_duration_seconds",
-        "How long Defragment takes.",
+        "Latency of Defragment calls.",
         &durations(ctx, MAINTENANCE, "Defragment", true),
     );
     let defragment = ctx.metrics.calls.of(&format!("{MAINTENANCE}Defragment"));
     page.gauge(
         "etcd_disk_defrag_inflight",
-        "Whether Defragment is under way.",
+        "Whether a Defragment call is in progress.",
         u8::from(defragment.is_some_and(|counts| counts.open() > 0)),
     );
     let name = "cfgstore_disk_bytes";
-    page.family(name, "gauge", "Size of the files.");
+    page.family(name, "gauge", "Disk usage in bytes, by kind of file.");
     let usage = &status.disk_usage;
     for (part, bytes) in [
         ("checkpoint", usage.checkpoint_bytes),

@@ -1,4 +1,4 @@
-//! Every metric: etcd's names, and where each value comes from.
+//! Collects all metrics, using etcd's names where they exist.
 
 mod grpc;
 mod member;
@@ -18,7 +18,7 @@ use crate::http::{Check, Kind};
 const KV: &str = "/etcdserverpb.KV/";
 const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 
-/// The page, in Prometheus' text format.
+/// Renders all metrics in Prometheus' text format.
 pub(crate) fn page(ctx: &Context) -> String {
     let (status, stats) = (ctx.member.status(), ctx.member.stats());
     let mut page = Page::default();
@@ -40,12 +40,12 @@ fn health(page: &mut Page, ctx: &Context) {
     let health = &ctx.metrics.health;
     page.counter(
         "etcd_server_health_success",
-        "Answers of /health that were true.",
+        "Number of successful /health checks.",
         health.successes.load(Relaxed),
     );
     page.counter(
         "etcd_server_health_failures",
-        "Answers of /health that were false.",
+        "Number of failed /health checks.",
         health.failures.load(Relaxed),
     );
     let checks = || {
@@ -55,13 +55,13 @@ fn health(page: &mut Page, ctx: &Context) {
     };
     let counts = |kind: Kind, check: Check| &health.checks[kind as usize][check as usize];
     let name = "etcd_server_healthcheck";
-    page.family(name, "gauge", "Whether a check succeeded when it was last made.");
+    page.family(name, "gauge", "Whether the last run of a health check succeeded.");
     for (kind, check) in checks() {
         let last = counts(kind, check).last.load(Relaxed);
         page.sample(name, &[("type", kind.name()), ("name", check.name())], last);
     }
     let name = "etcd_server_healthchecks_total";
-    page.family(name, "counter", "Checks made.");
+    page.family(name, "counter", "Number of health checks, by result.");
     for (kind, check) in checks() {
         let counts = counts(kind, check);
         for (status, count) in [("success", &counts.successes), ("error", &counts.errors)] {
@@ -77,7 +77,7 @@ fn mirror(page: &mut Page, ctx: &Context) {
     };
     let progress = *mirror.borrow();
     if progress.generation == 0 && !progress.failing {
-        // Nobody on this host has asked for one: a revision of 0 would look like a mirror that lags.
+        // No process has requested the mirror. Reporting revision 0 would look like lag.
         return;
     }
     page.gauge(
@@ -98,33 +98,49 @@ fn mirror(page: &mut Page, ctx: &Context) {
     let secs = progress.last_publish.as_secs_f64();
     page.gauge(
         "cfgstore_mirror_publish_seconds",
-        "How long it took to publish the mirror last.",
+        "Time taken to publish the latest mirror generation.",
         secs,
     );
 }
 
 fn process(page: &mut Page) {
     let process = Process::now();
-    page.counter("process_cpu_seconds_total", "Time on a CPU.", process.cpu_secs);
-    page.gauge("process_open_fds", "Files open.", process.open_fds);
-    page.gauge("process_max_fds", "Files that may be open.", process.max_fds);
+    page.counter(
+        "process_cpu_seconds_total",
+        "User and system CPU time in seconds.",
+        process.cpu_secs,
+    );
+    page.gauge(
+        "process_open_fds",
+        "Number of open file descriptors.",
+        process.open_fds,
+    );
+    page.gauge(
+        "process_max_fds",
+        "Maximum number of open file descriptors.",
+        process.max_fds,
+    );
     page.gauge(
         "process_resident_memory_bytes",
-        "Memory in use.",
+        "Resident memory size in bytes.",
         process.resident_bytes,
     );
     page.gauge(
         "process_virtual_memory_bytes",
-        "Memory mapped.",
+        "Virtual memory size in bytes.",
         process.virtual_bytes,
     );
     page.gauge(
         "process_start_time_seconds",
-        "When the process started, in seconds since 1970.",
+        "Start time of the process in seconds since the Unix epoch.",
         process.start_unix_secs,
     );
-    page.gauge("os_fd_used", "Files open.", process.open_fds);
-    page.gauge("os_fd_limit", "Files that may be open.", process.max_fds);
+    page.gauge("os_fd_used", "Number of open file descriptors.", process.open_fds);
+    page.gauge(
+        "os_fd_limit",
+        "Maximum number of open file descriptors.",
+        process.max_fds,
+    );
 }
 
 fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {

@@ -9,7 +9,7 @@ use crate::metrics::page::Page;
 
 pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &MemberStats) {
     let traffic = &ctx.metrics.traffic;
-    let help = "Bytes on connections of gRPC with clients.";
+    let help = "Bytes transferred on gRPC client connections.";
     page.counter(
         "etcd_network_client_grpc_sent_bytes_total",
         help,
@@ -27,11 +27,11 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
         .map(|peer| (format!("{:x}", peer.id), peer))
         .collect();
     let mut family = |name, kind, help| page.family(name, kind, help);
-    // A member on its own has no peers, and yet the names.
+    // A member without peers still declares these metrics.
     family(
         "etcd_network_active_peers",
         "gauge",
-        "Whether a peer answered lately.",
+        "Whether a peer has responded recently.",
     );
     peers.iter().for_each(|(id, peer)| {
         page.sample(
@@ -40,7 +40,7 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
             u8::from(peer.active),
         );
     });
-    page.family("etcd_network_known_peers", "gauge", "Peers that are known.");
+    page.family("etcd_network_known_peers", "gauge", "1 for each known peer.");
     peers.iter().for_each(|(id, _)| {
         page.sample(
             "etcd_network_known_peers",
@@ -63,7 +63,7 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
         ),
         (
             "etcd_network_peer_sent_failures_total",
-            "Calls of a peer that failed.",
+            "Number of failed calls to a peer.",
             "To",
             |peer| peer.sent_failures,
         ),
@@ -74,7 +74,7 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
             .for_each(|(id, peer)| page.sample(name, &[(label, id)], value(peer)));
     }
     let name = "etcd_network_peer_round_trip_time_seconds";
-    page.family(name, "histogram", "How long a peer takes to answer.");
+    page.family(name, "histogram", "Round-trip time to a peer.");
     peers
         .iter()
         .for_each(|(id, peer)| page.histogram_sample(name, &[("To", id)], &peer.round_trip));
@@ -82,7 +82,7 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
     transfers(page, "receive", "From", &peers, |peer| &peer.snapshots_received);
 }
 
-/// Snapshots that went one way between this member and its peers, by etcd's names.
+/// Writes the metrics of snapshot transfers in one direction.
 fn transfers(
     page: &mut Page,
     way: &str,
@@ -92,18 +92,18 @@ fn transfers(
 ) {
     let mut family = |what, kind, which, count: fn(&TransferStats) -> u64| {
         let name = format!("etcd_network_snapshot_{way}_{what}");
-        page.family(&name, kind, &format!("Transfers of snapshots {which}."));
+        page.family(&name, kind, &format!("Number of snapshot transfers {which}."));
         for (id, peer) in peers {
             page.sample(&name, &[(label, id)], count(stats(peer)));
         }
     };
-    family("success", "counter", "that went well", |stats| stats.succeeded);
+    family("success", "counter", "that succeeded", |stats| stats.succeeded);
     family("failures", "counter", "that failed", |stats| stats.failed);
-    family("inflights_total", "gauge", "that are under way", |stats| {
+    family("inflights_total", "gauge", "in progress", |stats| {
         stats.in_progress
     });
     let name = format!("etcd_network_snapshot_{way}_total_duration_seconds");
-    page.family(&name, "histogram", "How long transfers of snapshots took.");
+    page.family(&name, "histogram", "Duration of snapshot transfers.");
     for (id, peer) in peers {
         page.histogram_sample(&name, &[(label, id)], &stats(peer).took);
     }

@@ -18,49 +18,49 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
     let mut counter = |name, help, value: u64| page.counter(name, help, value);
     counter(
         "etcd_mvcc_put_total",
-        "Puts applied by this member since it started.",
+        "Number of puts applied since this member started.",
         written.puts,
     );
     counter(
         "etcd_mvcc_delete_total",
-        "Keys deleted by this member since it started.",
+        "Number of keys deleted since this member started.",
         written.deletes,
     );
     counter(
         "etcd_mvcc_range_total",
-        "Ranges answered by this member.",
+        "Number of successful range requests served by this member.",
         ok("Range"),
     );
     counter(
         "etcd_mvcc_txn_total",
-        "Transactions answered by this member.",
+        "Number of successful transaction requests served by this member.",
         ok("Txn"),
     );
     counter(
         "etcd_debugging_mvcc_db_compaction_keys_total",
-        "Records dropped by compactions since this member started.",
+        "Number of records removed by compaction since this member started.",
         written.compacted_records,
     );
     let mut gauge = |name, help, value: i64| page.gauge(name, help, value);
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
-        "Size of the data, which the quota limits.",
+        "Data size in bytes that counts towards the quota.",
         number(status.data_bytes),
     );
     gauge(
         "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "The same: nothing is fragmented.",
+        "Data size in bytes in use. Equals the total size, because there is no fragmentation.",
         number(status.data_bytes),
     );
     gauge(
         "etcd_mvcc_db_open_read_transactions",
-        "Reads never hold up anything here: always 0.",
+        "Always 0, because reads do not use transactions.",
         0,
     );
     gauge(
         "etcd_debugging_mvcc_keys_total",
-        "Keys there are.",
+        "Number of live keys.",
         number(state.key_count() as u64),
     );
     gauge(
@@ -70,12 +70,12 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
     );
     gauge(
         "etcd_debugging_mvcc_current_revision",
-        "The revision.",
+        "Current revision of the store.",
         state.revision(),
     );
     gauge(
         "etcd_debugging_mvcc_compact_revision",
-        "The revision compacted to, -1 if none.",
+        "Revision of the last compaction, or -1 before the first.",
         state.compact_revision(),
     );
     for (name, method) in [
@@ -84,21 +84,17 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
     ] {
         page.histogram(
             name,
-            "How long it takes to hash the data.",
+            "Latency of hashing the data.",
             &durations(ctx, MAINTENANCE, method, true),
         );
     }
     let compaction = in_milliseconds(durations(ctx, KV, "Compact", true));
     let name = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
-    page.histogram(
-        name,
-        "How long compactions took that clients asked for.",
-        &compaction,
-    );
+    page.histogram(name, "Duration of compactions requested by clients.", &compaction);
     let name = "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds";
     page.histogram(
         name,
-        "How long compactions hold up others: they do not.",
+        "Always empty; exported for compatibility with etcd.",
         &in_milliseconds(Histogram::default()),
     );
 }
@@ -112,33 +108,33 @@ pub(super) fn watches(page: &mut Page, ctx: &Context) {
         .map_or(0, Counts::open);
     page.counter(
         "etcd_debugging_mvcc_events_total",
-        "Events handed to watches that were up to date.",
+        "Number of events dispatched to synced watches.",
         counts.events,
     );
     let mut gauge = |name, help, value: u64| page.gauge(name, help, value);
     gauge(
         "etcd_debugging_mvcc_watcher_total",
-        "Watches there are.",
+        "Number of active watches.",
         counts.watches as u64,
     );
     gauge(
         "etcd_debugging_mvcc_slow_watcher_total",
-        "Watches that are behind.",
+        "Number of watches that are catching up from history.",
         counts.behind as u64,
     );
     gauge(
         "etcd_debugging_mvcc_watch_stream_total",
-        "Streams of watches there are.",
+        "Number of open watch streams.",
         streams,
     );
     gauge(
         "etcd_debugging_mvcc_pending_events_total",
-        "Events that wait between store and watches: none do.",
+        "Always 0, because events are read directly from the store.",
         0,
     );
 }
 
-/// The same times in milliseconds, in buckets of their own.
+/// Converts a histogram of call latencies from seconds to milliseconds.
 fn in_milliseconds(histogram: Histogram) -> Histogram {
     Histogram {
         bounds_secs: &BOUNDS_MILLIS,

@@ -1,5 +1,5 @@
-//! A walk over a header block (RFC 7541) that looks for `:authority`. It needs no dynamic table: every
-//! representation tells its own length.
+//! Finds `:authority` in an HPACK header block (RFC 7541). No dynamic table is needed, because every
+//! representation encodes its own length.
 
 use std::ops::Range;
 
@@ -9,16 +9,16 @@ use super::huffman;
 const AUTHORITY_INDEX: usize = 1;
 const AUTHORITY_NAME: &[u8] = b":authority";
 
-/// An `:authority` written out in a header block.
+/// A literal `:authority` field in a header block.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Authority {
     pub value: Vec<u8>,
-    /// Where the value's string (length and all) is in the block.
+    /// The position of the encoded value in the block, including its length prefix.
     pub at: Range<usize>,
 }
 
-/// The first `:authority` that is written out in `block`, if there is one; one that is only referred to is
-/// not. `Err` if the block is not well-formed.
+/// Returns the first literal `:authority` in `block`, ignoring indexed fields. Fails if the block is
+/// malformed.
 pub(super) fn find_authority(block: &[u8]) -> Result<Option<Authority>, Malformed> {
     let mut reader = Reader { block, at: 0 };
     while let Some(&first) = block.get(reader.at) {
@@ -69,7 +69,7 @@ impl Reader<'_> {
         if value < usize::from(mask) {
             return Ok(value);
         }
-        // Four bytes of seven bits: more than any block holds.
+        // Four groups of seven bits can encode more than the size of any block.
         for shift in (0..28).step_by(7) {
             let byte = self.byte()?;
             value += usize::from(byte & 0x7f) << shift;
@@ -95,7 +95,7 @@ impl Reader<'_> {
     }
 }
 
-/// `text` as a string of HPACK, not compressed.
+/// Appends `text` as an HPACK string without Huffman coding.
 pub(super) fn encode_string(text: &[u8], out: &mut Vec<u8>) {
     if text.len() < 127 {
         out.push(text.len() as u8);
@@ -132,13 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn every_representation_is_passed_over() {
+    fn other_representations_are_skipped() {
         let block = b"\x3f\xe1\x1f\x82\x04\x05/path\x10\x06secret\x01x\x40\x0a:authority\x02ok";
         assert_eq!(find_authority(block).unwrap().unwrap().value, b"ok");
     }
 
     #[test]
-    fn malformed_blocks_are_told() {
+    fn malformed_blocks_are_detected() {
         for block in [
             &b"\x41"[..],
             b"\x41\x05ab",

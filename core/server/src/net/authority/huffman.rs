@@ -1,7 +1,7 @@
-//! HPACK's Huffman code (RFC 7541, appendix B), decoding only.
+//! A decoder for HPACK's Huffman code (RFC 7541, appendix B).
 //!
-//! The code is canonical: codes of one length are consecutive, in the order of their symbols, and begin where
-//! the next shorter ones end. So the lengths alone say everything.
+//! The code is canonical: codes of equal length are consecutive in symbol order, and start where the shorter
+//! codes end. The code lengths therefore define it completely.
 
 /// The length in bits of each byte's code. The end-of-string symbol has 30 bits and is never sent.
 const LENGTHS: [u8; 256] = [
@@ -63,7 +63,7 @@ const fn symbols() -> [u8; 256] {
     symbols
 }
 
-/// Decodes a string; `None` if it is not one.
+/// Decodes a string. Returns `None` if the encoding is invalid.
 pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(encoded.len() * 8 / 5);
     let (mut code, mut length) = (0u32, 0usize);
@@ -82,7 +82,7 @@ pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
             }
         }
     }
-    // What is left is padding: fewer than eight bits, all ones.
+    // The remaining bits must be padding: fewer than eight, all ones.
     (length < 8 && code == (1 << length) - 1).then_some(decoded)
 }
 
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_string_is_refused() {
+    fn invalid_encodings_are_rejected() {
         // Padding of zeros, padding of a whole byte, the end-of-string symbol.
         assert_eq!(decode(&[0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xb0]), None);
         assert_eq!(decode(&[0xff]), None);

@@ -1,11 +1,12 @@
-//! Lets clients in whose `:authority` is none.
+//! Accepts HTTP/2 clients that send an invalid `:authority`.
 //!
-//! grpc-go, grpc-java and gRPC for Python send the path of a unix socket as `:authority`, and etcdctl 3.4
-//! sends a whole URL (`http://host:2379`) from the commands that ask one endpoint. etcd does not care; the
-//! HTTP/2 library below us ends such requests with a protocol error and offers no way round. So what a
-//! connection sends passes through a [`Filter`] until its first request has been seen. If that has a proper
-//! authority, as nearly all have, the filter is done. If not, the filter stays, and puts in its place a name
-//! of the same length: HPACK's two ends count the lengths of names to agree on what their tables hold.
+//! grpc-go, grpc-java and gRPC for Python send the path of a unix socket as `:authority`, and some commands
+//! of etcdctl 3.4 send a full URL (`http://host:2379`). etcd accepts this, but our HTTP/2 library always
+//! rejects it with a protocol error.
+//!
+//! Incoming bytes therefore pass through a [`Filter`]. If the first request has a valid authority, as nearly
+//! all do, the filter is removed. Otherwise it stays and replaces each invalid authority with a valid name of
+//! the same length. The length must not change, because both sides use it to keep their HPACK tables in sync.
 
 mod hpack;
 mod huffman;
@@ -19,33 +20,32 @@ const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
-/// The largest frame that this server takes, and so the largest that may leave here.
+/// The largest frame that the server accepts, and therefore the largest that the filter may emit.
 const MAX_FRAME_BYTES: usize = 16_384;
-/// Header blocks that are larger, or come in more frames, are left to the HTTP/2 library, which refuses them. The frames are
-/// counted since empty ones cost their sender next to nothing.
+/// Header blocks beyond these limits go unchanged to the HTTP/2 library, which rejects them. The number of
+/// frames is limited too, because empty frames cost an attacker almost nothing.
 const MAX_HEADERS_BYTES: usize = 64 * 1024;
 const MAX_HEADER_FRAMES: usize = 8;
 
-/// What a client speaks, as the first bytes of its connection show.
+/// The client's protocol, detected from the first bytes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// Anything that does not begin as HTTP/2 does.
+    /// Anything that does not start with the HTTP/2 preface.
     Http1,
     Http2,
 }
 
-/// Looks at what one connection sends, and amends it where it must.
+/// Inspects the incoming bytes of one connection and repairs invalid authorities.
 #[derive(Debug, Default)]
 pub(crate) struct Filter {
-    /// Bytes that came in and are held back: the header of a frame, or the header frames of a request that are not
-    /// complete.
+    /// Input that is not forwarded yet: a frame header, or the frames of an incomplete header block.
     buffered: Vec<u8>,
-    /// The whole frames in `held`: their number and their bytes. What follows them is the present frame.
+    /// The number and total size of the complete frames in `buffered`. The current frame follows them.
     whole_frames: usize,
     whole_bytes: usize,
-    /// Bytes of the present frame still to come that are not looked at.
+    /// Remaining bytes of the current frame, to be forwarded without inspection.
     pass: usize,
-    /// Known once the preface has passed, or something else instead.
+    /// Set once the input has matched or failed to match the preface.
     protocol: Option<Protocol>,
     /// Whether an authority had to be amended on this connection.
     amends: bool,
@@ -53,7 +53,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Takes what came in, and appends to `out` what may go on.
+    /// Processes `input` and appends the bytes that are ready to `out`.
     pub fn feed(&mut self, mut input: &[u8], out: &mut Vec<u8>) {
         while !input.is_empty() && !self.done {
             if self.pass > 0 {
@@ -76,17 +76,17 @@ impl Filter {
         out.extend_from_slice(input);
     }
 
-    /// Whether nothing needs to be looked at any more; all that came in has gone out.
+    /// Returns whether the filter can be removed. It then has no buffered input.
     pub fn is_done(&self) -> bool {
         self.done
     }
 
-    /// What the client speaks; `None` as long as that is open.
+    /// Returns the client's protocol, or `None` if it is not known yet.
     pub fn protocol(&self) -> Option<Protocol> {
         self.protocol
     }
 
-    /// How many more bytes are needed to go on. Never 0.
+    /// Returns the number of bytes needed for the next step, which is never 0.
     fn missing(&self) -> usize {
         if self.protocol.is_none() {
             return PREFACE.len() - self.buffered.len();
@@ -96,7 +96,7 @@ impl Filter {
         FRAME_HEADER_BYTES + length - present.len()
     }
 
-    /// The first byte that differs decides: a request of HTTP/1 may be shorter than the preface.
+    /// Decides at the first differing byte, because an HTTP/1 request can be shorter than the preface.
     fn check_preface(&mut self, out: &mut Vec<u8>) {
         if self.buffered == PREFACE {
             self.protocol = Some(Protocol::Http2);
@@ -109,8 +109,8 @@ impl Filter {
         out.append(&mut self.buffered);
     }
 
-    /// Goes on when the present frame's header is there, and again when the whole frame is. Each byte is looked at once,
-    /// however many frames a request's header comes in.
+    /// Advances when the header of the current frame is complete, and again when its payload is. Each byte is
+    /// inspected once, regardless of the number of frames.
     fn step(&mut self, out: &mut Vec<u8>) {
         let present = &self.buffered[self.whole_bytes..];
         let Some(header) = FrameHeader::of(present) else {
@@ -118,7 +118,7 @@ impl Filter {
         };
         let is_first = self.whole_frames == 0;
         if is_first && header.kind != HEADERS {
-            // Of other frames only the header is held.
+            // For other frame types, only the header is buffered.
             self.pass = header.length;
             return out.append(&mut self.buffered);
         }
@@ -180,7 +180,7 @@ impl FrameHeader {
     }
 }
 
-/// The frames of `bytes`, each with its payload, up to the first that is not whole.
+/// Iterates over the complete frames at the start of `bytes`.
 fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (FrameHeader, &[u8])> {
     std::iter::from_fn(move || {
         let header = FrameHeader::of(bytes)?;
@@ -190,8 +190,8 @@ fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (FrameHeader, &[u8])> {
     })
 }
 
-/// The header frames in `held` as one frame with a proper authority; `None` if they are well as they are, or
-/// beyond help.
+/// Combines the header frames in `buffered` into one frame with a valid authority. Returns `None` if they
+/// need no repair or cannot be repaired.
 fn amended(buffered: &[u8]) -> Option<Vec<u8>> {
     let mut frames = frames(buffered);
     let (header, payload) = frames.next()?;
@@ -221,8 +221,8 @@ fn amended(buffered: &[u8]) -> Option<Vec<u8>> {
     Some(frame)
 }
 
-/// The priority fields and the part of the header block in a HEADERS frame; `None` if its lengths contradict
-/// each other.
+/// Splits a HEADERS payload into its priority fields and its block fragment. Returns `None` if the lengths
+/// are inconsistent.
 fn without_padding(header: FrameHeader, payload: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut rest = payload;
     let mut padding = 0;
@@ -236,7 +236,7 @@ fn without_padding(header: FrameHeader, payload: &[u8]) -> Option<(&[u8], &[u8])
     Some((before, part))
 }
 
-/// A name of the same length: what no host name has is a dash.
+/// Replaces each byte that is invalid in a host name with a dash.
 fn sanitized(authority: &[u8]) -> Vec<u8> {
     let keep = |byte: &u8| {
         if byte.is_ascii_alphanumeric() || *byte == b'.' {
@@ -268,7 +268,7 @@ mod tests {
         frame(HEADERS, END_HEADERS, &block(authority))
     }
 
-    /// Feeds `parts` in pieces of every size: the pieces a connection arrives in must not matter.
+    /// Feeds `parts` in chunks of various sizes, which must not affect the output.
     #[track_caller]
     fn check(parts: &[Vec<u8>], expected: &[Vec<u8>], done: bool) {
         let (input, expected) = (parts.concat(), expected.concat());
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proper_authority_ends_the_filter() {
+    fn a_valid_authority_ends_the_filter() {
         let settings = frame(4, 0, &[0; 6]);
         for authority in [&b"localhost:2379"[..], b"127.0.0.1", b"[::1]:2379"] {
             let parts = [
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn an_improper_one_is_amended_at_its_length_every_time() {
+    fn every_invalid_authority_is_replaced_with_one_of_equal_length() {
         let parts = |authority: &[u8]| {
             [
                 PREFACE.to_vec(),
@@ -345,10 +345,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_passes() {
+    fn unrecognized_input_is_forwarded_unchanged() {
         let http1 = b"GET /health HTTP/1.1\r\nHost: /tmp/x\r\n\r\n".to_vec();
         check(std::slice::from_ref(&http1), std::slice::from_ref(&http1), true);
-        // It begins as the preface does, and is shorter.
+        // This request starts like the preface but is shorter.
         let short = b"PUT / HTTP/1.0\r\n\r\n".to_vec();
         check(std::slice::from_ref(&short), std::slice::from_ref(&short), true);
         let malformed = [PREFACE.to_vec(), frame(HEADERS, END_HEADERS, b"\x41\x7f")];

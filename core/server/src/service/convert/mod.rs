@@ -1,4 +1,4 @@
-//! Between the wire's messages and the store's types.
+//! Conversions between protobuf messages and the store's types.
 
 mod request;
 mod response;

@@ -1,4 +1,4 @@
-//! From the wire's requests to the store's commands. What the store checks itself is not checked here.
+//! Converts protobuf requests to store commands. Checks that the store performs are not repeated here.
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_store::{
@@ -52,7 +52,7 @@ pub(crate) fn compact(request: &pb::CompactionRequest) -> Compact {
     }
 }
 
-/// A transaction. The recursion is bounded: the decoder has refused messages nested deeper than 100.
+/// Converts a transaction. The recursion is bounded, because the decoder rejects nesting deeper than 100.
 pub(crate) fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
     let ops = |ops: Vec<pb::RequestOp>| ops.into_iter().map(op).collect::<Result<Vec<_>, _>>();
     Ok(Txn {
@@ -72,7 +72,7 @@ fn op(op: pb::RequestOp) -> Result<TxnOp, Status> {
         Some(Request::RequestPut(request)) => Ok(TxnOp::Put(put(request))),
         Some(Request::RequestDeleteRange(request)) => Ok(TxnOp::DeleteRange(delete_range(request))),
         Some(Request::RequestTxn(request)) => txn(request).map(TxnOp::Txn),
-        // Without content, or of a newer kind.
+        // The operation is empty or of an unknown kind.
         None => Err(errors::of_command(CommandError::KeyNotFound)),
     }
 }

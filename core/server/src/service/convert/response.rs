@@ -1,4 +1,4 @@
-//! From the store's outcomes to the wire's responses.
+//! Converts store outcomes to protobuf responses.
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::mvccpb::KeyValue;
@@ -6,7 +6,7 @@ use cfgstore_store::{DeleteRangeOutcome, PutOutcome, RangeOutcome, Record, TxnOp
 use pb::ResponseHeader;
 use pb::response_op::Response;
 
-/// A record as the wire has it; a tombstone as its key and revision alone.
+/// Converts a record. A tombstone has only a key and a revision.
 pub(crate) fn key_value(record: &Record) -> KeyValue {
     KeyValue {
         value: record.value_bytes(),
@@ -25,7 +25,7 @@ fn key_without_value(record: &Record) -> KeyValue {
     }
 }
 
-/// A record as a range answers it.
+/// Converts a record for a range response.
 pub(crate) fn range_key_value(record: &Record, keys_only: bool) -> KeyValue {
     if keys_only {
         key_without_value(record)
@@ -66,7 +66,7 @@ pub(crate) fn delete_response(
     }
 }
 
-/// The response to a transaction. This is where its ranges are read.
+/// Builds the response to a transaction, which includes reading its ranges.
 pub(crate) fn txn_response(header: ResponseHeader, outcome: &TxnOutcome) -> pb::TxnResponse {
     let responses = outcome.responses.iter().map(|outcome| pb::ResponseOp {
         response: Some(op_response(outcome)),

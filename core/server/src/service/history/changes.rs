@@ -1,6 +1,6 @@
-//! The stream of changes: those that are kept, and those to come.
+//! The `Changes` stream, which lists retained changes or follows new ones.
 //!
-//! Changes are looked for when the client takes the next message. So one that reads nothing has no thread.
+//! Changes are searched only when the client reads the next message, so a stalled client occupies no thread.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,12 +18,13 @@ use crate::watch::Interest;
 
 pub(super) type ChangeStream = Pin<Box<dyn Stream<Item = Result<pb::ChangesResponse, Status>> + Send>>;
 
-/// Changes in one message; fewer when they are large.
+/// Limits on the number and size of the changes in one message.
 const BATCH_CHANGES: usize = 256;
 const BATCH_BYTES: usize = 256 << 10;
-/// Changes looked for at once. A search may begin from the newest change of a key each time, so it is for many messages.
+/// Number of changes fetched per search. It covers many messages, because each search may restart at the
+/// newest change of a key.
 const FOUND_AT_ONCE: usize = 4_096;
-/// Records made since a follower's last message that are looked at on this thread.
+/// Up to this many new records are scanned on the runtime thread.
 const INLINE_RECORDS: usize = 1_024;
 
 fn filter(request: &pb::ChangesRequest) -> ChangeFilter<'_> {
@@ -37,8 +38,10 @@ fn filter(request: &pb::ChangesRequest) -> ChangeFilter<'_> {
     }
 }
 
+/// Starts the stream.
+///
 /// # Errors
-/// OutOfRange, if it is to follow from a revision whose changes are no longer all there.
+/// Returns `OutOfRange` if the request follows from a revision whose changes were partly pruned.
 pub(super) async fn stream(
     ctx: Arc<Context>,
     request: pb::ChangesRequest,
@@ -77,7 +80,7 @@ pub(super) async fn stream(
     Ok(Response::new(responses.boxed()))
 }
 
-/// An error, if changes of the keys that are asked for may no longer all be kept from a revision on.
+/// Fails if changes of the requested keys since `from_revision` may have been pruned.
 fn check_kept(state: &State, request: &pb::ChangesRequest, from_revision: i64) -> Result<(), Status> {
     if state.forgotten_upto() < from_revision {
         return Ok(());
@@ -92,8 +95,9 @@ fn check_kept(state: &State, request: &pb::ChangesRequest, from_revision: i64) -
     }))
 }
 
-/// The last revision whose changes may not all be kept, of those that are asked for: of whole keys the floor tells, of other
-/// keys their oldest kept change, by naming one before it, or that there is none.
+/// Returns the last revision at which a change of the requested keys may have been pruned. The evidence is
+/// the floor revision, retained changes whose predecessor is missing, and live keys without any retained
+/// change.
 fn last_pruned(state: &State, request: &pb::ChangesRequest, from_revision: i64) -> i64 {
     let keys = KeyRange::new(&request.key, &request.range_end);
     let since = ChangeFilter {
@@ -109,16 +113,16 @@ fn last_pruned(state: &State, request: &pb::ChangesRequest, from_revision: i64) 
         .fold(state.kept_from(keys), i64::max)
 }
 
-/// The changes in one state.
+/// Lists the retained changes of one state.
 struct RetainedChanges {
     ctx: Arc<Context>,
     state: Arc<State>,
     request: Arc<pb::ChangesRequest>,
-    /// Found, and not sent yet.
+    /// Changes that were fetched but not sent yet.
     found: std::vec::IntoIter<LoggedChange>,
     /// Revision and sub-revision of the change that was found last.
     last: Option<(i64, u32)>,
-    /// How many more changes may be looked for.
+    /// Number of changes that may still be fetched.
     left: usize,
     is_first: bool,
 }
@@ -152,7 +156,7 @@ impl RetainedChanges {
         .boxed()
     }
 
-    /// The next message. There is always one, as it tells the revision.
+    /// Returns the next message. The first one is sent even if it is empty, because it carries the revision.
     async fn next(&mut self) -> Result<Option<pb::ChangesResponse>, Status> {
         if self.found.len() == 0 && self.left > 0 {
             self.find().await?;
@@ -189,7 +193,7 @@ fn position(change: &LoggedChange) -> (i64, u32) {
     (change.record.mod_revision(), change.record.sub())
 }
 
-/// The next changes after `last`, in the order of the request.
+/// Returns the next changes after `last`, in the requested order.
 fn find(
     state: &State,
     request: &pb::ChangesRequest,
@@ -229,12 +233,12 @@ struct Follower {
     request: Arc<pb::ChangesRequest>,
     interest: Interest,
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Everything before it was sent.
+    /// The first revision that has not been sent.
     next_revision: i64,
 }
 
 impl Follower {
-    /// The next revisions, whole.
+    /// Waits for changes and returns them in complete revisions.
     async fn next(&mut self) -> Result<pb::ChangesResponse, Status> {
         loop {
             if let Some(response) = self.take_next().await? {
@@ -247,7 +251,8 @@ impl Follower {
         }
     }
 
-    /// The changes since the last message, if there are any; an error, if some of them are gone, since the client took its time.
+    /// Returns the changes since the last message, if any. Fails if the client was so slow that some were
+    /// pruned.
     async fn take_next(&mut self) -> Result<Option<pb::ChangesResponse>, Status> {
         let state = self.ctx.member.state();
         if state.revision() < self.next_revision {
@@ -267,7 +272,7 @@ impl Follower {
     }
 }
 
-/// The changes of some revisions from `from_revision` on, and all of theirs.
+/// Returns one batch of complete revisions, starting at `from_revision`.
 fn take(state: &State, request: &pb::ChangesRequest, from_revision: i64) -> pb::ChangesResponse {
     let filter = ChangeFilter {
         from_revision,

@@ -1,4 +1,9 @@
-//! Making a range of keys what it is to be, as one revision: a command that is applied only if nobody else was faster.
+//! Plans `Apply` and `Rollback`, which change a range of keys in one revision.
+//!
+//! A plan is applied exactly as planned or not at all. Its command includes the conditions on which the plan
+//! depends, and if they no longer hold, the service plans again. An apply is a transaction with comparisons.
+//! A rollback contains only a range and a revision, so its size in the log does not depend on the number of
+//! changes. Schemas and the quota apply to both.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -15,21 +20,21 @@ use tonic::Status;
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
 
-/// Most entries applied at once.
+/// Maximum number of entries in one apply.
 pub(super) const MAX_ENTRIES: usize = 10_000;
 
-/// Each entry is compared and put, and between two of them a range may be deleted; the range of all is compared too.
+/// Each entry needs at most one put, and each gap around the entries at most one range deletion.
 pub(super) const LIMITS: CheckLimits = CheckLimits {
     max_txn_ops: 2 * MAX_ENTRIES + 1,
 };
 
-/// The changes that an answer lists.
+/// Maximum total size of the changes listed in a response.
 const MAX_LISTED_BYTES: usize = 64 << 20;
 
-/// What is to be changed, and the command that does it.
+/// The planned changes and the command that performs them.
 pub(super) struct Edit {
     command: Command,
-    /// In order of the keys.
+    /// Sorted by key.
     changes: Vec<pb::Change>,
 }
 
@@ -101,7 +106,7 @@ fn before(present: Option<&Record>) -> pb::Change {
     }
 }
 
-/// Whether everything was as it was planned on.
+/// Returns whether the conditions of the plan still held, so that it was applied.
 pub(super) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
     match outcome {
         Outcome::Txn(outcome) => Ok(outcome.succeeded),
@@ -114,7 +119,8 @@ pub(super) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
     let wanted = wanted(request)?;
     let (mut compare, mut success, mut changes) = (Vec::new(), Vec::new(), Vec::new());
     if !request.key.is_empty() {
-        // That no key of the range was put since: so those that are deleted need no comparison of their own.
+        // Require that no key in the range was written since planning. Deleted keys then need no comparison
+        // of their own.
         compare.push(Compare {
             key: request.key.clone(),
             range_end: request.range_end.clone(),
@@ -132,7 +138,7 @@ pub(super) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
             key: key.clone(),
             range_end: Bytes::new(),
             result: CompareResult::Equal,
-            // 0: it is not there.
+            // Revision 0 requires that the key does not exist.
             target: CompareTarget::Mod(present.map_or(0, Record::mod_revision)),
         });
         if present.is_some_and(|present| present.value() == value.as_ref() && present.lease() == 0) {
@@ -154,7 +160,7 @@ pub(super) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
     Ok(Edit::new(Command::Txn(txn), changes))
 }
 
-/// The entries by their keys.
+/// Validates the entries and indexes them by key.
 fn wanted(request: &pb::ApplyRequest) -> Result<BTreeMap<Bytes, &Bytes>, Status> {
     let mut wanted = BTreeMap::new();
     let range = (!request.key.is_empty()).then(|| KeyRange::new(&request.key, &request.range_end));
@@ -180,8 +186,8 @@ fn wanted(request: &pb::ApplyRequest) -> Result<BTreeMap<Bytes, &Bytes>, Status>
     Ok(wanted)
 }
 
-/// The keys of a range that no entry names, in runs: between those of one there is no key that stays. Keys that a lease holds are no
-/// configuration, and stay.
+/// Returns the keys in the range that have no entry, grouped into runs that one range deletion can remove.
+/// Keys with a lease are not configuration and are kept.
 fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) -> Vec<Vec<Record>> {
     let mut runs: Vec<Vec<Record>> = Vec::new();
     let mut wanted = wanted.keys().peekable();
@@ -204,7 +210,7 @@ fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) 
     runs
 }
 
-/// From the first key of a run to its last.
+/// Returns the deletion that spans a run.
 fn range_of(run: &[Record]) -> DeleteRange {
     let ends = run.first().zip(run.last().filter(|_| run.len() > 1));
     DeleteRange {
@@ -222,7 +228,7 @@ fn check_unchanged(changes: &[pb::Change], since: i64) -> Result<(), Status> {
     match newer {
         None => Ok(()),
         Some(newer) => Err(Status::failed_precondition(format!(
-            "cfgstore: changed since revision {since}: {} was, at revision {}; nothing was applied, look at the change and \
+            "cfgstore: changed since revision {since}: {} was modified at revision {}; nothing was applied, review the change and \
              apply again",
             newer.key.escape_ascii(),
             newer.previous_revision
@@ -239,7 +245,7 @@ pub(super) fn rollback(state: &State, request: &pb::RollbackRequest) -> Result<E
         .iter()
         .map(|old| put(&old.key_bytes(), &old.value_bytes(), state.get(old.key())));
     let changes = puts.chain(plan.deletes.iter().map(deletion)).collect();
-    // The values stay out of the log: each member has them.
+    // The values are not written to the log, because each member finds them in its own history.
     let command = Command::Rollback(Rollback {
         key: request.key.clone(),
         range_end: request.range_end.clone(),
@@ -266,9 +272,9 @@ mod tests {
     enum Step {
         Put(usize, u8),
         Delete(usize),
-        /// To this one of the revisions that there were.
+        /// Rolls back to one of the earlier revisions.
         Rollback(Index),
-        /// The prefix is to have these values and no others.
+        /// Replaces all keys below the prefix with these values.
         Apply(BTreeMap<usize, u8>),
     }
 
@@ -281,7 +287,7 @@ mod tests {
         ]
     }
 
-    /// Two of six are not below the prefix.
+    /// Two of the six keys are outside the prefix.
     fn key(index: usize) -> Bytes {
         let directory = ["app", "app", "app", "app", "other", "ap"][index];
         format!("{directory}/{index}").into()
@@ -302,7 +308,7 @@ mod tests {
         below.map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
-    /// `keys` with these in place of those below the prefix.
+    /// Returns `keys` with the keys below the prefix replaced by `below`.
     fn with_prefix(keys: &Keys, below: Keys) -> Keys {
         let mut result = keys.clone();
         result.retain(|key, _| !below_prefix(keys).contains_key(key));
@@ -312,9 +318,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_edit_makes_the_prefix_what_it_is_to_be_and_nothing_else_different(steps in vec(step(), 1..60)) {
+        fn an_edit_reaches_its_target_and_changes_nothing_outside_the_prefix(steps in vec(step(), 1..60)) {
             let mut store = Store::new();
-            // By revision - 1.
+            // `at[r - 1]` holds the keys at revision `r`.
             let mut at = vec![Keys::new()];
             for (number, step) in steps.into_iter().enumerate() {
                 let before = keys(&store.state());

@@ -1,4 +1,4 @@
-//! cfgstore's History service: who changed what, the keys as they were, and making them so again.
+//! The `cfgstore.v1.History` service: the change log, reads of past revisions, apply, rollback and retention.
 
 mod changes;
 mod edit;
@@ -24,11 +24,11 @@ use edit::{Edit, MAX_ENTRIES};
 
 pub(super) struct HistoryService {
     pub ctx: Arc<Context>,
-    /// As in the KV service.
+    /// Set for local clients, whose writes return only once the mirror shows them.
     pub mirror: Option<watch::Receiver<MirrorProgress>>,
 }
 
-/// A change as the wire has it.
+/// Converts a change to its protobuf form.
 fn to_wire(state: &State, change: &LoggedChange, keys_only: bool) -> pb::Change {
     let record = &change.record;
     let caller = &change.commit.caller;
@@ -61,7 +61,7 @@ fn to_wire(state: &State, change: &LoggedChange, keys_only: bool) -> pb::Change 
     }
 }
 
-/// The keys as they were, if they fit into one answer.
+/// Returns the keys at a past revision. Fails if they exceed `max_bytes`.
 fn keys_at(
     state: &State,
     keys: KeyRange<'_>,
@@ -75,7 +75,7 @@ fn keys_at(
         .sum();
     if bytes > max_bytes {
         return Err(Status::resource_exhausted(format!(
-            "cfgstore: these keys take {bytes} bytes, and an answer at most {max_bytes}: ask for fewer keys at a time"
+            "cfgstore: these keys take {bytes} bytes, but a response is limited to {max_bytes}: ask for fewer keys at a time"
         )));
     }
     let key_at = |record: &cfgstore_store::Record| pb::KeyAt {
@@ -100,8 +100,9 @@ fn author(caller: &Caller) -> pb::Author {
 }
 
 impl HistoryService {
-    /// Makes the edit, and answers what it changed; again from the start when others were faster. A dry run ends where it would be
-    /// proposed, and is refused for what schemas would refuse. Planning may look at very many keys, so it has a thread for that.
+    /// Plans and applies an edit, retrying after conflicting writes, and returns its changes. A dry run
+    /// validates against the schemas but proposes nothing. Planning runs on a worker, because it may scan
+    /// many keys.
     async fn edit(
         &self,
         caller: Caller,
@@ -127,7 +128,7 @@ impl HistoryService {
                 .propose_within(edit::LIMITS, caller.clone(), edit.command())
                 .await;
             let done = match done {
-                // The keys or the schemas have changed since it was planned: nothing was applied.
+                // The keys or schemas changed after planning, so nothing was applied.
                 Err(status) if status.code() == Code::Aborted => continue,
                 done => done?,
             };
@@ -139,7 +140,7 @@ impl HistoryService {
             }
         }
         Err(Status::aborted(format!(
-            "cfgstore: the keys were changed by others {ATTEMPTS} times while this was to be done; nothing was done, try again"
+            "cfgstore: concurrent writes changed the keys in each of {ATTEMPTS} attempts; nothing was applied, try again"
         )))
     }
 }
@@ -155,7 +156,7 @@ impl history_server::History for HistoryService {
         }
         if request.follow && (request.descending || request.limit > 0) {
             return Err(Status::invalid_argument(
-                "cfgstore: a stream that follows is neither descending nor limited",
+                "cfgstore: follow cannot be combined with descending or limit",
             ));
         }
         self.ctx.linearizable().await?;
@@ -263,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_do_not_fit_into_an_answer_are_refused() {
+    fn keys_that_do_not_fit_into_a_response_are_refused() {
         let mut store = Store::new();
         for key in ["a", "b"] {
             let put = Put {

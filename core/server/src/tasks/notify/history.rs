@@ -1,4 +1,4 @@
-//! From the change log to messages.
+//! Builds notification messages from the change log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,20 +6,20 @@ use std::sync::Arc;
 use cfgstore_notify::{Author, Change, Kind, LOST, MAX_CHANGES, Message, Rule};
 use cfgstore_store::{ChangeFilter, KeyRange, LoggedChange, State};
 
-/// Messages of a window.
+/// Maximum number of messages in a window.
 const MAX_MESSAGES: usize = 256;
-/// Bytes of keys and values of a window, beyond which no message is added.
+/// Size of keys and values at which a window accepts no further message.
 const MAX_BYTES: usize = 4 << 20;
 
-/// The next messages of a rule, from one state.
+/// The next messages of a rule, read from one state.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     pub messages: VecDeque<Message>,
-    /// Revisions at which there was a change that is no longer kept, and that nobody has been told of.
+    /// The revision range of changes that were pruned before delivery and are not yet reported as lost.
     pub lost: Option<(i64, i64)>,
-    /// With the messages, all up to this revision is there.
+    /// The last revision that the window covers.
     pub through: i64,
-    /// Whether that is all that the state had.
+    /// Whether the window reaches the latest revision of the state.
     pub is_newest: bool,
 }
 
@@ -34,18 +34,18 @@ impl Window {
         }
     }
 
-    /// Whether it says nothing of what comes after a revision.
+    /// Returns whether the window has no information about revisions after `after`.
     pub fn is_exhausted(&self, after: i64) -> bool {
         self.messages.is_empty() && self.lost.is_none() && self.through <= after
     }
 }
 
-/// What is looked for.
+/// The parameters for reading a [`Window`].
 pub(super) struct WindowQuery {
     pub cluster_id: u64,
     pub rule: Arc<Rule>,
     pub after: i64,
-    /// Whether to look at each key for changes that the log has forgotten altogether: it takes time.
+    /// Whether to scan all keys for changes that left no trace in the change log. This is slow.
     pub search_keys: bool,
 }
 
@@ -96,7 +96,7 @@ impl WindowQuery {
     }
 }
 
-/// The messages of a rule for the revisions of a dead letter, oldest first, at most `limit`.
+/// Returns up to `limit` messages of a rule for the revisions of a dead letter, oldest first.
 pub(crate) fn messages_between(
     state: &State,
     cluster_id: u64,
@@ -157,7 +157,7 @@ fn begin(cluster_id: u64, rule: &Rule, change: &LoggedChange) -> Message {
     }
 }
 
-/// Adds a change to the message of its revision; answers how many bytes of keys and values it has.
+/// Adds a change to the message of its revision, and returns the size of the added key and values.
 fn add(message: &mut Message, rule: &Rule, state: &State, change: &LoggedChange) -> usize {
     if message.changes.len() >= MAX_CHANGES {
         message.more_changes += 1;
@@ -183,12 +183,12 @@ fn add(message: &mut Message, rule: &Rule, state: &State, change: &LoggedChange)
     bytes
 }
 
-/// Finds what the change log has forgotten of what comes after a revision. The log keeps the last changes of each key, so of a
-/// key that has any it says how far they go back.
+/// Detects changes after a revision that were pruned from the change log. The log keeps the latest changes of
+/// each key, and each change refers to its predecessor, which reveals gaps.
 struct Lost<'a> {
     rule: &'a Rule,
     after: i64,
-    /// Ranges that are dead letters already.
+    /// Revision ranges that are already dead letters.
     reported: Vec<(i64, i64)>,
     found: Option<(i64, i64)>,
 }
@@ -206,7 +206,7 @@ impl<'a> Lost<'a> {
             reported: reported.collect(),
             found: None,
         };
-        // A key of which nothing is left was changed at the floor.
+        // A key whose changes were all pruned was changed at the floor revision.
         lost.add(state.kept_from(KeyRange::new(&rule.key, &rule.range_end)));
         lost
     }
@@ -217,7 +217,7 @@ impl<'a> Lost<'a> {
         }
     }
 
-    /// Looks for keys that are there and have no change in the log.
+    /// Checks for live keys that have no entry in the change log.
     fn search_keys(&mut self, state: &State) {
         let keys = KeyRange::new(&self.rule.key, &self.rule.range_end);
         for revision in state.unlogged_revisions(keys, self.after) {
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_is_one_message_of_what_the_rule_asks_for() {
+    fn the_matching_changes_of_a_revision_form_one_message() {
         let mut fixture = Fixture::new(&[], true);
         let first = fixture.put("app/a", "1");
         fixture.put("other", "1");
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_and_values_are_told_only_if_asked_for() {
+    fn kinds_and_values_are_included_only_on_request() {
         let mut fixture = Fixture::new(&[Kind::Delete], false);
         fixture.put("app/a", "1");
         let deleted = fixture.apply(Command::DeleteRange(DeleteRange {
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_is_bounded_and_the_next_goes_on() {
+    fn windows_are_bounded_and_contiguous() {
         let mut fixture = Fixture::new(&[], false);
         let last = (0..600)
             .map(|n| fixture.put(&format!("app/{n}"), "1"))
@@ -407,20 +407,20 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_has_forgotten_is_lost_unless_it_was_told() {
+    fn pruned_changes_are_lost_unless_already_reported() {
         let mut fixture = Fixture::new(&[], false);
         fixture.retain(2);
         let made: Vec<i64> = (0..20).map(|n| fixture.put("app/a", &n.to_string())).collect();
-        // The last ones are kept; of those before, the log knows the last one only.
+        // The latest changes are kept. Of the pruned ones, only the last revision is known.
         let window = fixture.scan(1, false);
         let kept = window.messages.len();
         assert!((2..10).contains(&kept), "{kept}");
         let missing = made[made.len() - kept - 1];
         assert_eq!(window.lost, Some((missing, missing)));
         assert_eq!(revisions(&window), &made[made.len() - kept..]);
-        // Told before it was forgotten.
+        // The change was delivered before it was pruned.
         assert_eq!(fixture.scan(missing, false).lost, None);
-        // Told as lost.
+        // The change was already reported as lost.
         fixture.apply(Command::NotificationProgress(NotificationProgress {
             name: "ops".into(),
             dead_letters: vec![cfgstore_store::DeadLetter {
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_without_history_is_found_by_looking_at_the_keys() {
+    fn a_key_without_history_is_found_by_scanning_the_keys() {
         let mut fixture = Fixture::new(&[], false);
         fixture.retain(0);
         let revision = fixture.put("app/a", "1");

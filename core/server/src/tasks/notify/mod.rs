@@ -1,7 +1,8 @@
-//! Tells of changes, while this member leads.
+//! Delivers notifications while this member is the leader, with one [`task`] per rule.
 //!
-//! How far a rule has got is part of the replicated state, and what is still to be told is the change log itself. So nothing
-//! is queued here, and whoever leads next goes on from there: what was delivered and not yet recorded is delivered again.
+//! Notifications are not queued. Pending ones are read from the change log, and the progress of each rule is
+//! part of the replicated state. An unreachable target therefore uses no memory, and a new leader resumes
+//! without losing a notification. Deliveries that were not yet recorded are repeated.
 
 mod history;
 mod stats;
@@ -23,10 +24,10 @@ pub(crate) use stats::{RuleStats, Stats};
 use crate::context::Context;
 use crate::tasks::ticks;
 
-/// How often it is looked whether this member leads, and whether rules were set.
+/// Interval of the checks for leadership and for changed rules.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What sending takes, and what is known of it.
+/// The sender, statistics and retry policy that all rules share.
 #[derive(Debug)]
 pub(crate) struct Notifier {
     pub sender: Sender,
@@ -47,7 +48,7 @@ impl Notifier {
     }
 }
 
-/// A rule that is being served. It ends when this is dropped.
+/// The delivery task of a rule, aborted on drop.
 struct Served {
     mandate: Mandate,
     rule: Bytes,
@@ -60,7 +61,7 @@ impl Drop for Served {
     }
 }
 
-/// Sends as long as the server lives, whenever this member leads.
+/// Starts and stops the delivery tasks as leadership and rules change.
 pub(crate) async fn run(ctx: Arc<Context>) {
     let mut ticks = ticks(POLL_INTERVAL);
     let mut served = HashMap::new();
@@ -102,7 +103,8 @@ fn serve(ctx: &Arc<Context>, mandate: Mandate, name: &str, rule: &Bytes) -> Join
     match Rule::from_bytes(rule) {
         Ok(rule) => tokio::spawn(task::run(ctx.clone(), mandate, rule)),
         Err(reason) => {
-            // Written by a newer version: the rule waits for a member that understands it.
+            // A newer version wrote the rule. It stays pending until a member that understands it becomes the
+            // leader.
             ctx.notifier
                 .stats
                 .update(name, |stats| stats.last_error = Some(reason));

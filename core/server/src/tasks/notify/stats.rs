@@ -1,15 +1,15 @@
-//! What is known of the rules that this member serves.
+//! Delivery statistics of notification rules.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use cfgstore_common::IgnorePoison;
 
-/// By rule. There are none while this member does not lead.
+/// Statistics by rule name. Empty unless this member is the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Stats(Mutex<BTreeMap<String, RuleStats>>);
 
-/// Of one rule, since this member began to serve it.
+/// Statistics of one rule since this member started to serve it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RuleStats {
     /// Messages delivered.

@@ -1,4 +1,5 @@
-//! One rule: looks, sends and records as its course says.
+//! The delivery task of one rule. It reads changes, sends messages and records progress as the rule's state
+//! machine directs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,16 +14,17 @@ use super::history::{Window, WindowQuery};
 use super::now_unix_ms;
 use crate::context::Context;
 
-/// A window over more records than this is made on a thread of its own.
+/// A window that spans more records is built on another thread.
 const INLINE_RECORDS: usize = 1_000;
 
-/// Changes of so long are looked at together: many rules would else look at each.
+/// Changes are batched for this long, so that rules do not scan after every write.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
-/// A rule that has been behind for longer than this may have missed changes that left no trace in the change log.
+/// A rule that has been behind for longer than this may have missed changes that left no trace in the change
+/// log.
 const MAY_HAVE_MISSED: Duration = Duration::from_secs(2);
 
-/// Serves a rule until this is dropped, the rule is gone, or this member no longer leads as it did.
+/// Serves a rule until the task is aborted, the rule is removed or the leader's term ends.
 pub(super) async fn run(ctx: Arc<Context>, mandate: Mandate, rule: Rule) {
     let done_through = ctx
         .member
@@ -55,11 +57,11 @@ struct Task {
     course: Course,
     window: Window,
     started: Instant,
-    /// Whether it has ever looked at all there was.
+    /// Whether the task has caught up at least once.
     was_at_newest: bool,
-    /// When there was first something new, since it last had.
+    /// When the first change arrived after the task last caught up.
     behind_since: Option<Instant>,
-    /// When the state was taken that the window shows.
+    /// When the state behind the current window was read.
     window_read_at: Instant,
 }
 
@@ -94,7 +96,7 @@ impl Task {
                                 tokio::time::sleep(BATCH_DELAY).await;
                                 self.course.changed();
                             }
-                            // The member has ended.
+                            // The member has stopped.
                             Err(_) => return,
                         },
                     }
@@ -110,7 +112,8 @@ impl Task {
     async fn scan(&mut self, after: i64, applied: &mut watch::Receiver<i64>) -> Found {
         self.window.discard_through(after);
         if self.window.is_exhausted(after) {
-            // Before the state is taken, and only when one is: what a window does not show is told by `changed`.
+            // Mark the revision as seen only here, just before reading the state, so that `changed` reports
+            // everything that the window lacks.
             applied.borrow_and_update();
             self.window_read_at = Instant::now();
             let state = self.ctx.member.state();
@@ -131,7 +134,7 @@ impl Task {
                 query.window(&state)
             } else {
                 let making = tokio::task::spawn_blocking(move || query.window(&state));
-                // It ends early only with the runtime.
+                // The task fails only when the runtime shuts down.
                 making.await.unwrap_or_default()
             };
         }
@@ -145,7 +148,7 @@ impl Task {
         }
         if self.window.is_newest {
             self.was_at_newest = true;
-            // Its messages may have taken hours to deliver. Whatever came meanwhile may be as old.
+            // Delivering the window may have taken hours, and newer changes may have waited equally long.
             let is_behind = applied.has_changed().unwrap_or_default();
             self.behind_since = is_behind.then_some(self.window_read_at);
         }
@@ -158,16 +161,18 @@ impl Task {
     async fn send(&mut self, revision: i64) {
         let message = self.window.messages.front();
         let message = message.filter(|message| message.revision == revision);
-        let message = message.expect("what is sent is what was found last");
+        let message = message.expect("the message to send is the first one in the window");
         let notifier = &self.ctx.notifier;
         let outcome = notifier.sender.send(&self.rule, message, now_unix_ms()).await;
         let name = self.rule.name.as_str();
         match (&outcome, self.course.last_error()) {
             (Ok(()), Some(_)) => tracing::info!(rule = name, revision, "notifications are delivered again"),
             (Err(failure), None) => {
-                tracing::warn!(rule = name, revision, %failure, "a notification could not be delivered; it is tried again");
+                tracing::warn!(rule = name, revision, %failure, "a notification could not be delivered; it will be retried");
             }
-            (Err(failure), Some(_)) => tracing::debug!(rule = name, revision, %failure, "and again not"),
+            (Err(failure), Some(_)) => {
+                tracing::debug!(rule = name, revision, %failure, "delivery failed again")
+            }
             (Ok(()), None) => tracing::trace!(rule = name, revision, "delivered"),
         }
         let failed = outcome.is_err();
@@ -184,13 +189,13 @@ impl Task {
         });
     }
 
-    /// Tells the cluster. Answers false if the rule is gone, or another member leads and has its own view of what was delivered,
-    /// and of what is to be given up.
+    /// Replicates the progress. Returns `false` if the rule was removed, or if another member now leads and
+    /// tracks delivery itself.
     async fn record(&mut self, progress: Progress) -> bool {
         let name = self.rule.name.clone();
         for letter in &progress.dead_letters {
             let (from, to) = (letter.from_revision, letter.to_revision);
-            tracing::warn!(rule = %name, from, to, reason = %letter.reason, "a notification is given up");
+            tracing::warn!(rule = %name, from, to, reason = %letter.reason, "a notification was abandoned and became a dead letter");
         }
         let time_unix_ms = now_unix_ms();
         let letters = progress.dead_letters.iter().map(|letter| DeadLetter {
@@ -211,13 +216,13 @@ impl Task {
                 Ok(_) => self.course.recorded(&progress, self.now()),
                 Err(CommandError::RuleNotFound { .. }) => return false,
                 Err(error) => {
-                    tracing::warn!(rule = %self.rule.name, %error, "how far notifications are was not recorded");
+                    tracing::warn!(rule = %self.rule.name, %error, "cannot record the progress of notifications");
                     self.course.not_recorded(self.now());
                 }
             },
             Err(ProposeError::NoLeader { .. }) => return false,
             Err(error) => {
-                tracing::debug!(rule = %self.rule.name, %error, "how far notifications are was not recorded");
+                tracing::debug!(rule = %self.rule.name, %error, "cannot record the progress of notifications");
                 self.course.not_recorded(self.now());
             }
         }
