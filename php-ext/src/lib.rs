@@ -14,9 +14,7 @@
 
 pub mod abi;
 mod changes;
-mod error;
 mod readiness;
-mod source;
 
 /// What PHP looks up when it loads the module.
 ///

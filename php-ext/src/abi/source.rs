@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use cfgstore_client::blocking::Client;
 use cfgstore_client::{Error, ErrorKind};
+use cfgstore_local::{MinRevision, Settings, Source, from_mirror, path_setting};
 use cfgstore_mirror::Entry;
 use zeroize::Zeroizing;
 
 use super::keyring::keyring;
 use super::types::{CoreBytes, CoreError, guard, quietly};
-use crate::error::from_mirror;
-use crate::source::{Settings, Source, path_setting};
 
 /// A store: the mirror and the connection. One thread at a time.
 ///
@@ -104,17 +103,6 @@ pub struct CoreAtLeast {
     /// Names the store that was shown when the revision was heard of, if it is another: one whose place is taken, and which the
     /// mirror has yet to leave. 0: there is none.
     pub replaced_cluster_id: u64,
-}
-
-impl CoreAtLeast {
-    /// Whether a snapshot of this store and revision holds it. A third store came later: what was known of the others is over.
-    pub(crate) fn is_held_by(self, cluster_id: u64, revision: i64) -> bool {
-        if self.cluster_id == 0 || cluster_id == self.cluster_id {
-            revision >= self.revision
-        } else {
-            cluster_id != self.replaced_cluster_id
-        }
-    }
 }
 
 /// One key as the snapshot holds it. Pointers are valid until the next view or close.
@@ -251,6 +239,11 @@ pub unsafe extern "C" fn cfgstore_core_view(
     let advance = || {
         // SAFETY: the caller holds the handle and lends `view`.
         let (source, view) = unsafe { (&*source, &mut *view) };
+        let at_least = MinRevision {
+            revision: at_least.revision,
+            cluster_id: at_least.cluster_id,
+            replaced_cluster_id: at_least.replaced_cluster_id,
+        };
         let newest = source.reads().advance(now_ms, at_least, timeout(timeout_secs)?)?;
         *view = CoreView {
             word: newest.word,
@@ -275,7 +268,7 @@ pub unsafe extern "C" fn cfgstore_core_view(
 pub unsafe extern "C" fn cfgstore_core_answered_by(source: *mut CoreSource) -> u64 {
     let mut cluster_id = 0;
     // SAFETY: the caller holds the handle.
-    quietly(|| cluster_id = unsafe { &*source }.reads().answered_by());
+    quietly(|| cluster_id = unsafe { &*source }.reads().last_write_cluster_id());
     cluster_id
 }
 
@@ -364,8 +357,8 @@ pub unsafe extern "C" fn cfgstore_core_status(source: *mut CoreSource, status: *
     let (source, status) = unsafe { (&*source, &mut *status) };
     let mut source = source.reads();
     quietly(|| source.peek());
-    quietly(|| source.ask_for_trouble());
-    let heard = source.heard();
+    quietly(|| source.refresh_last_error());
+    let heard = source.heartbeat();
     let (data_dir, socket) = source.paths();
     let snapshot = source.snapshot();
     *status = CoreStatus {

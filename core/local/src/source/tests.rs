@@ -5,17 +5,17 @@ use cfgstore_mirror::{Origin, Publisher, PublisherOptions, boot_ms};
 use tempfile::TempDir;
 
 use super::{Settings, Source};
-use crate::abi::source::CoreAtLeast;
+use crate::MinRevision;
 
-const ANY: CoreAtLeast = CoreAtLeast {
+const ANY: MinRevision = MinRevision {
     revision: 0,
     cluster_id: 0,
     replaced_cluster_id: 0,
 };
-/// Longer than any machine takes; nothing here waits for so long.
+/// A timeout that no passing test reaches.
 const LONG: Duration = Duration::from_secs(60);
 
-/// A mirror, and a source that reads it and has no agent to ask.
+/// Creates a mirror and a source that reads it without an agent.
 fn mirror() -> (TempDir, Publisher, Source) {
     let dir = tempfile::tempdir().unwrap();
     let publisher = publisher(&dir);
@@ -74,13 +74,13 @@ fn a_signal_does_not_end_the_wait_for_the_first_generation() {
     unsafe { libc::signal(libc::SIGUSR1, handle as *const () as libc::sighandler_t) };
 
     let (_dir, mut publisher, mut source) = mirror();
-    let (say, hear) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {
         // SAFETY: a plain system call.
-        say.send(unsafe { libc::gettid() }).unwrap();
+        sender.send(unsafe { libc::gettid() }).unwrap();
         source.take_newest(LONG).map(|_| source.revision())
     });
-    let stat = format!("/proc/self/task/{}/stat", hear.recv().unwrap());
+    let stat = format!("/proc/self/task/{}/stat", receiver.recv().unwrap());
     let is_asleep = || std::fs::read_to_string(&stat).is_ok_and(|stat| stat.contains(") S "));
     for round in 1..=3 {
         while !is_asleep() && !reader.is_finished() {
@@ -97,31 +97,31 @@ fn a_signal_does_not_end_the_wait_for_the_first_generation() {
 }
 
 #[test]
-fn what_was_published_before_a_wait_ends_it() {
+fn a_wait_notices_an_earlier_publish() {
     let (_dir, mut publisher, mut source) = mirror();
     publish(&mut publisher, 1, 2);
     let seen = source.take_newest(LONG).unwrap();
-    assert!(!source.moves_on(seen, Duration::ZERO));
+    assert!(!source.wait_for_change(seen, Duration::ZERO));
     publish(&mut publisher, 1, 3);
-    assert!(source.moves_on(seen, Duration::ZERO));
+    assert!(source.wait_for_change(seen, Duration::ZERO));
 }
 
 #[test]
-fn the_publisher_is_heard_where_it_publishes_now() {
+fn the_heartbeat_comes_from_the_newest_mirror() {
     let (dir, mut first, source) = mirror();
     first.heartbeat(boot_ms() - 10_000, false).unwrap();
-    assert!(source.heard().silent_ms >= 10_000);
+    assert!(source.heartbeat().silent_ms >= 10_000);
     first.heartbeat(boot_ms(), false).unwrap();
-    assert!(source.heard().silent_ms < 10_000);
-    // The folder goes behind its back, and it begins another.
+    assert!(source.heartbeat().silent_ms < 10_000);
+    // The directory is removed while the publisher runs, and a new mirror is created.
     first.heartbeat(boot_ms() - 10_000, false).unwrap();
     std::fs::remove_dir_all(first.dir()).unwrap();
-    assert!(source.heard().silent_ms >= 10_000);
+    assert!(source.heartbeat().silent_ms >= 10_000);
     let mut second = publisher(&dir);
-    assert!(source.heard().silent_ms < 10_000);
-    assert_eq!(source.heard().publisher_pid, std::process::id());
+    assert!(source.heartbeat().silent_ms < 10_000);
+    assert_eq!(source.heartbeat().publisher_pid, std::process::id());
     second.heartbeat(boot_ms() - 10_000, false).unwrap();
-    assert!(source.heard().silent_ms >= 10_000);
+    assert!(source.heartbeat().silent_ms >= 10_000);
 }
 
 #[test]
@@ -129,18 +129,18 @@ fn a_revision_counts_for_its_own_store() {
     let (dir, mut old, mut source) = mirror();
     publish(&mut old, 1, 20);
     source.advance(0, ANY, LONG).unwrap();
-    let of_old = CoreAtLeast {
+    let of_old = MinRevision {
         revision: 20,
         cluster_id: 1,
         ..ANY
     };
-    let of_new = CoreAtLeast {
+    let of_new = MinRevision {
         revision: 2,
         cluster_id: 2,
         replaced_cluster_id: 1,
     };
     assert_eq!(source.advance(0, of_old, Duration::ZERO).unwrap().cluster_id, 1);
-    // Written to a new store, while the mirror still shows the old one, whose revision is the higher one.
+    // The write went to a new store. The mirror still shows the old store, at a higher revision.
     let error = source.advance(0, of_new, Duration::ZERO).err().unwrap();
     assert_eq!(error.kind, ErrorKind::Timeout);
     assert!(
@@ -155,14 +155,14 @@ fn a_revision_counts_for_its_own_store() {
     assert!(source.advance(0, of_new, Duration::ZERO).is_err());
     publish(&mut new, 2, 2);
     assert_eq!(source.advance(0, of_new, LONG).unwrap().revision, 2);
-    // And that one is replaced in its turn.
+    // A third store replaces the second.
     publish(&mut new, 3, 1);
     assert_eq!(source.advance(0, of_new, Duration::ZERO).unwrap().cluster_id, 3);
 }
 
 #[test]
-fn without_a_store_a_revision_is_of_the_one_shown() {
-    let revision = CoreAtLeast { revision: 5, ..ANY };
-    assert!(!revision.is_held_by(7, 4));
-    assert!(revision.is_held_by(7, 5));
+fn a_bound_without_cluster_id_applies_to_any_store() {
+    let revision = MinRevision { revision: 5, ..ANY };
+    assert!(!revision.is_met_by(7, 4));
+    assert!(revision.is_met_by(7, 5));
 }

@@ -1,4 +1,4 @@
-//! One store as one PHP process sees it: the mirror it reads and the connection it writes through.
+//! The mirror of one store, and the connections to its agent.
 
 mod follow;
 #[cfg(test)]
@@ -14,86 +14,90 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, trust};
 use cfgstore_mirror::{Reader, Snapshot};
 
-use crate::abi::types::CORE_SILENT_MS as SILENT_MS;
 use crate::error::from_mirror;
 
-/// How often a look is taken at how old the copy is, in milliseconds; it is as often that an agent says that it lives.
+/// An agent counts as dead after this many milliseconds without a heartbeat. It sends one every second.
+pub const SILENT_MS: u64 = 3_000;
+/// Interval between staleness checks. It equals the interval between an agent's heartbeats.
 const CHECK_EVERY_MS: u64 = 1_000;
-/// How long a read waits for the answer of an agent that this process can't start, or does not need.
-const LONGEST_QUESTION: Duration = Duration::from_millis(500);
-/// Connections kept for different timeouts.
+/// Timeout for a status request to an agent that this process cannot start or does not depend on.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum number of cached connections, one for each timeout.
 const MAX_CLIENTS: usize = 4;
-/// What a source is made from.
+
+/// Settings for opening a [`Source`].
 pub struct Settings {
-    /// As in `cfgstore.endpoints`.
+    /// The store's address, in the syntax of [`Address::parse`]. Members are reached through an agent.
     pub endpoints: String,
-    /// Data folder; `None`: the client core's choice.
+    /// The data directory. If `None`, the client core chooses it.
     pub data_dir: Option<PathBuf>,
-    /// The mirror's folder or a link to it; `None`: `mirror` in the data folder.
+    /// The mirror's directory, or a link to it. If `None`, it is `mirror` next to the socket.
     pub mirror_dir: Option<PathBuf>,
-    /// The binary to start; `None`: the client core's search.
+    /// The server binary to start. If `None`, the client core searches for it.
     pub cfgstored: Option<PathBuf>,
-    /// What an agent serves until a member answers; `None`: nothing, or what its environment says.
+    /// The seed that an agent serves until a member responds. If `None`, the agent's environment decides.
     pub seed: Option<PathBuf>,
-    /// Seals what is put and opens what is read; `None`: nothing.
+    /// The keyring that seals written values and opens read values.
     pub keyring: Option<Arc<LiveKeyring>>,
-    /// What history and logs of the store call this process.
+    /// The name of this process in the store's history and logs.
     pub client_name: String,
-    /// Whether to start it.
+    /// Whether to start the embedded store or the agent if it is not running.
     pub autostart: bool,
 }
 
-/// See the module. One per distinct settings and thread.
+/// Follows the mirror of one store on behalf of one thread at a time. It starts no thread.
 pub struct Source {
-    /// By their call timeout, the most recently used last.
+    /// One client for each call timeout. The most recently used one is last.
     clients: Vec<Client>,
     options: Options,
-    /// The mirror's folder, or a link to it.
-    place: PathBuf,
+    /// The mirror's directory, or a link to it.
+    mirror_path: PathBuf,
     reader: Option<Reader>,
     snapshot: Option<Arc<Snapshot>>,
     view: u64,
     next_check_ms: u64,
     stale_ms: u64,
-    revive_not_before: Option<Instant>,
+    restart_not_before: Option<Instant>,
     /// Why the newest generation could not be read.
     last_error: Option<String>,
-    /// What the agent last said that hinders it, if anything does, or why it could not be brought back.
-    agent_trouble: Option<String>,
+    /// The error that the agent last reported, or the reason why it could not be restarted.
+    agent_error: Option<String>,
     data_dir: PathBuf,
     socket: PathBuf,
     key: Vec<u8>,
 }
 
-/// What the C part keeps to decide, without a call, whether its values are still the newest.
+/// Describes the current snapshot, so that a caller can check cheaply whether it is still the newest.
 pub struct View {
-    /// The mirror's generation word; valid until the next `advance`.
+    /// The mirror's generation word, to be loaded atomically. It is valid until the next [`Source::advance`],
+    /// even one that fails.
     pub word: *const u64,
-    /// Its content when the view was taken.
+    /// The value of `word` when the view was taken.
     pub seen: u64,
-    /// Counts the snapshots this source has shown.
+    /// Sequence number of the snapshot. Within one source, equal numbers mean the same snapshot.
     pub number: u64,
     /// Revision of the snapshot.
     pub revision: i64,
-    /// Names the store that it is of; 0: there is no snapshot.
+    /// The store that the snapshot belongs to.
     pub cluster_id: u64,
-    /// Call again from this time on, in milliseconds of the caller's clock.
+    /// The time at which to advance again even if `word` is unchanged, in milliseconds of the caller's clock.
     pub check_at_ms: u64,
-    /// Milliseconds since the snapshot was last known to be current, at the last check; `u64::MAX`: never.
+    /// Milliseconds since the snapshot was last known to be current, as of the last check. It is `u64::MAX`
+    /// if that was never known.
     pub stale_ms: u64,
 }
 
-/// What a mirror says of its publisher.
-pub struct Heard {
-    /// Its process, as it states it; 0: there is none.
+/// The last heartbeat of a mirror's publisher.
+pub struct Heartbeat {
+    /// The process id that the publisher reports, or 0 if there is no publisher.
     pub publisher_pid: u32,
-    /// Milliseconds since it last said that it lives; `u64::MAX`: never.
+    /// Milliseconds since the heartbeat, or `u64::MAX` if there has been no heartbeat.
     pub silent_ms: u64,
 }
 
-impl Heard {
-    fn of(reader: &Reader) -> Heard {
-        Heard {
+impl Heartbeat {
+    fn of(reader: &Reader) -> Heartbeat {
+        Heartbeat {
             publisher_pid: reader.publisher_pid(),
             silent_ms: millis(reader.silence()),
         }
@@ -101,7 +105,7 @@ impl Heard {
 }
 
 impl Source {
-    /// Reads and connects to nothing.
+    /// Validates the settings. The mirror and the connections are opened on first use.
     pub fn new(settings: Settings) -> Result<Source, Error> {
         let address = match Address::parse(&settings.endpoints)? {
             // Reads come from this host's memory, so members are always reached through an agent.
@@ -123,31 +127,31 @@ impl Source {
             Address::Unix(socket) => socket.clone(),
             Address::Embedded | Address::Agent(_) | Address::Members(_) => options.host_paths().socket(),
         };
-        // An agent's socket and the link to its mirror lie in one folder.
-        let place = settings
+        // An agent's socket and the link to its mirror are in the same directory.
+        let mirror_path = settings
             .mirror_dir
             .unwrap_or_else(|| socket.with_file_name("mirror"));
-        // Says what is wrong with the options before anything is asked of them.
+        // Report invalid options now, not on first use.
         Client::new(options.clone(), Mode::NoThread)?;
         Ok(Source {
             socket,
             data_dir: options.host_paths().data_dir().to_path_buf(),
             clients: Vec::new(),
             options,
-            place,
+            mirror_path,
             reader: None,
             snapshot: None,
             view: 0,
             next_check_ms: 0,
             stale_ms: 0,
-            revive_not_before: None,
+            restart_not_before: None,
             last_error: None,
-            agent_trouble: None,
+            agent_error: None,
             key: Vec::new(),
         })
     }
 
-    /// A connection whose calls are bounded by `timeout`. Each timeout has its own, a few are kept.
+    /// Returns a client whose calls are bounded by `timeout`.
     pub fn client(&mut self, timeout: Duration) -> Result<Client, Error> {
         let found = self
             .clients
@@ -170,30 +174,31 @@ impl Source {
         Ok(client)
     }
 
-    /// The snapshot that reads see; `None` before the first [`Source::advance`].
+    /// Returns the snapshot that reads see, or `None` before the first [`Source::advance`].
     pub fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.snapshot.as_ref()
     }
 
-    /// What sealed values are opened with.
+    /// Returns the keyring that opens sealed values.
     pub fn keyring(&self) -> Option<&LiveKeyring> {
         self.options.keyring.as_deref()
     }
 
-    /// The mirror's folder, once found.
+    /// Returns the mirror's directory, once the mirror is open.
     pub fn mirror_dir(&self) -> Option<&Path> {
         self.reader.as_ref().map(Reader::dir)
     }
 
-    /// The data folder, and the socket of the agent in it or elsewhere.
+    /// Returns the data directory and the agent's socket.
     pub fn paths(&self) -> (&Path, &Path) {
         (&self.data_dir, &self.socket)
     }
 
-    /// Opens the mirror if it is there and readable, without starting or waiting for anything, so that no signal handler runs.
+    /// Opens the mirror if it exists and is readable. This never starts an agent or waits, so the interrupt
+    /// check does not run.
     pub fn peek(&mut self) {
         if self.reader.is_none() {
-            match open(&self.place) {
+            match open(&self.mirror_path) {
                 Ok(reader) => self.reader = Some(reader),
                 Err(error) => self.last_error = Some(error.message),
             }
@@ -203,49 +208,53 @@ impl Source {
         }
     }
 
-    /// How the publisher was last heard, also in the mirror that is in place now, which need not be the one held: that is left only
-    /// by reading, as what was read points into it.
-    pub fn heard(&self) -> Heard {
-        let Some(held) = &self.reader else {
-            return Heard {
+    /// Returns the publisher's last heartbeat.
+    ///
+    /// If the open mirror has been replaced, this also checks the replacement. It does not switch to it,
+    /// because the caller's [`View`] points into the open mirror.
+    pub fn heartbeat(&self) -> Heartbeat {
+        let Some(current) = &self.reader else {
+            return Heartbeat {
                 publisher_pid: 0,
                 silent_ms: u64::MAX,
             };
         };
-        let is_retired = held.is_retired();
-        let held = Heard::of(held);
-        let may_be_replaced = is_retired || held.silent_ms > CHECK_EVERY_MS;
-        let in_place = may_be_replaced.then(|| open(&self.place).ok()).flatten();
-        match in_place.as_ref().map(Heard::of) {
-            Some(in_place) if in_place.silent_ms < held.silent_ms => in_place,
-            _ => held,
+        let is_retired = current.is_retired();
+        let current = Heartbeat::of(current);
+        let may_be_replaced = is_retired || current.silent_ms > CHECK_EVERY_MS;
+        let successor = may_be_replaced.then(|| open(&self.mirror_path).ok()).flatten();
+        match successor.as_ref().map(Heartbeat::of) {
+            Some(successor) if successor.silent_ms < current.silent_ms => successor,
+            _ => current,
         }
     }
 
-    /// Why the newest generation is not what reads see, or why the agent does not make it, if so.
+    /// Returns why reads do not see the newest generation, or why the agent cannot publish one.
     pub fn last_error(&self) -> Option<&str> {
-        self.last_error.as_deref().or(self.agent_trouble.as_deref())
+        self.last_error.as_deref().or(self.agent_error.as_deref())
     }
 
-    /// Asks the agent whether it can publish, which the mirror does not say. Starts nothing: one that is silent, and would be started, is
-    /// asked by reads. No failure to ask is told.
-    pub fn ask_for_trouble(&mut self) {
-        if self.starts_the_store() && self.heard().silent_ms >= SILENT_MS {
+    /// Updates [`Source::last_error`] from the agent, because the mirror does not record publishing errors.
+    ///
+    /// A silent agent is skipped if the request would start it; only reads do that. A failed request is
+    /// ignored.
+    pub fn refresh_last_error(&mut self) {
+        if self.starts_the_store() && self.heartbeat().silent_ms >= SILENT_MS {
             return;
         }
         let agent = self
-            .client(LONGEST_QUESTION)
+            .client(STATUS_TIMEOUT)
             .and_then(|client| client.agent_status());
         if let Ok(Some(agent)) = agent {
-            self.note_trouble_of(agent);
+            self.record_agent_error(agent);
         }
     }
 
-    fn note_trouble_of(&mut self, agent: AgentStatus) {
-        self.agent_trouble = (!agent.last_error.is_empty()).then_some(agent.last_error);
+    fn record_agent_error(&mut self, agent: AgentStatus) {
+        self.agent_error = (!agent.last_error.is_empty()).then_some(agent.last_error);
     }
 
-    /// The entry of `prefix` and `key` together in the present snapshot.
+    /// Looks up the concatenation of `prefix` and `key` in the current snapshot.
     pub fn entry(&mut self, prefix: &[u8], key: &[u8]) -> Result<Option<cfgstore_mirror::Entry<'_>>, Error> {
         let Some(snapshot) = &self.snapshot else {
             return Err(no_reader());
@@ -256,8 +265,8 @@ impl Source {
         snapshot.get(&self.key).map_err(|error| from_mirror(&error))
     }
 
-    /// Names the store whose member answered the last write; 0: none did, or it does not say.
-    pub fn answered_by(&self) -> u64 {
+    /// Returns the cluster id in the response to the last write, or 0 if it is unknown.
+    pub fn last_write_cluster_id(&self) -> u64 {
         self.clients.last().map_or(0, Client::cluster_id)
     }
 
@@ -265,22 +274,22 @@ impl Source {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.revision())
     }
 
-    /// 0: there is no snapshot.
+    /// Returns 0 if there is no snapshot.
     fn cluster_id(&self) -> u64 {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.cluster_id())
     }
 }
 
-/// Opens a mirror, if nobody can have planted it.
+/// Opens a mirror, unless an untrusted user could have created it.
 fn open(path: &Path) -> Result<Reader, Error> {
-    trust::check(path).map_err(|planted| {
-        let message = format!("the mirror at {} is not trusted: {planted}", path.display());
+    trust::check(path).map_err(|untrusted| {
+        let message = format!("the mirror at {} is not trusted: {untrusted}", path.display());
         Error::new(ErrorKind::Denied, message)
     })?;
     Reader::open(path).map_err(|error| from_mirror(&error))
 }
 
-/// `u64::MAX`: never, as far as this process's clock can tell.
+/// Converts an age to milliseconds. An unknown age becomes `u64::MAX`.
 fn millis(age: Option<Duration>) -> u64 {
     age.map_or(u64::MAX, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
 }
@@ -292,7 +301,7 @@ fn no_reader() -> Error {
     )
 }
 
-/// A path from settings; empty means not set.
+/// Converts a setting to a path. An empty setting counts as not set.
 pub fn path_setting(bytes: &[u8]) -> Option<PathBuf> {
     (!bytes.is_empty()).then(|| PathBuf::from(OsStr::from_bytes(bytes)))
 }
