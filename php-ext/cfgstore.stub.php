@@ -1,21 +1,21 @@
 <?php
 
 /**
- * What the extension cfgstore adds to PHP. For editors and static analysis; the extension does not read it, and
- * tests/stub.phpt compares it with what Reflection says of the extension.
+ * The API of the cfgstore extension, for editors and static analysis. The extension does not read this file;
+ * tests/stub.phpt compares it with the extension through Reflection.
  *
- * `UNKNOWN` stands for "no default: leaving the argument out means something else than any value".
+ * `UNKNOWN` marks an optional parameter without a default value: omitting it differs from passing any value.
  *
- * Parameters that carry values are marked `#[\SensitiveParameter]`: since PHP 8.2, stack traces do not show them.
+ * Parameters that carry values are marked `#[\SensitiveParameter]`, so stack traces hide them in PHP 8.2 and later.
  */
 
 namespace {
 
     /**
-     * The value of a key: the same as `(new Cfgstore\Client())->get(...)`, without an object.
+     * Returns the value of a key. Equivalent to `(new Cfgstore\Client())->get(...)`, but creates no object.
      *
-     * @param string $key     Below the prefix of `cfgstore.prefix`.
-     * @param mixed  $default Returned if the key does not exist. Without it, that is an exception.
+     * @param string $key     Key, relative to `cfgstore.prefix`.
+     * @param mixed  $default Returned if the key does not exist. If omitted, a missing key throws.
      *
      * @throws Cfgstore\Exception\KeyNotFoundException  The key does not exist and there is no default.
      * @throws Cfgstore\Exception\ExceptionInterface    See Cfgstore\Client::get().
@@ -26,56 +26,61 @@ namespace {
 namespace Cfgstore {
 
     /**
-     * The configuration.
+     * A client of the configuration store.
      *
-     * Reads come from this host's shared memory: no network, no lock, no copy. Under a web server a request sees one
-     * revision, that of its first read; in a script each read sees the newest (`cfgstore.consistency` chooses otherwise).
-     * Own writes are the exception: after put(), delete(), commit() and refresh(), the reads of this request move, all
-     * together, to a revision that holds them. All clients with the same endpoints share one view.
+     * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
+     * request stays at the revision of its first read. In a script, each read sees the newest revision.
+     * `cfgstore.consistency` overrides this. A request always sees its own writes: after put(), delete(), commit() and
+     * refresh(), all its reads move to a revision that includes them. Clients with the same endpoints share one view.
      *
-     * Writes, locks and watches go over the host agent's unix socket; with default settings the first call starts the store.
-     * Signal handlers set with pcntl_async_signals(true) run while a call waits, and end it if they throw.
+     * Writes, locks and watches use the host agent's unix socket. With default settings, the first call starts the
+     * store. With pcntl_async_signals(true), signal handlers run while a call waits, and abort the call if they throw.
      *
-     * `$client['key']` reads, `isset()` asks (false for null, as with arrays), assigning puts, `unset()` deletes. Stored
-     * values are not changed in place: `$client['a']['b'] = 1` is an Error.
+     * `$client['key']` reads a key, `isset()` tests it (false for null, as with arrays), assignment writes it, and
+     * `unset()` deletes it. Stored values cannot be changed in place: `$client['a']['b'] = 1` throws an Error.
      *
-     * While the store is away or restarts, reads go on with what is known; a write that was under way says whether it may have
-     * happened, watches go on by themselves without a gap, and locks are lost with the agent that kept them. A forked child
-     * may use what its parent opened: it reads the same memory and connects anew; locks stay with the parent.
+     * While the store is down or restarting, reads return the last known values. An interrupted write reports whether
+     * it may have been applied. Watches resume automatically without a gap. Locks are lost when their agent exits. A
+     * forked child may use its parent's objects: it reads the same memory and opens its own connections. Locks stay
+     * with the parent.
      *
-     * Keys are bytes, UTF-8 or not: 1 to 65,536 of them, the prefix included.
+     * Keys are byte strings of 1 to 65,536 bytes, including the prefix. They need not be UTF-8.
      *
-     * Where a value is read (get() and its like, has(), `[]`), a name with dots that is no key is a path:
-     * `database.replicas.0` is item 0 of the list `replicas` in the value of `database`. Of several keys that the name begins
-     * with, the longest counts, looked for before the last 16 dots. `\.` is a dot of a member's name, `\\` a backslash.
+     * get(), the typed getters, has() and `[]` treat a dotted name as a path if no key has that name:
+     * `database.replicas.0` is item 0 of the list `replicas` in the value of `database`. The name is split at each of
+     * its last 16 dots, and the longest existing key is used. In a path, `\.` is a literal dot and `\\` a backslash.
      *
-     * Values are JSON: arrays, strings, integers, floats, booleans and null come back as they were put, objects as arrays.
-     * Stored bytes that are not JSON come back as a string.
+     * Values are stored as JSON. Arrays, strings, integers, floats, booleans and null are returned unchanged, and
+     * objects are returned as arrays. Stored bytes that are not JSON are returned as a string.
      */
     final class Client implements \ArrayAccess
     {
         /**
-         * Connects to nothing yet.
+         * Creates a client. It connects on first use.
          *
-         * @param string|null                $prefix    Put before every key, for example `/shop/prod/`. Default: `cfgstore.prefix`.
-         * @param string|array<string>|null  $endpoints `unix:///path` of an agent, or `http://host:port` of members, of cfgstore or of
-         *                                              etcd, through an agent that is started on this host. Default:
-         *                                              `cfgstore.endpoints`, and if that is empty the embedded store of this host.
-         * @param float|null                 $timeout   Bound of one call in seconds. Default: `cfgstore.timeout`.
-         * @param string|null                $keyring   Seals values under its patterns and opens sealed ones: an absolute path, `env:NAME`,
-         *                                              or an empty string for none. Default: `cfgstore.keyring`, which may name a
-         *                                              program too.
+         * @param string|null                $prefix    Prepended to every key, for example `/shop/prod/`. Default:
+         *                                              `cfgstore.prefix`.
+         * @param string|array<string>|null  $endpoints `unix:///path` of an agent, or `http://host:port` of cfgstore or
+         *                                              etcd members, for which an agent is started on this host.
+         *                                              Default: `cfgstore.endpoints`, or this host's embedded store if
+         *                                              that is empty.
+         * @param float|null                 $timeout   Timeout of each call in seconds. Default: `cfgstore.timeout`.
+         * @param string|null                $keyring   Keyring that seals the values matching its patterns and opens
+         *                                              sealed values: an absolute path, `env:NAME`, or an empty string
+         *                                              for no keyring. Default: `cfgstore.keyring`, which may also name
+         *                                              a program.
          *
-         * @throws Exception\InvalidArgumentException  An endpoint can't be understood.
-         * @throws Exception\UnsupportedException      An endpoint asks for what this version can't do.
-         * @throws Exception\AccessDeniedException     The keyring is outside of `open_basedir`, or a program.
+         * @throws Exception\InvalidArgumentException  An endpoint is malformed.
+         * @throws Exception\UnsupportedException      An endpoint needs a feature that this version lacks.
+         * @throws Exception\AccessDeniedException     The keyring is outside `open_basedir`, or names a program.
          */
         public function __construct(?string $prefix = null, array|string|null $endpoints = null, ?float $timeout = null, ?string $keyring = null) {}
 
         /**
-         * The value of a key, or at a path into the value of one.
+         * Returns the value of a key, or the value at a path inside it.
          *
-         * @param mixed $default Returned if the key or path does not exist. Without it, that is an exception. `null` is a default.
+         * @param mixed $default Returned if the key or path does not exist; may be null. If omitted, a missing key
+         *                       throws.
          *
          * @throws Exception\KeyNotFoundException      The key does not exist and there is no default.
          * @throws Exception\InvalidArgumentException  The key is empty.
@@ -84,98 +89,101 @@ namespace Cfgstore {
          *                                             current `cfgstore.stale_after` seconds ago and `cfgstore.on_stale` is `throw`.
          * @throws Exception\AccessDeniedException     This process may not read the mirror.
          * @throws Exception\CorruptException          The mirror is damaged.
-         * @throws Exception\TimeoutException          The mirror does not show this request's own write in time, or can't be published.
-         *                                             It is thrown once; later reads see what the mirror shows.
-         * @throws Exception\SealedException           The value is sealed and can't be opened. Reads of other keys go on.
+         * @throws Exception\TimeoutException          The mirror did not show this request's own write in time, or
+         *                                             cannot be published. Thrown once; later reads use the mirror as
+         *                                             it is.
+         * @throws Exception\SealedException           The value is sealed and cannot be opened. Other keys stay
+         *                                             readable.
          */
         public function get(string $key, #[\SensitiveParameter] mixed $default = UNKNOWN): mixed {}
 
         /**
-         * The value of a key, or at a path, which must be an int. Nothing is converted.
+         * Returns the int at a key or path. Other types are not converted.
          *
-         * @throws Exception\TypeException             The value is of another type. The message names the key, the path and both
-         *                                             types, and never the value.
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
-         * @throws Exception\ExceptionInterface        As get().
+         * @throws Exception\ExceptionInterface        See get().
          */
         public function getInt(string $key, #[\SensitiveParameter] int $default = UNKNOWN): int {}
 
         /**
-         * The value of a key, or at a path, which must be a float. An int is converted, as for an argument under
-         * strict types; nothing else is.
+         * Returns the float at a key or path. An int is converted, as under strict types; other types are not.
          *
-         * @throws Exception\TypeException             The value is of another type. The message names the key, the path and both
-         *                                             types, and never the value.
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
-         * @throws Exception\ExceptionInterface        As get().
+         * @throws Exception\ExceptionInterface        See get().
          */
         public function getFloat(string $key, #[\SensitiveParameter] float $default = UNKNOWN): float {}
 
         /**
-         * The value of a key, or at a path, which must be a bool. Nothing is converted.
+         * Returns the bool at a key or path. Other types are not converted.
          *
-         * @throws Exception\TypeException             The value is of another type. The message names the key, the path and both
-         *                                             types, and never the value.
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
-         * @throws Exception\ExceptionInterface        As get().
+         * @throws Exception\ExceptionInterface        See get().
          */
         public function getBool(string $key, #[\SensitiveParameter] bool $default = UNKNOWN): bool {}
 
         /**
-         * The value of a key, or at a path, which must be a string. Nothing is converted.
+         * Returns the string at a key or path. Other types are not converted.
          *
-         * @throws Exception\TypeException             The value is of another type. The message names the key, the path and both
-         *                                             types, and never the value.
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
-         * @throws Exception\ExceptionInterface        As get().
+         * @throws Exception\ExceptionInterface        See get().
          */
         public function getString(string $key, #[\SensitiveParameter] string $default = UNKNOWN): string {}
 
         /**
-         * The value of a key, or at a path, which must be an array.
+         * Returns the array at a key or path.
          *
-         * @throws Exception\TypeException             The value is of another type. The message names the key, the path and both
-         *                                             types, and never the value.
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
-         * @throws Exception\ExceptionInterface        As get().
+         * @throws Exception\ExceptionInterface        See get().
          */
         public function getArray(string $key, #[\SensitiveParameter] array $default = UNKNOWN): array {}
 
         /**
-         * Whether a key or a path exists; its value may be null. Of a sealed value that can't be opened, get() and has() throw
-         * alike.
+         * Returns whether a key or path exists, even if its value is null. Like get(), it throws for a sealed value
+         * that cannot be opened.
          *
-         * @throws Exception\ExceptionInterface  As get(), except that absence is no failure.
+         * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
          */
         public function has(string $key): bool {}
 
         /**
-         * Every key that begins with $prefix, with its value, in byte order of the keys.
+         * Returns all keys that begin with $prefix and their values, in byte order of the keys.
          *
-         * One sealed value that can't be opened fails the whole, since an array without it would say that there is none.
+         * The call fails if any sealed value cannot be opened, because omitting the key would suggest that it is
+         * absent.
          *
          * @return array<string, mixed> Keys without the client's own prefix. Numeric keys are integers, as in any array.
          *
-         * @throws Exception\ExceptionInterface  As get(), except that absence is no failure.
+         * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
          */
         public function all(string $prefix = ''): array {}
 
         /**
-         * A key with its value and revisions. Who wrote it, when and why is not on this host: `history($key, limit: 1)` asks.
+         * Returns a key with its value and revisions. The mirror does not contain the author, time or comment; use
+         * `history($key, limit: 1)` for those.
          *
-         * @throws Exception\ExceptionInterface  As get().
+         * @throws Exception\ExceptionInterface  See get().
          */
         public function entry(string $key): Entry {}
 
         /**
-         * The stored bytes of a key, undecoded; of a sealed value, those that were put.
+         * Returns the stored bytes of a key without decoding them. For a sealed value, returns the plaintext.
          *
-         * @throws Exception\ExceptionInterface  As get().
+         * @throws Exception\ExceptionInterface  See get().
          */
         public function getBytes(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
 
         /**
-         * A client of the keys below a longer prefix: this one's, with $prefix added. It shares all else with this one.
+         * Returns a client whose prefix is this client's prefix followed by $prefix. Everything else is shared.
          *
          * @param string $prefix For example `payment/`.
          */
@@ -184,399 +192,414 @@ namespace Cfgstore {
         /**
          * Writes a value, as JSON. Returns once a majority of the members has it on disk.
          *
-         * @param mixed    $value      Arrays, scalars, null, and objects: JsonSerializable ones by their own account, others by
-         *                             their public properties. At most 512 levels deep.
-         * @param int|null $ifRevision Only if the key's last change was in this revision; 0: only if the key does not exist.
-         * @param string   $comment    Why, for the history: one line of UTF-8, at most 1,024 bytes. An etcd ignores it.
+         * @param mixed    $value      An array, scalar, null or object, at most 512 levels deep. Objects are encoded
+         *                             with jsonSerialize() if they are JsonSerializable, otherwise by their public
+         *                             properties.
+         * @param int|null $ifRevision Write only if the key was last changed at this revision. 0 means that the key
+         *                             must not exist.
+         * @param string   $comment    Comment for the history: one line of UTF-8, at most 1,024 bytes. etcd ignores it.
          *
          * @return int The revision of the write.
          *
-         * @throws Exception\EncodingException          The value has no JSON form; the message names the place in it.
+         * @throws Exception\EncodingException          The value cannot be encoded as JSON. The message names the path.
          * @throws Exception\ConflictException          The key is not at $ifRevision.
          * @throws Exception\SchemaException            The value violates a schema that is bound to the key.
-         * @throws Exception\TooLargeException          The key, with its prefix, has more than 65,536 bytes, or the request (key and
-         *                                              value) more than 1.5 MiB, unless the members' --max-request-bytes is another.
+         * @throws Exception\TooLargeException          The key with its prefix exceeds 65,536 bytes, or the request
+         *                                              (key and value) exceeds the members' --max-request-bytes
+         *                                              (default 1.5 MiB).
          * @throws Exception\InvalidArgumentException   The key is empty.
-         * @throws Exception\UnavailableException       Nobody could be reached, or started. mayHaveHappened() says whether the write may
-         *                                              have happened, here and below.
-         * @throws Exception\TimeoutException           No answer in time.
+         * @throws Exception\UnavailableException       No server could be reached or started. For this and the
+         *                                              following exceptions, mayHaveHappened() reports whether the
+         *                                              write may have been applied.
+         * @throws Exception\TimeoutException           No response arrived in time.
          * @throws Exception\AccessDeniedException      This process may not use the socket.
          * @throws Exception\ExhaustedException         The store's quota (2 GiB, history included) or the disk is full.
          */
         public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = ''): int {}
 
         /**
-         * Writes bytes as they are.
+         * Writes raw bytes without encoding them.
          *
          * @return int The revision of the write.
          *
-         * @throws Exception\ExceptionInterface  As put().
+         * @throws Exception\ExceptionInterface  See put().
          */
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = ''): int {}
 
         /**
-         * Deletes a key. That it does not exist is no failure, unless $ifRevision says otherwise.
+         * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist.
          *
-         * @param int|null $ifRevision As in put().
-         * @param string   $comment    As in put().
+         * @param int|null $ifRevision See put().
+         * @param string   $comment    See put().
          *
-         * @return int A revision at which the key is gone.
+         * @return int A revision at which the key does not exist.
          *
-         * @throws Exception\ExceptionInterface  As put().
+         * @throws Exception\ExceptionInterface  See put().
          */
         public function delete(string $key, ?int $ifRevision = null, string $comment = ''): int {}
 
         /**
-         * Binds a JSON Schema (2020-12) to keys: from then on every put of a value that violates it is refused, whoever sends
-         * it. It replaces the schema bound to the same pattern before.
+         * Binds a JSON Schema (2020-12) to keys. The store then rejects values that violate it, from every client.
+         * Replaces any schema bound to the same pattern.
          *
          * @param string $pattern A key, or a prefix followed by "*", below the client's prefix.
-         * @param array  $schema  Write an object without members as (object) [], since [] is a list.
+         * @param array  $schema  The schema. Write an empty object as `(object) []`, because `[]` is a list.
          *
          * @throws Exception\SchemaException           Existing values violate it, and nothing was bound; violations() names them.
-         * @throws Exception\InvalidArgumentException  It is no schema, or could take too long; the message says where.
-         * @throws Exception\ExceptionInterface        As put().
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
+         *                                             names the location.
+         * @throws Exception\ExceptionInterface        See put().
          */
         public function bindSchema(string $pattern, array $schema): void {}
 
         /**
-         * Lets only sealed values be put at the keys of a pattern, in place of a schema: what a client without a keyring would store
-         * in clear is refused.
+         * Requires sealed values for the keys of a pattern, instead of a schema. This prevents a client without a
+         * keyring from storing plaintext there.
          *
-         * @param string $pattern  As bindSchema().
+         * @param string $pattern  See bindSchema().
          *
          * @throws Exception\SchemaException       Existing values are not sealed, and nothing was bound; violations() names them.
-         * @throws Exception\ExceptionInterface    As bindSchema().
+         * @throws Exception\ExceptionInterface    See bindSchema().
          */
         public function bindSealed(string $pattern): void {}
 
         /**
-         * Unbinds the schema of a pattern, or what bindSealed() has bound to it.
+         * Removes the binding that bindSchema() or bindSealed() created for a pattern.
          *
-         * @throws Exception\KeyNotFoundException  None is bound to it.
-         * @throws Exception\ExceptionInterface    As put().
+         * @throws Exception\KeyNotFoundException  The pattern has no binding.
+         * @throws Exception\ExceptionInterface    See put().
          */
         public function unbindSchema(string $pattern): void {}
 
         /**
-         * The schemas that are bound to patterns below the client's prefix, in order of the patterns. Those of wider patterns hold
-         * as well.
+         * Returns the schemas bound below the client's prefix, sorted by pattern. Schemas of wider patterns also apply,
+         * but are not listed.
          *
          * @return list<Schema>
          *
-         * @throws Exception\UnsupportedException  The members are an etcd's.
-         * @throws Exception\UnavailableException  Nobody could be reached, or started.
-         * @throws Exception\TimeoutException      No answer in time.
+         * @throws Exception\UnsupportedException  The server is etcd.
+         * @throws Exception\UnavailableException  No server could be reached or started.
+         * @throws Exception\TimeoutException      No response arrived in time.
          */
         public function schemas(): array {}
 
         /**
-         * Which existing values bindSchema() would be refused for. Binds nothing.
+         * Validates the existing values against a schema, without binding it.
          *
-         * @return list<array{key: string, path: string, message: string}> As SchemaException::violations(); empty: it can be bound.
+         * @return list<array{key: string, path: string, message: string}> See SchemaException::violations(). Empty if
+         *     the schema can be bound.
          *
-         * @throws Exception\InvalidArgumentException  It is no schema, or could take too long; the message says where.
-         * @throws Exception\EncodingException         The schema has no JSON form.
-         * @throws Exception\ExceptionInterface        As schemas().
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
+         *                                             names the location.
+         * @throws Exception\EncodingException         The schema cannot be encoded as JSON.
+         * @throws Exception\ExceptionInterface        See schemas().
          */
         public function checkSchema(string $pattern, array $schema): array {}
 
         /**
-         * What put() of the value would be refused for. Writes nothing.
+         * Validates a value against the schemas of a key, without writing it.
          *
-         * @return list<array{key: string, path: string, message: string}> As SchemaException::violations(), the first hundred; empty: the
-         *                                                                 value is good.
+         * @return list<array{key: string, path: string, message: string}> The first 100 violations; see
+         *     SchemaException::violations(). Empty if the value is valid.
          *
          * @throws Exception\InvalidArgumentException  The key is empty.
-         * @throws Exception\EncodingException         The value has no JSON form.
-         * @throws Exception\ExceptionInterface        As schemas().
+         * @throws Exception\EncodingException         The value cannot be encoded as JSON.
+         * @throws Exception\ExceptionInterface        See schemas().
          */
         public function checkValue(string $key, #[\SensitiveParameter] mixed $value): array {}
 
         /**
-         * The changes of a key that are kept, the newest first. By default those are its last 100, as far as the changes of all
-         * keys fit into 32 MiB; see docs/history.md. Asks the store; one without a history of its own, as an etcd, has none.
+         * Returns the retained changes of a key, newest first. By default the store retains the last 100 changes per
+         * key, within 32 MiB for all keys; see docs/history.md. This call queries the store. etcd has no such history.
          *
-         * The change log of all keys is `history('', prefix: true)`; all conditions together select.
+         * `history('', prefix: true)` returns the change log of all keys. A change must match all the given filters.
          *
-         * @param string     $key      Also one that does not exist any more.
-         * @param int        $limit    At most so many; 0: all.
-         * @param bool       $prefix   Of all keys that begin with $key, which may then be empty.
-         * @param float|null $fromTime Made then or later, in seconds since 1970, as HistoryEntry::$time; null: no bound.
-         * @param float|null $toTime   Made then or earlier.
-         * @param string     $author   By this user, or by a client that calls itself so and has not authenticated; empty: by anybody.
+         * @param string     $key      The key, which may have been deleted.
+         * @param int        $limit    Maximum number of changes, or 0 for all.
+         * @param bool       $prefix   Whether $key is a prefix. A prefix may be empty.
+         * @param float|null $fromTime Earliest Unix time in seconds, inclusive (see HistoryEntry::$time), or null.
+         * @param float|null $toTime   Latest Unix time in seconds, inclusive, or null.
+         * @param string     $author   Name of a user or of an unauthenticated client. Empty matches every author.
          *
-         * @return list<HistoryEntry> Empty if the key never was, or nothing of it is kept.
+         * @return list<HistoryEntry> Empty if the key never existed or no change of it is retained.
          *
-         * @throws Exception\UnsupportedException       The members are an etcd's.
+         * @throws Exception\UnsupportedException       The server is etcd.
          * @throws Exception\InvalidArgumentException   The key is empty, the limit negative, or a time not finite.
-         * @throws Exception\UnavailableException       Nobody could be reached, or started.
-         * @throws Exception\TimeoutException           No answer in time.
+         * @throws Exception\UnavailableException       No server could be reached or started.
+         * @throws Exception\TimeoutException           No response arrived in time.
          */
         public function history(string $key, int $limit = 0, bool $prefix = false, ?float $fromTime = null, ?float $toTime = null, string $author = ''): array {}
 
         /**
-         * Makes a key what it was at a revision, as a new change: a key that was not there is deleted. Nothing is written if it
-         * is so already. Reads of this request that follow see it.
+         * Restores a key to its state at a revision, as a new change. A key that did not exist then is deleted. Nothing
+         * is written if the key is already in that state. Later reads of this request see the result.
          *
          * @param int    $revision Any revision of the store, not only one that changed the key.
-         * @param string $comment  As in put().
-         * @param bool   $prefix   All keys that begin with $key, which may then be empty, together and in one revision; those that
-         *                         came since are deleted.
+         * @param string $comment  See put().
+         * @param bool   $prefix   Whether $key is a prefix, which may be empty. All its keys are restored in one
+         *                         revision, and keys created after $revision are deleted.
          *
-         * @return int The revision made, or the present one if there was nothing to do.
+         * @return int The new revision, or the current one if nothing changed.
          *
-         * @throws Exception\CompactedException    What was there is no longer kept; the message says from which revision on it is.
-         * @throws Exception\UnsupportedException  The members are an etcd's.
-         * @throws Exception\ExceptionInterface    As put().
+         * @throws Exception\CompactedException    That state is no longer retained. The message names the oldest
+         *                                         available revision.
+         * @throws Exception\UnsupportedException  The server is etcd.
+         * @throws Exception\ExceptionInterface    See put().
          */
         public function rollback(string $key, int $revision, string $comment = '', bool $prefix = false): int {}
 
         /**
-         * What rollback() would change, without changing it: a dry run.
+         * Returns the changes that rollback() would make, without applying them.
          *
-         * @return list<Difference> From now to what the rollback would make; empty: there is nothing to do.
+         * @return list<Difference> Differences from the current state to the restored state. Empty if they are equal.
          *
-         * @throws Exception\SchemaException     The rollback would be refused: a value that it brings back violates a schema of today.
-         * @throws Exception\ExceptionInterface  As rollback().
+         * @throws Exception\SchemaException     The rollback would fail, because a restored value violates a current
+         *                                       schema.
+         * @throws Exception\ExceptionInterface  See rollback().
          */
         public function previewRollback(string $key, int $revision, bool $prefix = false): array {}
 
         /**
-         * What differs between two revisions: a key that came or went as a whole, the documents of one that was changed place by
-         * place. Another way to write the same document is no difference. Keys that a lease held are left out.
+         * Returns the differences between two revisions. An added or deleted key is one difference; a changed document
+         * is compared path by path. Formatting differences and keys attached to a lease are ignored.
          *
          * @param int      $from   A revision of the store, as in rollback().
-         * @param int|null $to     Another one, also an earlier; null: now.
-         * @param bool     $prefix All keys that begin with $key, which may then be empty.
+         * @param int|null $to     The second revision, which may be earlier than $from, or null for the current one.
+         * @param bool     $prefix Whether $key is a prefix. A prefix may be empty.
          *
-         * @return list<Difference> In order of the keys, and of the places in them; empty: nothing differs.
+         * @return list<Difference> Ordered by key, then by position in the document. Empty if nothing differs.
          *
-         * @throws Exception\CompactedException        What was there is no longer kept; the message says from which revision on it is.
-         * @throws Exception\UnsupportedException      The members are an etcd's.
+         * @throws Exception\CompactedException        That state is no longer retained. The message names the oldest
+         *                                             available revision.
+         * @throws Exception\UnsupportedException      The server is etcd.
          * @throws Exception\InvalidArgumentException  The key is empty, or there is no such revision.
-         * @throws Exception\UnavailableException      Nobody could be reached, or started.
-         * @throws Exception\TimeoutException          No answer in time.
+         * @throws Exception\UnavailableException      No server could be reached or started.
+         * @throws Exception\TimeoutException          No response arrived in time.
          */
         public function diff(string $key, int $from, ?int $to = null, bool $prefix = false): array {}
 
         /**
-         * Which change each value in a key's document comes from. Items of lists are told apart by their number.
+         * Returns the change that last set each value in a key's document. List items are identified by their index.
          *
-         * @return list<BlamedValue> In the document's order: each value that is no array with something in it.
+         * @return list<BlamedValue> One entry per leaf (any value except a non-empty array), in document order.
          *
          * @throws Exception\KeyNotFoundException      The key does not exist.
          * @throws Exception\CompactedException        No history of the key is kept.
          * @throws Exception\InvalidArgumentException  The key is empty, or its value neither JSON nor text.
-         * @throws Exception\SealedException           The value is sealed and can't be opened.
-         * @throws Exception\UnsupportedException      The members are an etcd's.
-         * @throws Exception\UnavailableException      Nobody could be reached, or started.
-         * @throws Exception\TimeoutException          No answer in time.
+         * @throws Exception\SealedException           The value is sealed and cannot be opened.
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\UnavailableException      No server could be reached or started.
+         * @throws Exception\TimeoutException          No response arrived in time.
          */
         public function blame(string $key): array {}
 
         /**
-         * Says how much history the keys of a prefix keep; what is beyond that is forgotten at once. Without a rule, that is the last
-         * 100 changes of a key.
+         * Sets how much history is retained for the keys of a prefix, and discards any excess immediately. Without a
+         * rule, the last 100 changes of each key are retained.
          *
-         * @param string $prefix Keys that begin with this, below the client's prefix. Of several rules, that of the longest prefix counts.
-         * @param int    $count  Most changes kept of a key; 0: no history.
-         * @param int    $maxAge Longest time that a change is kept, in seconds; 0: no bound.
+         * @param string $prefix Key prefix, relative to the client's prefix. The rule with the longest matching prefix
+         *                       applies.
+         * @param int    $count  Maximum number of changes per key. 0 disables the history.
+         * @param int    $maxAge Maximum age of a change in seconds, or 0 for no limit.
          *
          * @throws Exception\InvalidArgumentException  A number is out of range.
          * @throws Exception\ExhaustedException        There are too many rules.
-         * @throws Exception\UnsupportedException      The members are an etcd's.
-         * @throws Exception\ExceptionInterface        As put().
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\ExceptionInterface        See put().
          */
         public function setRetention(string $prefix, int $count, int $maxAge = 0): void {}
 
         /**
-         * Removes the rule of a prefix: that of the next shorter one holds again.
+         * Removes the retention rule of a prefix. The rule of the next shorter prefix then applies.
          *
-         * @throws Exception\KeyNotFoundException   There is none.
-         * @throws Exception\UnsupportedException   The members are an etcd's.
-         * @throws Exception\ExceptionInterface     As put().
+         * @throws Exception\KeyNotFoundException   The prefix has no rule.
+         * @throws Exception\UnsupportedException   The server is etcd.
+         * @throws Exception\ExceptionInterface     See put().
          */
         public function removeRetention(string $prefix): void {}
 
         /**
-         * The rules of how much history is kept, as far as their prefixes are below the client's, in order of the prefixes.
+         * Returns the retention rules below the client's prefix, sorted by prefix.
          *
          * @return list<Retention>
          *
-         * @throws Exception\UnsupportedException   The members are an etcd's.
-         * @throws Exception\UnavailableException   Nobody could be reached, or started.
-         * @throws Exception\TimeoutException       No answer in time.
+         * @throws Exception\UnsupportedException   The server is etcd.
+         * @throws Exception\UnavailableException   No server could be reached or started.
+         * @throws Exception\TimeoutException       No response arrived in time.
          */
         public function retention(): array {}
 
         /**
-         * Sets a rule of who is told when keys change, or replaces the one of this name. The cluster tells: at least once, and in
-         * order. A new rule begins with the next change; a replaced one goes on where it was. See docs/notifications.md.
+         * Creates or replaces a notification rule. The cluster delivers changes at least once and in order. A new rule
+         * starts with the next change; a replaced rule keeps its position. See docs/notifications.md.
          *
-         * @param string $name   Letters, digits, `-`, `_` and `.`, at most 64; of the whole cluster, whatever the client's prefix.
+         * @param string $name   Up to 64 letters, digits, `-`, `_` and `.`. Names are cluster-wide and ignore the
+         *                       client's prefix.
          * @param array  $target One of `['webhook' => ['url', 'secret']]`, `['slack' => ['url', 'channel']]` and
          *                       `['email' => ['server', 'from', 'to', 'user', 'password']]`, where `to` is a list of addresses and
          *                       the others are strings; `secret`, `channel`, `user` and `password` may be left out. `secret`,
-         *                       `password` and Slack's `url` are where each member finds it: `env:NAME` or `file:PATH`.
-         * @param string $prefix Keys that begin with this, below the client's prefix.
-         * @param list<ChangeType> $kinds Kinds of change; empty: all.
-         * @param bool   $values Whether the old and the new value go along. Sealed values never do.
+         *                       `password` and Slack's `url` name the secret's location on each member: `env:NAME` or `file:PATH`.
+         * @param string $prefix Key prefix, relative to the client's prefix.
+         * @param list<ChangeType> $kinds Kinds of change to report. Empty means all.
+         * @param bool   $values Whether to include the old and new values. Sealed values are never included.
          *
-         * @throws Exception\InvalidArgumentException  The rule can't be; the message names the part, and quotes no secret.
+         * @throws Exception\InvalidArgumentException  The rule is invalid. The message names the field and quotes no
+         *                                             secret.
          * @throws Exception\EncodingException         A string of the target is not UTF-8.
-         * @throws Exception\ExhaustedException        There are 100 rules.
-         * @throws Exception\UnsupportedException      The members are an etcd's.
-         * @throws Exception\ExceptionInterface        As put().
+         * @throws Exception\ExhaustedException        The limit of 100 rules has been reached.
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\ExceptionInterface        See put().
          */
         public function setNotification(string $name, #[\SensitiveParameter] array $target, string $prefix = '', array $kinds = [], bool $values = false): void {}
 
         /**
-         * Removes a rule, with its dead letters. What was not sent never will be.
+         * Removes a notification rule and its dead letters. Pending notifications are discarded.
          *
-         * @throws Exception\KeyNotFoundException  There is none of this name.
-         * @throws Exception\ExceptionInterface    As setNotification().
+         * @throws Exception\KeyNotFoundException  No rule has this name.
+         * @throws Exception\ExceptionInterface    See setNotification().
          */
         public function removeNotification(string $name): void {}
 
         /**
-         * The rules of the whole cluster, and how far each has got, in order of their names. Asks the members.
+         * Returns all notification rules of the cluster and their progress, sorted by name. Queries the members.
          *
          * @return list<Notification>
          *
-         * @throws Exception\UnsupportedException  The members are an etcd's.
-         * @throws Exception\UnavailableException  Nobody could be reached, or started.
-         * @throws Exception\TimeoutException      No answer in time.
+         * @throws Exception\UnsupportedException  The server is etcd.
+         * @throws Exception\UnavailableException  No server could be reached or started.
+         * @throws Exception\TimeoutException      No response arrived in time.
          */
         public function notifications(): array {}
 
         /**
-         * What could not be delivered: of each rule, the last 1,000. The oldest first. Asks the members.
+         * Returns the undeliverable notifications, oldest first. Each rule retains its last 1,000. Queries the members.
          *
-         * @param string $name Of this rule; empty: of all.
+         * @param string $name Name of a rule, or empty for all rules.
          *
          * @return list<DeadLetter>
          *
-         * @throws Exception\KeyNotFoundException  There is no rule of this name.
-         * @throws Exception\ExceptionInterface    As notifications().
+         * @throws Exception\KeyNotFoundException  No rule has this name.
+         * @throws Exception\ExceptionInterface    See notifications().
          */
         public function deadLetters(string $name = ''): array {}
 
         /**
-         * Sends dead letters of a rule once more, from the history, and forgets those that are taken. A call goes on for three
-         * seconds at most, and ends at the first that is refused: call again for the rest.
+         * Rebuilds a rule's dead letters from the history, sends them again, and removes those that are accepted. The
+         * call stops after three seconds or at the first failed delivery; call it again for the rest.
          *
-         * @param list<int> $ids    Of these; empty: of all.
-         * @param bool      $forget Sends nothing, only forgets.
+         * @param list<int> $ids    Ids of the dead letters, or empty for all.
+         * @param bool      $forget If true, discards the dead letters without sending them.
          *
-         * @return int How many were delivered.
+         * @return int The number of dead letters delivered.
          *
-         * @throws Exception\InvalidArgumentException  $ids holds something else than ids.
-         * @throws Exception\KeyNotFoundException      There is no rule of this name.
-         * @throws Exception\ExceptionInterface        As put(): mayHaveHappened() says that some may have been sent.
+         * @throws Exception\InvalidArgumentException  An element of $ids is not an id.
+         * @throws Exception\KeyNotFoundException      No rule has this name.
+         * @throws Exception\ExceptionInterface        See put(). If mayHaveHappened() is true, some may have been sent.
          */
         public function retryDeadLetters(string $name, array $ids = [], bool $forget = false): int {}
 
         /**
-         * Every change of the keys that begin with $prefix, in order, without a gap or a duplicate, also while the agent
-         * restarts. Where reads see the newest revision, those that follow a change see it or what came after it.
+         * Watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
+         * agent restarts. If reads follow the newest revision, a read after a change sees that change or a later one.
          *
-         * @param float|null $timeout      Seconds after which a loop over it ends; null: never.
-         * @param int|null   $fromRevision Begin with the changes of this revision. Default: after what this request, or script, read last, so
-         *                                 that nothing falls between a read and the watch.
+         * @param float|null $timeout      Seconds after which a loop over the watch ends, or null for no limit.
+         * @param int|null   $fromRevision First revision to report. By default the watch starts after the revision that
+         *                                 this request or script last read, so no change is missed between a read and
+         *                                 the watch.
          *
-         * @throws Exception\ExceptionInterface  As get() without $fromRevision. While looping: CompactedException (history before
-         *                                       $fromRevision is gone, of which an embedded store keeps 10,000 revisions, or
-         *                                       less of large values; or another store has taken its place: read again, then watch),
-         *                                       UnavailableException (nobody was ever reached), and what else a server refuses.
+         * @throws Exception\ExceptionInterface  Without $fromRevision, see get(). Iteration throws CompactedException
+         *                                       if the revision was compacted or the store was replaced: read again,
+         *                                       then watch. (An embedded store retains 10,000 revisions, fewer with
+         *                                       large values.) It throws UnavailableException if no server was ever
+         *                                       reached, and also any other error that the server returns.
          */
         public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): Watch {}
 
         /**
-         * The same for event loops and select().
+         * Like watch(), but for event loops and select().
          *
-         * @throws Exception\ExceptionInterface  As watch().
+         * @throws Exception\ExceptionInterface  See watch().
          */
         public function subscribe(string $prefix = '', ?int $fromRevision = null): Subscription {}
 
         /**
-         * Takes a lock that one process at a time has.
+         * Acquires an exclusive lock.
          *
-         * The host agent keeps it alive. It is free again after release(), when the object or the request ends, or when the
-         * process dies, however it dies.
+         * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
+         * the request, or when the process exits for any reason.
          *
-         * @param string $name Below the client's prefix; locks are no keys of the configuration.
-         * @param float  $ttl  Seconds for which the lock outlives a host that dies without a word; rounded up, to 2 at least.
-         * @param float  $wait Seconds to wait while another has it; 0.0: not at all, INF: for ever.
+         * @param string $name Name, relative to the client's prefix. Locks do not appear among the configuration keys.
+         * @param float  $ttl  Seconds until the lock expires if its host fails. Rounded up; the minimum is 2.
+         * @param float  $wait Seconds to wait while the lock is held. 0.0 does not wait; INF waits forever.
          *
-         * @throws Exception\TimeoutException          Another has it.
-         * @throws Exception\InvalidArgumentException  The name is empty, or a time negative.
-         * @throws Exception\UnsupportedException      The endpoints have no agent, which keeps locks alive.
-         * @throws Exception\UnavailableException      Nobody could be reached, or started.
+         * @throws Exception\TimeoutException          Another client holds the lock.
+         * @throws Exception\InvalidArgumentException  The name is empty, or a duration is negative.
+         * @throws Exception\UnsupportedException      The endpoints have no agent to keep the lock alive.
+         * @throws Exception\UnavailableException      No server could be reached or started.
          */
         public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
 
         /**
-         * Several conditions and writes, all or nothing, in one revision.
+         * Starts a transaction: conditions and writes that are applied atomically in one revision.
          */
         public function transaction(): Transaction {}
 
         /**
-         * The revision that reads see now.
+         * Returns the revision that reads currently see.
          *
-         * @throws Exception\ExceptionInterface  As get(), except that absence is no failure.
+         * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
          */
         public function revision(): int {}
 
         /**
          * Moves the reads of this process to the newest revision on this host, and returns it.
          *
-         * @throws Exception\ExceptionInterface  As revision().
+         * @throws Exception\ExceptionInterface  See revision().
          */
         public function refresh(): int {}
 
         /**
-         * Keeps reads at the present revision until unpin() or the end of the request, or until an own write or refresh() moves them.
-         * Returns it.
+         * Pins reads to the current revision, and returns it. The pin lasts until unpin() or the end of the request.
+         * refresh() and the request's own writes move the pinned revision forward.
          *
-         * @throws Exception\ExceptionInterface  As revision().
+         * @throws Exception\ExceptionInterface  See revision().
          */
         public function pin(): int {}
 
         /**
-         * Ends pin(). Reads see the newest revision again.
+         * Undoes pin(). Reads see the newest revision again.
          */
         public function unpin(): void {}
 
         /**
-         * How the copy on this host is: what reads saw last, and whether the agent that renews it lives. Asks nobody but
-         * that agent, for half a second at most, and starts nothing.
+         * Returns the state of this host's mirror as last read, and whether its agent is alive. Contacts only that
+         * agent, waits at most half a second, and starts no process.
          */
         public function status(): Status {}
 
         /**
-         * As get() without a default. Use `$client['key']`.
+         * Like get() without a default. Use `$client['key']`.
          *
          * @param string|int $offset
          */
         public function offsetGet(mixed $offset): mixed {}
 
         /**
-         * Whether the key exists and its value is not null. Use `isset($client['key'])`.
+         * Returns whether the key exists and its value is not null. Use `isset($client['key'])`.
          *
          * @param string|int $offset
          */
         public function offsetExists(mixed $offset): bool {}
 
         /**
-         * As put(). Use `$client['key'] = $value`.
+         * Like put(). Use `$client['key'] = $value`.
          *
          * @param string|int $offset
          */
         public function offsetSet(mixed $offset, #[\SensitiveParameter] mixed $value): void {}
 
         /**
-         * As delete(). Use `unset($client['key'])`.
+         * Like delete(). Use `unset($client['key'])`.
          *
          * @param string|int $offset
          */
@@ -584,18 +607,18 @@ namespace Cfgstore {
     }
 
     /**
-     * A key as it was when it was read.
+     * A key with its value and revisions at the time of the read.
      */
     final class Entry
     {
-        /** Without the client's prefix. */
+        /** The key, without the client's prefix. */
         public readonly string $key;
         public readonly mixed $value;
-        /** Revision of the last change: what put(..., ifRevision:) compares. */
+        /** Revision of the last change. Pass it to put() as `ifRevision`. */
         public readonly int $revision;
-        /** Revision in which the key came into being. */
+        /** Revision at which the key was created. */
         public readonly int $createRevision;
-        /** Number of writes since then, from 1. */
+        /** Number of writes since the key was created, starting at 1. */
         public readonly int $version;
 
         private function __construct() {}
@@ -613,45 +636,45 @@ namespace Cfgstore {
     final class Change
     {
         public readonly ChangeType $type;
-        /** Without the client's prefix. */
+        /** The key, without the client's prefix. */
         public readonly string $key;
         /** The new value; null for a delete. Not initialised if $error is set. */
         public readonly mixed $value;
-        /** The value before; null if there was none, or if it is no longer known, or sealed with a key that is not. */
+        /** The previous value. Null if it did not exist, is no longer available, or is sealed with an unknown key. */
         public readonly mixed $previous;
         public readonly int $revision;
-        /** Why the new value, which is sealed, can't be opened; null: nothing is wrong. */
+        /** The error if the new value is sealed and cannot be opened, otherwise null. */
         public readonly ?Exception\SealedException $error;
 
         private function __construct() {}
     }
 
     /**
-     * One change of one key, as the store remembers it.
+     * One change of one key, as recorded in the history.
      */
     final class HistoryEntry
     {
         public readonly ChangeType $type;
-        /** Without the client's prefix. */
+        /** The key, without the client's prefix. */
         public readonly string $key;
-        /** The value put; null for a delete. Not initialised if $error is set. */
+        /** The new value; null for a delete. Not initialised if $error is set. */
         public readonly mixed $value;
-        /** The value before; null if there was none, or if it is no longer kept, or sealed with a key that is not known. */
+        /** The previous value. Null if it did not exist, is no longer retained, or is sealed with an unknown key. */
         public readonly mixed $previous;
         public readonly int $revision;
-        /** Why the value, which is sealed, can't be opened; null: nothing is wrong. */
+        /** The error if the value is sealed and cannot be opened, otherwise null. */
         public readonly ?Exception\SealedException $error;
-        /** When, in seconds since 1970, to the millisecond; never less than that of an earlier revision. */
+        /** Unix time in seconds, with millisecond precision. It never decreases from one revision to the next. */
         public readonly float $time;
-        /** The authenticated user, or else what the client called itself; may be empty. */
+        /** The authenticated user, or else the name that the client sent. May be empty. */
         public readonly string $author;
-        /** Whether $author is an authenticated user; if not, nobody has checked the name. */
+        /** Whether $author is an authenticated user. If false, the name was not checked. */
         public readonly bool $verified;
-        /** What the client called itself: `cfgstore.client_name` of a PHP process. May be empty. */
+        /** The name that the client sent (`cfgstore.client_name` in PHP). May be empty. */
         public readonly string $client;
-        /** Where the call came from: an address, or `unix:uid=33` for a process of the member's host. May be empty. */
+        /** The client's address, or `unix:uid=33` for a process on the member's host. May be empty. */
         public readonly string $address;
-        /** Why, in the author's words; may be empty. */
+        /** The author's comment. May be empty. */
         public readonly string $comment;
 
         private function __construct() {}
@@ -665,49 +688,52 @@ namespace Cfgstore {
     }
 
     /**
-     * One place at which two revisions differ.
+     * One difference between two revisions.
      */
     final class Difference
     {
         public readonly DifferenceType $type;
-        /** Without the client's prefix. */
+        /** The key, without the client's prefix. */
         public readonly string $key;
-        /** Where in the document, as get() takes it behind the key and a dot; empty: the value as a whole. */
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
         public readonly string $path;
-        /** What was there; null if nothing was. Not initialised if $error is set. */
+        /** The old value, or null if it was absent. Not initialised if $error is set. */
         public readonly mixed $before;
-        /** What is there; null if nothing is. Not initialised if $error is set. Two arrays may differ in their order only. */
+        /**
+         * The new value, or null if it is absent. Not initialised if $error is set. Two arrays may differ only in
+         * order.
+         */
         public readonly mixed $after;
-        /** Why a value, which is sealed, can't be opened; null: nothing is wrong. */
+        /** The error if a value is sealed and cannot be opened, otherwise null. */
         public readonly ?Exception\SealedException $error;
 
         private function __construct() {}
     }
 
     /**
-     * A value in a document and where it comes from.
+     * A value in a document, with the change that set it.
      */
     final class BlamedValue
     {
-        /** Where in the document, as get() takes it behind the key and a dot; empty: the value as a whole. */
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
         public readonly string $path;
         public readonly mixed $value;
-        /** The change that made it so; null: that is no longer kept, or can't be opened. */
+        /** The change that set the value, or null if it is no longer retained or cannot be opened. */
         public readonly ?HistoryEntry $change;
 
         private function __construct() {}
     }
 
     /**
-     * How much history the keys of a prefix keep.
+     * A history retention rule.
      */
     final class Retention
     {
-        /** Without the client's prefix; empty: every key. Of several rules, that of the longest prefix counts. */
+        /** Key prefix, without the client's prefix. Empty matches all keys. The longest matching prefix applies. */
         public readonly string $prefix;
-        /** Most changes kept of a key; 0: no history. */
+        /** Maximum number of changes per key. 0 disables the history. */
         public readonly int $count;
-        /** Longest time that a change is kept, in seconds; 0: no bound. */
+        /** Maximum age of a change in seconds, or 0 for no limit. */
         public readonly int $maxAge;
 
         private function __construct() {}
@@ -720,66 +746,67 @@ namespace Cfgstore {
     {
         /** A key, or a prefix followed by "*", without the client's prefix. */
         public readonly string $pattern;
-        /** The schema, decoded as a value is, so an object without members is `[]`; null if $sealed. */
+        /** The schema, decoded like a value, so an empty object is `[]`. Null if $sealed is true. */
         public readonly array|bool|null $schema;
-        /** Whether there is no schema, but only sealed values may be put. */
+        /** Whether the binding requires sealed values instead of a schema. */
         public readonly bool $sealed;
 
         private function __construct() {}
     }
 
     /**
-     * A rule of who is told when keys change, and how far it has got.
+     * A notification rule and its progress.
      */
     final class Notification
     {
         public readonly string $name;
         /**
-         * As Client::setNotification() takes it; of a Slack URL and of a webhook's query nothing is shown. null: the rule was set
-         * by a newer version and can't be read; then the next three say nothing.
+         * The target, in the form that Client::setNotification() takes. Slack URLs and webhook query strings are
+         * hidden. Null if a newer version wrote the rule and this one cannot read it; $prefix, $kinds and $values are
+         * then meaningless.
          */
         public readonly ?array $target;
-        /** The client's prefix included; empty: every key. */
+        /** The full key prefix, including the client's prefix. Empty matches all keys. */
         public readonly string $prefix;
-        /** @var list<ChangeType> Empty: all. */
+        /** @var list<ChangeType> Empty means all kinds. */
         public readonly array $kinds;
         public readonly bool $values;
         /** Every change up to this revision has been delivered, or has become a dead letter. */
         public readonly int $doneThroughRevision;
-        /** How many dead letters are kept. */
+        /** Number of retained dead letters. */
         public readonly int $deadLetters;
-        /** Why the last attempt failed; null: it did not, or the member that answers does not lead, and so does not know. */
+        /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
         public readonly ?string $lastError;
 
         private function __construct() {}
     }
 
     /**
-     * What could not be delivered.
+     * A notification that could not be delivered.
      */
     final class DeadLetter
     {
-        /** Names it among those of its rule. */
+        /** Id, unique within the rule. */
         public readonly int $id;
-        /** The rule. */
+        /** Name of the rule. */
         public readonly string $name;
-        /** The first revision that it would have told of. */
+        /** First revision that the notification covers. */
         public readonly int $fromRevision;
-        /** And the last. */
+        /** Last revision that the notification covers. */
         public readonly int $toRevision;
         /** Why it could not be delivered. */
         public readonly string $reason;
-        /** When it was given up, in seconds since 1970, to the millisecond. */
+        /** Unix time in seconds at which delivery was abandoned, with millisecond precision. */
         public readonly float $time;
 
         private function __construct() {}
     }
 
     /**
-     * Changes as a loop sees them: `foreach ($client->watch('app/') as $revision => $change)`.
+     * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
      *
-     * Each loop goes on where the last one ended, and runs for at most the watch's timeout. Signal handlers set with
-     * pcntl_async_signals(true) run while it waits.
+     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
+     * pcntl_async_signals(true), signal handlers run while it waits.
      */
     final class Watch implements \Iterator
     {
@@ -793,148 +820,155 @@ namespace Cfgstore {
 
         public function current(): ?Change {}
 
-        /** Revision of the current change. */
+        /** Returns the revision of the current change. */
         public function key(): ?int {}
 
         /**
-         * The revision to give another watch as fromRevision, so that it goes on here: nothing is skipped, and only changes
-         * already seen of that very revision come again.
+         * Returns the `fromRevision` with which another watch can resume this one. No change is skipped. Only changes
+         * of that revision itself can be repeated.
          */
         public function position(): int {}
     }
 
     /**
-     * Changes for event loops.
+     * A source of changes for event loops.
      */
     final class Subscription
     {
         private function __construct() {}
 
         /**
-         * The next change; null: none came in time.
+         * Returns the next change, or null on timeout.
          *
-         * @param float $timeout Seconds to wait; 0.0: take only what has arrived.
+         * @param float $timeout Seconds to wait. With 0.0, only a change that has already arrived is returned.
          *
-         * @throws Exception\ExceptionInterface  As a loop over Client::watch().
+         * @throws Exception\ExceptionInterface  The same errors as iterating over Client::watch().
          */
         public function next(float $timeout = 0.0): ?Change {}
 
         /**
-         * A stream to wait on with stream_select(), Revolt, ReactPHP or Swoole: readable when next() should be called, until it
-         * gives null. There is nothing to read from it. After a fork, the child calls this again.
+         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it becomes readable, call next() until
+         * that returns null. The stream carries no data. After a fork, the child must call this method again.
          *
          * @return resource
          *
-         * @throws Exception\UnavailableException  No descriptor is left.
+         * @throws Exception\UnavailableException  No file descriptor is available.
          */
         public function stream() {}
 
-        /** As Watch::position(). */
+        /** See Watch::position(). */
         public function position(): int {}
     }
 
     /**
-     * A lock that is held until release(), the end of this object, of the request, or of the process. In a forked child
-     * it is not held, and nothing there frees the parent's.
+     * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
+     * does not hold its parent's lock and cannot release it.
      */
     final class Lock
     {
-        /** Greater than that of every earlier holder: pass it to what the lock protects, which refuses smaller ones. */
+        /**
+         * Fencing token, greater than that of every earlier holder. Pass it to the protected resource, which should
+         * reject smaller tokens.
+         */
         public readonly int $token;
-        /** The whole key that exists while the lock is held. */
+        /** The full key that exists while the lock is held. */
         public readonly string $key;
 
         private function __construct() {}
 
         /**
-         * Whether it is still held, as far as this process can know now: no after its agent has ended, or has been silent for
-         * so long that the lock may have been lost.
+         * Returns whether the lock is still held, as far as this process knows. Returns false if the agent has exited,
+         * or has been silent for so long that the lock may have expired.
          */
         public function isHeld(): bool {}
 
         /**
-         * Frees the lock and waits until it is free. A second time does nothing.
+         * Releases the lock and waits for the release to complete. Further calls do nothing.
          *
-         * @throws Exception\LockLostException  It was lost before, or may have been: what it protects may have been touched by
-         *                                      another. Transaction::ifHeld() finds out in time.
+         * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
+         *                                      protected resource. Transaction::ifHeld() detects this before a write.
          */
         public function release(): void {}
     }
 
     /**
-     * Conditions and writes that happen all together, or not at all: at most 128 of either, in a request of 1.5 MiB, unless the
-     * members' --max-txn-ops and --max-request-bytes are others. A key is written once at most.
+     * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
+     * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
      */
     final class Transaction
     {
         private function __construct() {}
 
-        /** Only if the key's last change was in this revision. */
+        /** Requires that the key was last changed at this revision. */
         public function ifRevision(string $key, int $revision): static {}
 
-        /** Only if the key exists. */
+        /** Requires that the key exists. */
         public function ifExists(string $key): static {}
 
-        /** Only if the key does not exist. */
+        /** Requires that the key does not exist. */
         public function ifAbsent(string $key): static {}
 
         /**
-         * Only if the lock is still held, which the store itself sees to. If it is not, commit() throws a LockLostException.
+         * Requires that the lock is still held. The store checks this; if it fails, commit() throws a
+         * LockLostException.
          */
         public function ifHeld(Lock $lock): static {}
 
         /**
          * Writes a value; see Client::put().
          *
-         * @throws Exception\EncodingException  The value has no JSON form.
+         * @throws Exception\EncodingException  The value cannot be encoded as JSON.
          */
         public function put(string $key, #[\SensitiveParameter] mixed $value): static {}
 
-        /** Writes bytes as they are. */
+        /** Writes raw bytes without encoding them. */
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes): static {}
 
         /** Deletes a key, if it exists. */
         public function delete(string $key): static {}
 
         /**
-         * Says why, for the history; the last one counts. As in Client::put().
+         * Sets the comment for the history, replacing any earlier one. See Client::put().
          *
-         * @throws Exception\InvalidArgumentException  It is longer than 1,024 bytes, or not one line of UTF-8.
+         * @throws Exception\InvalidArgumentException  The text is longer than 1,024 bytes, or not one line of UTF-8.
          */
         public function comment(string $text): static {}
 
         /**
-         * Sends it, once.
+         * Commits the transaction. It can be committed only once.
          *
          * @return int The revision of its writes.
          *
          * @throws Exception\ConflictException   A condition does not hold: nothing was written.
          * @throws Exception\LockLostException   The lock of ifHeld() is lost: nothing was written.
-         * @throws Exception\ExceptionInterface  As Client::put().
+         * @throws Exception\ExceptionInterface  See Client::put().
          */
         public function commit(): int {}
     }
 
     /**
-     * How this host's copy of the configuration is.
+     * The state of this host's mirror and agent.
      */
     final class Status
     {
-        /** Whether there is a copy; without one, the numbers below are 0. */
+        /** Whether this host has a copy of the configuration. If false, the numbers below are 0. */
         public readonly bool $synced;
         /** Revision that reads see. */
         public readonly int $revision;
-        /** Number of the copy; grows with every publish on this host. */
+        /** Generation of the mirror. It increases with every publish on this host. */
         public readonly int $generation;
-        /** Number of keys in it, of every prefix. */
+        /** Number of keys in the mirror, across all prefixes. */
         public readonly int $keys;
-        /** Whether it is the last copy from disk, or a seed, which no member has confirmed yet. */
+        /** Whether the data comes from the last copy on disk or from a seed, and no member has confirmed it yet. */
         public readonly bool $restored;
-        /** Whether the agent was heard within the last three seconds. It may live and be unable to renew the copy: see `$lastError`. */
+        /**
+         * Whether the agent sent a heartbeat in the last three seconds. A live agent may still be unable to update the
+         * mirror; see `$lastError`.
+         */
         public readonly bool $agentAlive;
-        /** The agent's process id as it states it; 0: unknown. */
+        /** The process id that the agent reports, or 0 if unknown. */
         public readonly int $agentPid;
-        /** Seconds since the agent was last heard; null: never. */
+        /** Seconds since the agent's last heartbeat, or null if it has sent no heartbeat. */
         public readonly ?float $silentSeconds;
         public readonly string $dataDir;
         public readonly ?string $mirrorDir;
@@ -942,7 +976,10 @@ namespace Cfgstore {
         public readonly string $valueMode;
         /** `request` or `latest`. */
         public readonly string $consistency;
-        /** Why reads don't see the newest copy, as where its memory is full, or why the agent could not be brought back; null when all is well. */
+        /**
+         * Why reads do not see the newest data (for example, the mirror's file system is full), or why the agent could
+         * not be restarted. Null if there is no error.
+         */
         public readonly ?string $lastError;
 
         private function __construct() {}
@@ -952,14 +989,14 @@ namespace Cfgstore {
 namespace Cfgstore\Exception {
 
     /**
-     * Every failure of the extension.
+     * Implemented by every exception of the extension.
      */
     interface ExceptionInterface extends \Throwable
     {
-        /** Whether the same call may succeed later with nothing changed. */
+        /** Returns whether the same call may succeed later. */
         public function isRetryable(): bool;
 
-        /** Whether a write may have happened although it failed: read before you write again. */
+        /** Returns whether the failed write may have been applied. If so, read before you write again. */
         public function mayHaveHappened(): bool;
     }
 
@@ -976,10 +1013,10 @@ namespace Cfgstore\Exception {
     /** The key does not exist. */
     class KeyNotFoundException extends StoreException {}
 
-    /** A key is not at the revision that was asked for: read it and decide again. */
+    /** A key is not at the expected revision. Read it again before you retry. */
     class ConflictException extends StoreException {}
 
-    /** The call makes no sense; repeating it will not help. */
+    /** An argument is invalid. Retrying will not help. */
     class InvalidArgumentException extends StoreException {}
 
     /** A key, value or request is over a limit. */
@@ -988,13 +1025,13 @@ namespace Cfgstore\Exception {
     /** No server could be reached or started, or it cannot serve now. */
     class UnavailableException extends StoreException {}
 
-    /** The time was up first. */
+    /** The call timed out. */
     class TimeoutException extends StoreException {}
 
-    /** This process may not do this. */
+    /** This process lacks the required permission. */
     class AccessDeniedException extends StoreException {}
 
-    /** The history asked for is gone: read the current state and go on from there. */
+    /** The requested history was discarded. Read the current state and continue from there. */
     class CompactedException extends StoreException {}
 
     /** The lock is no longer held. */
@@ -1009,16 +1046,16 @@ namespace Cfgstore\Exception {
     /** This host has no copy of the configuration yet. */
     class NotSyncedException extends StoreException {}
 
-    /** The other side, or this version, cannot do this. */
+    /** The server or this version does not support the operation. */
     class UnsupportedException extends StoreException {}
 
-    /** The call was ended from this side. */
+    /** The client canceled the call. */
     class CanceledException extends StoreException {}
 
-    /** A fault in cfgstore. */
+    /** A bug in cfgstore. */
     class InternalException extends StoreException {}
 
-    /** A sealed value can't be opened, or one that is to be sealed can't be. */
+    /** A value cannot be sealed or opened. */
     class SealedException extends StoreException {}
     /** A value violates its schema: nothing was written. */
     class SchemaException extends StoreException
@@ -1026,17 +1063,17 @@ namespace Cfgstore\Exception {
         protected array $violations = [];
 
         /**
-         * What is wrong: the first ones, each with the "key" (its prefix included), the "path" in the value (a JSON Pointer; of a
-         * member that is missing, where it should be) and a "message", which never quotes the value.
+         * Returns the first violations. Each has the "key" (including its prefix), the "path" in the value (a JSON
+         * Pointer; for a missing property, its expected location) and a "message", which never quotes the value.
          *
          * @return list<array{key: string, path: string, message: string}>
          */
         final public function violations(): array {}
     }
 
-    /** A PHP value has no JSON form. */
+    /** A PHP value cannot be encoded as JSON. */
     class EncodingException extends StoreException {}
 
-    /** A value is of another type than the one asked for. */
+    /** A value does not have the requested type. */
     class TypeException extends StoreException {}
 }

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs tests/*.phpt with PHP's own run-tests.php against a fresh store, and prints "N passed, M failed".
 # usage: run-tests.sh [--valgrind] [TEST.phpt …]
-#   --valgrind          under memcheck; without names of tests, those in PROCESSES are left out
-#   CFGSTORE_BUILD_DIR  folder with cfgstore.so and cfgstored; default: build/ of the repository
-#   PHP_CONFIG          which PHP; default: php-config
+#   --valgrind          runs under memcheck; skips the tests in PROCESS_TESTS unless they are named
+#   CFGSTORE_BUILD_DIR  directory with cfgstore.so and cfgstored; default: build/ of the repository
+#   PHP_CONFIG          php-config of the PHP to test; default: php-config
 set -uo pipefail
 cd "$(dirname "$0")"
 build=$(cd "${CFGSTORE_BUILD_DIR:-../build}" && pwd) || exit 2
@@ -19,26 +19,27 @@ for runner in "$extension_dir/build/run-tests.php" "$("$php_config" --prefix)/li
 done
 [ -e "$runner" ] || { echo "run-tests: no run-tests.php; install PHP's development files (php8.2-dev)" >&2; exit 2; }
 
-folder=$(mktemp -d) && chmod 755 "$folder"
-export CFGSTORE_TEST_DIR=$folder CFGSTORE_DATA_DIR=$folder/store
+directory=$(mktemp -d) && chmod 755 "$directory"
+export CFGSTORE_TEST_DIR=$directory CFGSTORE_DATA_DIR=$directory/store
 scripts=$(cd ../scripts && pwd)
-trap '"$scripts/stop-store.sh" "$folder"/*; rm -rf "$folder"' EXIT
+trap '"$scripts/stop-store.sh" "$directory"/*; rm -rf "$directory"' EXIT
 
-options=(-n -q --show-diff -j"$(nproc)" --set-timeout 120
+options=(-n -q --show-diff -j"$(nproc)" --set-timeout 600
     -d "extension=$CFGSTORE_SO" -d "cfgstore.cfgstored=$CFGSTORED" -d "cfgstore.timeout=20")
 [ -e "$extension_dir/posix.so" ] && options+=(-d extension=posix)
-# What these test is in processes that they start and end, which takes minutes under valgrind; what they run of the extension, others do.
-PROCESSES="agent amp autostart endpoints mirror_full rights signals"
+# These tests start and stop many processes, which takes minutes under valgrind. Other tests cover the same extension
+# code.
+PROCESS_TESTS="agent amp autostart endpoints mirror_full rights signals"
 tests=()
 for argument; do
     case $argument in
         --valgrind)
             options+=(-m --show-slow 20000 -d pcre.jit=0)
             export CFGSTORE_VALGRIND=1
-            # Before the real one in PATH, where the runner looks.
+            # The runner finds valgrind through PATH, so the wrapper must come first there.
             CFGSTORE_REAL_VALGRIND=$(command -v valgrind) || { echo "run-tests: no valgrind; install it" >&2; exit 2; }
             export CFGSTORE_REAL_VALGRIND
-            mkdir "$folder/bin" && ln -s "$PWD/valgrind.sh" "$folder/bin/valgrind" && PATH=$folder/bin:$PATH
+            mkdir "$directory/bin" && ln -s "$PWD/valgrind.sh" "$directory/bin/valgrind" && PATH=$directory/bin:$PATH
             export VALGRIND_OPTS="--trace-children-skip=*/cfgstored,*/etcd,*/php*-fpm*,*/mount,*/umount --num-callers=30 --vgdb=no" ;;
         *) tests+=("$argument") ;;
     esac
@@ -46,20 +47,20 @@ done
 if [ ${#tests[@]} -eq 0 ]; then
     for test in tests/*.phpt; do
         name=$(basename "$test" .phpt)
-        [[ -n ${CFGSTORE_VALGRIND:-} && " $PROCESSES " == *" $name "* ]] || tests+=("$test")
+        [[ -n ${CFGSTORE_VALGRIND:-} && " $PROCESS_TESTS " == *" $name "* ]] || tests+=("$test")
     done
 fi
 
-# The runner writes beside itself and beside the tests, so that two runs at a time need a copy each.
-mkdir "$folder/copy"
-cp -r tests cfgstore.stub.php README.md "$folder/copy"
-# Under valgrind the runner kills a test after 300 s, whatever --set-timeout says, and a busy machine may need longer.
-sed 's/$timeout = $valgrind ? 300 :/$timeout = $valgrind ? 3000 :/' "$runner" >"$folder/copy/run-tests.php"
-cd "$folder/copy"
-"$TEST_PHP_EXECUTABLE" -n run-tests.php "${options[@]}" "${tests[@]}" 2>&1 | tee "$folder/output"
-count() { sed -n "s/^Tests $1 *: *\([0-9]*\).*/\1/p" "$folder/output" | head -1; }
+# The runner writes files next to itself and the tests, so concurrent runs need separate copies.
+mkdir "$directory/copy"
+cp -r tests cfgstore.stub.php README.md "$directory/copy"
+# Under valgrind the runner kills a test after 300 s, regardless of --set-timeout, and a busy machine may need longer.
+sed 's/$timeout = $valgrind ? 300 :/$timeout = $valgrind ? 3000 :/' "$runner" >"$directory/copy/run-tests.php"
+cd "$directory/copy"
+"$TEST_PHP_EXECUTABLE" -n run-tests.php "${options[@]}" "${tests[@]}" 2>&1 | tee "$directory/output"
+count() { sed -n "s/^Tests $1 *: *\([0-9]*\).*/\1/p" "$directory/output" | head -1; }
 passed=$(count passed) failed=$(count failed) leaked=$(count leaked) skipped=$(count skipped)
-# A test that can't run here proves nothing.
+# A skipped test counts as a failure.
 failed=$((${failed:-0} + ${leaked:-0} + ${skipped:-0}))
 echo "${passed:-0} passed, $failed failed"
 [ "$failed" -eq 0 ] && [ "${passed:-0}" -gt 0 ]

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# valgrind for PHP's runner, which gives one log for a test and all the PHPs that it starts: each process begins that file anew,
-# and only the last one's errors stay. Here each has a log of its own, and they are joined when the test has ended.
+# Wraps valgrind for PHP's test runner. The runner passes one log file for a test and all its child processes. Each
+# process would truncate that file, leaving only the last one's errors. This wrapper gives each process its own log and
+# joins the logs when the test ends.
 for argument; do
     case $argument in
         --log-file=*) log=${argument#--log-file=} && set -- "$@" "$argument.%p" ;;

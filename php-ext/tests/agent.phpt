@@ -1,37 +1,37 @@
 --TEST--
-The agent dies and comes back: reads go on, writes say what became of them, and all recovers by itself
+The agent dies and restarts: reads continue, writes report their outcome, and recovery is automatic
 --INI--
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/agent
 cfgstore.timeout=20
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
-$folder = getenv('CFGSTORE_TEST_DIR') . '/agent';
+$directory = getenv('CFGSTORE_TEST_DIR') . '/agent';
 $client = client();
 $client->put('a', 1);
 $alive = php('$status = (new Cfgstore\Client)->status(); echo json_encode($status->synced && $status->agentAlive && $status->agentPid > 0);');
-check('a process that has read nothing yet sees that the agent lives', $alive === 'true');
-$kill = function () use ($folder) {
-    $pid = agent_pid($folder);
+check('a process that has read nothing yet sees that the agent is alive', $alive === 'true');
+$kill = function () use ($directory) {
+    $pid = agent_pid($directory);
     posix_kill($pid, SIGKILL);
-    await('its end', fn () => !posix_kill($pid, 0) || str_contains((string) @file_get_contents("/proc/$pid/stat"), ') Z '));
+    await('the agent to exit', fn () => !posix_kill($pid, 0) || str_contains((string) @file_get_contents("/proc/$pid/stat"), ') Z '));
 };
-/** Writes until it is acknowledged: on a connection that has just died, a write can only say that it may have happened. */
-function put_at_last(Cfgstore\Client $client, string $key, mixed $value): void {
+/** Retries until acknowledged, because a write on a connection that has just died has an unknown outcome. */
+function put_with_retries(Cfgstore\Client $client, string $key, mixed $value): void {
     await('a write', function () use ($client, $key, $value) {
         try { return $client->put($key, $value); } catch (Cfgstore\Exception\UnavailableException) { return false; }
     });
 }
-// Killed: reads go on, and a write brings it back.
+// The agent is killed: reads continue, and a write restarts it.
 $watch = $client->watch('w/', timeout: 30.0);
 $subscription = $client->subscribe('w/');
 $subscription->next(0.1);
 for ($round = 1; $round <= 3; $round++) {
-    $first = agent_pid($folder);
+    $first = agent_pid($directory);
     $kill();
     check("reads without an agent", $client->get('a') === $round);
-    put_at_last($client, 'a', $round + 1);
-    check("a write brings it back, and is read", $client->get('a') === $round + 1 && agent_pid($folder) !== $first);
+    put_with_retries($client, 'a', $round + 1);
+    check("a write restarts the agent and is visible", $client->get('a') === $round + 1 && agent_pid($directory) !== $first);
     $client->put("w/$round", $round);
 }
 $seen = [];
@@ -45,58 +45,58 @@ $kill();
 check('a lock is lost with its agent', await('the lock to be lost', fn () => !$lock->isHeld()));
 echo preg_replace('/:.*/', '', failure(fn () => $lock->release())), "\n";
 
-// Its mirror's folder is replaced: a long-running reader moves over.
-$client->put('a', 'old folder');
+// The mirror directory is replaced: a long-running reader switches to the new one.
+$client->put('a', 'old directory');
 $old = $client->status()->mirrorDir;
 $kill();
 array_map('unlink', glob("$old/*")); rmdir($old);
-check('reads without a mirror', $client->get('a') === 'old folder');
-php('(new Cfgstore\Client(prefix: "/agent/"))->put("a", "new folder");');
-check('the new one is found', await('the new folder', fn () => $client->get('a') === 'new folder', 30));
-check('it is another', $client->status()->mirrorDir !== $old);
+check('reads without a mirror', $client->get('a') === 'old directory');
+php('(new Cfgstore\Client(prefix: "/agent/"))->put("a", "new directory");');
+check('the new mirror is found', await('the new directory', fn () => $client->get('a') === 'new directory', 30));
+check('the mirror directory has changed', $client->status()->mirrorDir !== $old);
 
-// Nobody brings it back: what is known is served, or refused, as told.
+// Without autostart, cfgstore.on_stale decides whether stale data is served.
 $silent = ['cfgstore.autostart' => 0, 'cfgstore.stale_after' => '0.5', 'cfgstore.timeout' => '1'];
-posix_kill(agent_pid($folder), SIGSTOP);
+posix_kill(agent_pid($directory), SIGSTOP);
 $try = 'try { echo json_encode((new Cfgstore\Client(prefix: "/agent/"))->get("a")), "\n"; } catch (Cfgstore\Exception\ExceptionInterface $e) { echo get_class($e), $e->isRetryable() ? " retryable: " : ": ", preg_replace("/[0-9.]+ s/", "N s", $e->getMessage()), "\n"; }';
 await('the age to be noticed', fn () => str_contains(php($try, $silent + ['cfgstore.on_stale' => 'throw']), 'last known to be current'));
 echo php($try, $silent);
 echo php($try, $silent + ['cfgstore.on_stale' => 'throw']);
 $write = 'try { (new Cfgstore\Client)->put("b", 1); } catch (Cfgstore\Exception\ExceptionInterface $e) { echo get_class($e), $e->mayHaveHappened() ? ": it may have happened\n" : ": it has not happened\n"; }';
 echo php($write, $silent);
-await('more silence', fn () => php('$c = new Cfgstore\Client; $c->get("/agent/a"); echo json_encode($c->status()->silentSeconds > 3);', $silent) === 'true');
-// Nor does a read wait that would bring an agent back: this one hangs. A wait would take the whole timeout.
-$from = now();
-echo php('$c = new Cfgstore\Client(prefix: "/agent/"); echo $c->get("a"), " ", json_encode($c->get("none", null)), "\n";', ['cfgstore.timeout' => 30]);
-check('at once', now() - $from < 15);
-posix_kill(agent_pid($folder), SIGCONT);
-await('the heartbeat', fn () => php($try, $silent + ['cfgstore.on_stale' => 'throw']) === "\"new folder\"\n");
+await('three seconds without a heartbeat', fn () => php('$c = new Cfgstore\Client; $c->get("/agent/a"); echo json_encode($c->status()->silentSeconds > 3);', $silent) === 'true');
+// With autostart, a read must not wait for a hung agent. It would wait for the whole timeout, which is longer than
+// the test runner allows.
+echo $output = php('$c = new Cfgstore\Client(prefix: "/agent/"); echo $c->get("a"), " ", json_encode($c->get("none", null)), "\n";', ['cfgstore.timeout' => 86400]);
+check('reads do not wait for a hung agent', $output === "new directory null\n");
+posix_kill(agent_pid($directory), SIGCONT);
+await('the heartbeat', fn () => php($try, $silent + ['cfgstore.on_stale' => 'throw']) === "\"new directory\"\n");
 $kill();
 echo php($write, $silent);
 echo php('$c = new Cfgstore\Client; do { $c->refresh(); $s = $c->status(); time_nanosleep(0, 50_000_000); } while ($s->agentAlive); var_dump($s->synced, $s->agentAlive, $s->revision > 0);', $silent);
-// The next process that reads brings it back, since autostart is on.
+// The next process that reads restarts the agent, since autostart is on.
 echo php('$c = new Cfgstore\Client; for ($n = 0; $n < 3000 && !$c->status()->agentAlive; $n++, time_nanosleep(0, 10_000_000)) { $c->get("/agent/a"); } var_dump($c->status()->agentAlive);');
 ?>
 --EXPECT--
-ok - a process that has read nothing yet sees that the agent lives
+ok - a process that has read nothing yet sees that the agent is alive
 ok - reads without an agent
-ok - a write brings it back, and is read
+ok - a write restarts the agent and is visible
 ok - reads without an agent
-ok - a write brings it back, and is read
+ok - a write restarts the agent and is visible
 ok - reads without an agent
-ok - a write brings it back, and is read
+ok - a write restarts the agent and is visible
 watched: w/1 w/2 w/3
 subscribed: w/1 w/2 w/3
 ok - a lock is lost with its agent
 LockLostException
 ok - reads without a mirror
-ok - the new one is found
-ok - it is another
-"new folder"
+ok - the new mirror is found
+ok - the mirror directory has changed
+"new directory"
 Cfgstore\Exception\UnavailableException retryable: this host's copy of the configuration was last known to be current N s ago, and cfgstore.on_stale is "throw" after N s: look after the agent, or set cfgstore.on_stale=serve to read the last known configuration
 Cfgstore\Exception\TimeoutException: it may have happened
-new folder null
-ok - at once
+new directory null
+ok - reads do not wait for a hung agent
 Cfgstore\Exception\UnavailableException: it has not happened
 bool(true)
 bool(false)

@@ -1,5 +1,5 @@
 --TEST--
-A subscription in Amp's event loop: no change is missed, and a loop that waits does not run
+A subscription in Amp's event loop misses no change and does not poll while idle
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -21,7 +21,7 @@ for ($n = 0; $n < 1500; $n += 3) {
 }
 CODE);
 
-/** What this process has used: seconds of CPU time, and how often it went to sleep. */
+/** Returns this process's CPU time in seconds and its number of voluntary context switches. */
 function usage(): array {
     $usage = getrusage();
     return [$usage['ru_utime.tv_sec'] + $usage['ru_stime.tv_sec'] + ($usage['ru_utime.tv_usec'] + $usage['ru_stime.tv_usec']) / 1e6,
@@ -31,7 +31,7 @@ $calls = $seen = $idle = 0;
 Loop::run(function () use ($subscription, $writer, &$calls, &$seen, &$idle) {
     $readable = Loop::onReadable($subscription->stream(), function (string $watcher) use ($subscription, &$calls, &$seen) {
         $calls++;
-        // One at a time: what is left makes it readable again.
+        // Take one change at a time. Pending changes must make the stream readable again.
         if (($change = $subscription->next(0.0)) !== null && $change->value !== $seen++) {
             exit("change {$change->value} came as number $seen\n");
         }
@@ -39,23 +39,29 @@ Loop::run(function () use ($subscription, $writer, &$calls, &$seen, &$idle) {
             Loop::cancel($watcher);
         }
     });
-    // First it waits for a while, with nothing to see.
+    // Measure an idle period before the writer starts.
     $before = [$calls, ...usage()];
     Loop::delay(1000, function () use ($before, $writer, &$calls, &$idle) {
         $after = [$calls, ...usage()];
         $idle = array_map(fn ($a, $b) => $b - $a, $before, $after);
         fwrite($writer->input, "\n");
     });
-    Loop::unreference(Loop::delay(60000, function () use (&$seen) { exit("only $seen changes in a minute\n"); }));
+    $seen_before = 0;
+    Loop::unreference(Loop::repeat(60000, function () use (&$seen, &$seen_before) {
+        if ($seen === $seen_before) {
+            exit("no progress for a minute after $seen changes\n");
+        }
+        $seen_before = $seen;
+    }));
 });
 [$calls_idle, $seconds, $sleeps] = $idle;
-// A loop that polls, even each millisecond, would be called, or wake up, a thousand times.
-check('it waits without running', $calls_idle <= 5 && $sleeps <= 100 && (getenv('CFGSTORE_VALGRIND') || $seconds < 0.3)) ;
+// A loop that polled every millisecond would be called, or wake up, a thousand times.
+check('the idle loop does not poll', $calls_idle <= 5 && $sleeps <= 100 && (getenv('CFGSTORE_VALGRIND') || $seconds < 0.3)) ;
 if ($calls_idle > 5 || $sleeps > 100) echo "$calls_idle calls, $seconds s, $sleeps sleeps\n";
-check('all came, in order', $seen === CHANGES);
+check('all changes arrived in order', $seen === CHANGES);
 check('nothing is left', $subscription->next() === null);
 ?>
 --EXPECT--
-ok - it waits without running
-ok - all came, in order
+ok - the idle loop does not poll
+ok - all changes arrived in order
 ok - nothing is left

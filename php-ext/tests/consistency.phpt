@@ -6,7 +6,7 @@ require __DIR__ . '/setup.inc';
 $client = client();
 $client->put('a', 1);
 $client->put('b', 1);
-// Each line of standard input is a change that another process made between two reads.
+// Each line on standard input signals that another process has made a change between two reads.
 $code = <<<'PHP'
 $stdin = fopen('php://stdin', 'r');
 $client = new Cfgstore\Client(prefix: '/consistency/');
@@ -16,7 +16,7 @@ step('first');
 step('later');
 if ($client->status()->consistency === 'request') {
     $client->put('own', 1);
-    step('after an own write');
+    step('after its own write');
     step('later');
     $client->refresh();
     step('after refresh()');
@@ -35,7 +35,7 @@ if ($client->status()->consistency === 'request') {
 }
 echo 'clients agree: ', json_encode($client->get('a') === $other->get('/consistency/a') && $client->revision() === $other->revision()), "\n";
 PHP;
-foreach (['cgi' => [true, []], 'script' => [false, []], 'script by requests' => [false, ['cfgstore.consistency' => 'request']], 'cgi by the newest' => [true, ['cfgstore.consistency' => 'latest']]] as $name => [$cgi, $settings]) {
+foreach (['cgi' => [true, []], 'script' => [false, []], 'script with consistency=request' => [false, ['cfgstore.consistency' => 'request']], 'cgi with consistency=latest' => [true, ['cfgstore.consistency' => 'latest']]] as $name => [$cgi, $settings]) {
     $client->transaction()->put('a', 1)->put('b', 1)->commit();
     $process = php_start($code, $settings, $cgi, $cgi ? ['-q'] : []);
     echo "$name\n";
@@ -45,7 +45,7 @@ foreach (['cgi' => [true, []], 'script' => [false, []], 'script by requests' => 
         $n++;
         $client->transaction()->put('a', $n)->put('b', $n)->commit();
         await('the mirror', fn () => $client->get('b') === $n);
-        @fwrite($process->input, "\n"); // the last line is read by nobody
+        @fwrite($process->input, "\n"); // the child exits without reading the last line
     }
     proc_close($process->handle);
 }
@@ -54,7 +54,7 @@ foreach (['cgi' => [true, []], 'script' => [false, []], 'script by requests' => 
 cgi
   first: [1,1]
   later: [1,1]
-  after an own write: [3,3]
+  after its own write: [3,3]
   later: [3,3]
   after refresh(): [5,5]
   latest: [6,6]
@@ -69,16 +69,16 @@ script
   and still pinned: [5,5]
   unpinned: [7,7]
   clients agree: true
-script by requests
+script with consistency=request
   first: [1,1]
   later: [1,1]
-  after an own write: [3,3]
+  after its own write: [3,3]
   later: [3,3]
   after refresh(): [5,5]
   latest: [6,6]
   later: [7,7]
   clients agree: true
-cgi by the newest
+cgi with consistency=latest
   first: [1,1]
   later: [2,2]
   pinned: [3,3]

@@ -1,5 +1,5 @@
 <?php
-// Prints all that Reflection knows of cfgstore's classes and functions, one line each, in order.
+// Prints the Reflection data of cfgstore's classes and functions as sorted lines.
 
 function default_of(ReflectionParameter $parameter): string
 {
@@ -15,7 +15,7 @@ function default_of(ReflectionParameter $parameter): string
 
 function describe_function(ReflectionFunctionAbstract $function): string
 {
-    // PHP 8.1 knows no such attribute.
+    // PHP 8.1 does not have this attribute.
     $hidden = fn ($p) => class_exists('SensitiveParameter') && $p->getAttributes('SensitiveParameter') ? 'hidden ' : '';
     $parameters = array_map(fn ($p) => $hidden($p) . trim("{$p->getType()} " . ($p->isPassedByReference() ? '&' : '') . ($p->isVariadic() ? '...' : '')
         . "\${$p->getName()}") . default_of($p), $function->getParameters());

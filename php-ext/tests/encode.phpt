@@ -1,5 +1,5 @@
 --TEST--
-What can't be stored is refused, and the message names the place
+A value that cannot be encoded is rejected, and the message names the path
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';

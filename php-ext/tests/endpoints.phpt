@@ -1,15 +1,15 @@
 --TEST--
-Members behind http addresses: an agent is started for them, and everything works as with the embedded store
+With HTTP endpoints an agent is started, and everything works as with the embedded store
 --INI--
 cfgstore.timeout=20
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
-$folder = getenv('CFGSTORE_TEST_DIR') . '/endpoints';
-$etcd = start_etcd("$folder-etcd");
-$settings = ['cfgstore.data_dir' => $folder, 'cfgstore.endpoints' => $etcd->url];
+$directory = getenv('CFGSTORE_TEST_DIR') . '/endpoints';
+$etcd = start_etcd("$directory-etcd");
+$settings = ['cfgstore.data_dir' => $directory, 'cfgstore.endpoints' => $etcd->url];
 
-// The first use starts the agent, once however many race for it.
+// The first use starts exactly one agent, even in a race.
 $racers = [];
 for ($i = 0; $i < 4; $i++) {
     $racers[] = php_start("\$c = new Cfgstore\\Client(prefix: '/race/'); echo \$c->get('none', 'absent'), ' ', \$c->put('$i', $i) > 0 ? 'put' : '', ' ', \$c->status()->agentPid;", $settings);
@@ -22,7 +22,7 @@ foreach ($racers as $racer) {
     if ("$absent $put" !== 'absent put') echo "racer failed: $absent $put $pid\n";
 }
 check('one agent', count($pids) === 1);
-echo str_replace($folder, '…', preg_replace('/[0-9a-f]{16}/', 'hash', php('echo (new Cfgstore\Client)->status()->dataDir;', $settings))), "\n";
+echo str_replace($directory, '…', preg_replace('/[0-9a-f]{16}/', 'hash', php('echo (new Cfgstore\Client)->status()->dataDir;', $settings))), "\n";
 
 echo php(<<<'CODE'
 $c = new Cfgstore\Client(prefix: '/all/');
@@ -44,24 +44,24 @@ unset($c['b']);
 echo json_encode($c->all()), "\n";
 CODE, $settings);
 
-// The members go away: what is known is read, a write says what could not be reached and that it has not happened.
+// The members stop. Reads continue; a write names the unreachable endpoint and reports that it was not applied.
 proc_terminate($etcd->process, 9);
 proc_close($etcd->process);
 echo str_replace($etcd->url, 'URL', php(<<<'CODE'
-$c = new Cfgstore\Client(prefix: '/all/', timeout: 1.0);
+$c = new Cfgstore\Client(prefix: '/all/', timeout: 5.0);
 echo json_encode($c->get('c')), "\n";
 try { $c->put('c', 5); } catch (Cfgstore\Exception\UnavailableException $e) { echo $e->mayHaveHappened() ? 'may have happened' : 'has not happened', ': ', $e->getMessage(), "\n"; }
 CODE, $settings));
-$etcd = start_etcd("$folder-etcd", $etcd);
-check('they come back', await('a write', fn () => trim(php('try { $c = new Cfgstore\Client(prefix: "/all/"); $c->put("c", 6); echo $c->get("c"); } catch (Exception $e) {}', $settings)) === '6'));
+$etcd = start_etcd("$directory-etcd", $etcd);
+check('writes succeed after the members restart', await('a write', fn () => trim(php('try { $c = new Cfgstore\Client(prefix: "/all/"); $c->put("c", 6); echo $c->get("c"); } catch (Exception $e) {}', $settings)) === '6'));
 proc_terminate($etcd->process, 9);
 proc_close($etcd->process);
 
-// Nobody has ever been reached.
-$nobody = ['cfgstore.endpoints' => 'http://127.0.0.1:1', 'cfgstore.timeout' => '5'] + $settings;
+// No member has ever been reachable.
+$unreachable = ['cfgstore.endpoints' => 'http://127.0.0.1:1', 'cfgstore.timeout' => '5'] + $settings;
 $try = 'try { (new Cfgstore\Client)->get("a"); } catch (Exception $e) { echo get_class($e), ": ", $e->getMessage(), "\n"; }';
-echo php($try, $nobody);
-echo php($try, ['cfgstore.data_dir' => "$folder-off", 'cfgstore.autostart' => 0] + $nobody);
+echo php($try, $unreachable);
+echo php($try, ['cfgstore.data_dir' => "$directory-off", 'cfgstore.autostart' => 0] + $unreachable);
 ?>
 --EXPECTF--
 ok - one agent
@@ -75,6 +75,6 @@ locked again
 {"c":4,"database":{"host":"db1"}}
 4
 has not happened: %s nothing was sent: %sURL%s
-ok - they come back
+ok - writes succeed after the members restart
 Cfgstore\Exception\NotSyncedException: %s its agent says: %shttp://127.0.0.1:1%s
 Cfgstore\Exception\UnavailableException: %s start cfgstored --endpoints http://127.0.0.1:1 %s

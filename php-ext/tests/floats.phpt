@@ -1,5 +1,5 @@
 --TEST--
-Floats are stored with the shortest digits that are exact, whatever php.ini and the locale say
+Floats are stored in their shortest exact form, regardless of php.ini and the locale
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';

@@ -1,5 +1,5 @@
 --TEST--
-Both sides of a fork go on, before and after first use
+Parent and child both work after a fork, before and after first use
 --EXTENSIONS--
 pcntl
 --FILE--
@@ -36,23 +36,23 @@ check('the parent writes', $client->put('d', 1) > 0 && $client->get('d') === 1);
 $seen = [];
 while (end($seen) !== 'd') { $seen[] = $subscription->next(20.0)?->key; }
 check('its subscription missed nothing', $seen === ['c', 'd']);
-// Of two changes one is left to take, which a child takes too.
+// One of two changes is still pending at the fork. Parent and child must both receive it.
 $client->transaction()->put('e', 1)->put('f', 2)->commit();
 $seen = $subscription->next(20.0)->key;
 $of_child = in_child(fn () => $subscription->next(20.0)->key);
 $readable = [$stream];
 $none = null;
-check('its stream still tells of a change that a child has taken for itself', stream_select($readable, $none, $none, 0) === 1);
-check('which it takes', [$seen, $of_child, $subscription->next(0.0)->key] === ['e', 'f', 'f']);
-check('and its lock is held', $lock->isHeld());
+check('the stream stays readable after a child consumed the pending change', stream_select($readable, $none, $none, 0) === 1);
+check('the parent also receives that change', [$seen, $of_child, $subscription->next(0.0)->key] === ['e', 'f', 'f']);
+check('the parent still holds its lock', $lock->isHeld());
 $lock->release();
-// In the middle of a loop over changes, as a worker that forks for each of them.
+// Fork inside a watch loop, like a worker that forks for each change.
 $watch = $client->watch('jobs/', timeout: 30.0, fromRevision: $client->transaction()->put('jobs/1', 1)->put('jobs/2', 2)->put('jobs/3', 3)->commit());
 $done = [];
 foreach ($watch as $change) {
     $done[] = in_child(function () use ($client, $watch, $change) {
         $client->put("done/$change->key", $change->value);
-        // Its own loop goes on where the parent's is.
+        // The child's loop continues from the parent's position.
         foreach ($watch as $next) { return "$change->key then $next->key"; }
     });
     if ($change->key === 'jobs/2') { $client->put('jobs/4', 4); }
@@ -60,7 +60,7 @@ foreach ($watch as $change) {
 }
 echo implode(', ', $done), "\n";
 foreach ($watch as $change) { echo "and the parent then $change->key\n"; break; }
-check('what they did', array_values($client->all('done/')) === [1, 2, 3]);
+check('the writes of the children are visible', array_values($client->all('done/')) === [1, 2, 3]);
 $children = [];
 for ($i = 0; $i < 8; $i++) {
     if (($children[] = pcntl_fork()) === 0) {
@@ -79,10 +79,10 @@ after first use: [1,2,3], from the child, from the child, TimeoutException: lock
 ok - the parent reads what the child wrote
 ok - the parent writes
 ok - its subscription missed nothing
-ok - its stream still tells of a change that a child has taken for itself
-ok - which it takes
-ok - and its lock is held
+ok - the stream stays readable after a child consumed the pending change
+ok - the parent also receives that change
+ok - the parent still holds its lock
 jobs/1 then jobs/2, jobs/2 then jobs/3, jobs/3 then jobs/4
 and the parent then jobs/4
-ok - what they did
+ok - the writes of the children are visible
 ok - many children

@@ -1,5 +1,5 @@
 <?php
-// What programs do with a value. Whatever it is, the stored value stays as it is. Run in both value modes.
+// No operation on a returned value may change the stored value. Tests include this file in both value modes.
 require __DIR__ . '/setup.inc';
 
 $client = client();
@@ -18,10 +18,10 @@ function untouched(string $what): void
 }
 
 $a = $client->get('document'); $a['name'] = 'other'; $a[] = 1; unset($a['map']); untouched('write to an element');
-$a = $client->get('document'); $a['map']['a']['b']['c'] .= 'er'; $a['list'][] = 4; untouched('write further in');
+$a = $client->get('document'); $a['map']['a']['b']['c'] .= 'er'; $a['list'][] = 4; untouched('write to a nested element');
 $a = $client->get('document'); $r = &$a['map']['a']; $r['b'] = 1; $r2 = &$a['list'][0]; $r2 = 9; untouched('references into it');
 $a = $client->get('document'); foreach ($a as $k => &$v) { $v = $k; } unset($v); untouched('foreach by reference');
-$a = $client->get('document'); foreach ($a['map'] as &$v) { $v = null; } unset($v); untouched('foreach by reference further in');
+$a = $client->get('document'); foreach ($a['map'] as &$v) { $v = null; } unset($v); untouched('foreach by reference over a nested array');
 $a = $client->get('list'); usort($a, fn ($x, $y) => strcmp(json_encode($x), json_encode($y))); shuffle($a); untouched('sort and shuffle');
 $a = $client->get('document'); ksort($a); asort($a['list']); untouched('ksort and asort');
 $a = $client->get('list'); array_push($a, 1); array_pop($a); array_shift($a); array_unshift($a, 2); array_splice($a, 0, 1); untouched('stack functions');
@@ -67,7 +67,7 @@ check('read in a destructor', (function () use ($client) { $GLOBALS['late'] = ne
 register_shutdown_function(function () use ($client) { echo $client->get('word'), " in a shutdown function\n"; });
 ob_start(fn ($text) => $text . "[{$client->get('word')} in an output handler]\n");
 
-// In place: refused, and not quietly.
+// In-place modification must throw.
 echo failure(function () use ($client) { $client['document']['name'] = 'x'; }), "\n";
 echo failure(function () use ($client) { $client['list'][] = 'x'; }), "\n";
 echo failure(function () use ($client) { unset($client['document']['name']); }), "\n";

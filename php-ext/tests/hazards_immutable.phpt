@@ -8,10 +8,10 @@ check('value mode', $client->status()->valueMode === 'immutable');
 ?>
 --EXPECT--
 ok - write to an element
-ok - write further in
+ok - write to a nested element
 ok - references into it
 ok - foreach by reference
-ok - foreach by reference further in
+ok - foreach by reference over a nested array
 ok - sort and shuffle
 ok - ksort and asort
 ok - stack functions

@@ -11,10 +11,10 @@ echo php('require ' . var_export(__DIR__ . '/hazards.inc', true) . '; check("val
 ?>
 --EXPECT--
 ok - write to an element
-ok - write further in
+ok - write to a nested element
 ok - references into it
 ok - foreach by reference
-ok - foreach by reference further in
+ok - foreach by reference over a nested array
 ok - sort and shuffle
 ok - ksort and asort
 ok - stack functions

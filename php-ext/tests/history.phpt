@@ -1,5 +1,5 @@
 --TEST--
-The history of keys: who changed what and why, and keys made again what they were
+History, rollback and retention rules
 --INI--
 cfgstore.client_name=the test
 --FILE--
@@ -7,7 +7,7 @@ cfgstore.client_name=the test
 require __DIR__ . '/setup.inc';
 use Cfgstore\ChangeType;
 $client = client();
-check('of a key that never was', $client->history('a') === []);
+check('a key that never existed has no history', $client->history('a') === []);
 $first = $client->put('a', ['host' => 'db1'], comment: 'begin: Größe 100%');
 $second = $client->put('a', 2, ifRevision: $first);
 $third = $client->transaction()->ifRevision('a', $second)->delete('a')->put('b', 'x')->comment('gone')->commit();
@@ -15,11 +15,11 @@ $third = $client->transaction()->ifRevision('a', $second)->delete('a')->put('b',
 check('the newest first', array_column($history, 'revision') === [$third, $second, $first] && $gone->key === 'a');
 check('kinds', array_column($history, 'type') === [ChangeType::Delete, ChangeType::Put, ChangeType::Put]);
 check('values as get() gives them', array_column($history, 'value') === [null, 2, ['host' => 'db1']]);
-check('and those before', array_column($history, 'previous') === [2, ['host' => 'db1'], null]);
+check('previous values', array_column($history, 'previous') === [2, ['host' => 'db1'], null]);
 check('comments', array_column($history, 'comment') === ['gone', '', 'begin: Größe 100%']);
-check('nobody has authenticated', $gone->author === 'the test' && $gone->client === 'the test' && !$gone->verified);
-check('from this host', $gone->address === 'unix:uid=' . fileowner('/proc/self'));
-check('just now', abs($begun->time - $_SERVER['REQUEST_TIME_FLOAT']) < 600 && $begun->time <= $gone->time);
+check('the author is not authenticated', $gone->author === 'the test' && $gone->client === 'the test' && !$gone->verified);
+check('client address', $gone->address === 'unix:uid=' . fileowner('/proc/self'));
+check('timestamps', abs($begun->time - $_SERVER['REQUEST_TIME_FLOAT']) < 600 && $begun->time <= $gone->time);
 check('a limit', array_column($client->history('a', limit: 1), 'revision') === [$third]);
 check('of a prefix', array_column($client->history('', prefix: true, limit: 4), 'key') === ['b', 'a', 'a', 'a']);
 $client->putBytes('a', "\xff", comment: 'bytes');
@@ -32,20 +32,20 @@ check('bytes', $client->history('a', 1)[0]->value === "\xff" && $client->history
 
 $client->put('c', 1);
 $client->delete('c', comment: 'needless');
-check('a reason for a delete', $client->history('c', 1)[0]->comment === 'needless');
+check('a delete has a comment', $client->history('c', 1)[0]->comment === 'needless');
 $client->delete('c', ifRevision: 0, comment: 'nothing there');
-check('and none where nothing is deleted', count($client->history('c')) === 2);
+check('deleting a missing key records nothing', count($client->history('c')) === 2);
 
 $again = $client->rollback('a', revision: $first, comment: 'back');
-check('a key as it was, at once', $client->get('a') === ['host' => 'db1'] && $client->entry('a')->revision === $again);
-check('with its reason', $client->history('a', limit: 1)[0]->comment === 'back');
+check('a rollback is visible immediately', $client->get('a') === ['host' => 'db1'] && $client->entry('a')->revision === $again);
+check('a rollback has a comment', $client->history('a', limit: 1)[0]->comment === 'back');
 check('nothing to change', $client->rollback('a', revision: $first) >= $again && $client->entry('a')->revision === $again);
-check('to where it was not', $client->rollback('a', revision: $third) > $again && !$client->has('a'));
+check('rollback to a revision without the key', $client->rollback('a', revision: $third) > $again && !$client->has('a'));
 $both = $client->rollback('', revision: $second, prefix: true);
 check('a prefix, as one revision', $client->all() === ['a' => 2] && $client->entry('a')->revision === $both);
 
-// A store of its own, which no other test adds changes to, and that forgets what is not history.
-$folder = getenv('CFGSTORE_TEST_DIR') . '/history';
+// Use a separate store, which no other test writes to, and compact it so that only the history remains.
+$directory = getenv('CFGSTORE_TEST_DIR') . '/history';
 echo php('
     $client = new Cfgstore\Client;
     foreach (range(1, 300) as $i) { $revisions[$i] = $client->put("many", $i); }
@@ -62,18 +62,18 @@ echo php('
         var_dump($e->isRetryable(), $e->mayHaveHappened(), $client["many"]);
     }
     echo $client->rollback("many", revision: $revisions[210]) > $revisions[300] && $client["many"] === 210 ? "ok" : "NOT OK", " - beyond compaction\n";
-', ['cfgstore.data_dir' => $folder]);
+', ['cfgstore.data_dir' => $directory]);
 
 require __DIR__ . '/keyring.inc';
 $sealing = new Cfgstore\Client(prefix: test_prefix(), keyring: write_keyring(getenv('CFGSTORE_TEST_DIR') . '/history.json', ['one' => random_bytes(32)]));
 $sealed = $sealing->put('secret', 'first');
 $sealing->put('secret', 'second');
-check('sealed ones are opened', $sealing->history('secret', 1)[0]->value === 'second' && $sealing->history('secret', 1)[0]->previous === 'first');
-check('but not without a key', array_keys($client->history('secret', 1)[0]->previous) === ['$sealed']);
-check('and rolled back', $sealing->rollback('secret', $sealed) > $sealed && $sealing['secret'] === 'first');
+check('sealed values are opened', $sealing->history('secret', 1)[0]->value === 'second' && $sealing->history('secret', 1)[0]->previous === 'first');
+check('sealed values stay sealed without a keyring', array_keys($client->history('secret', 1)[0]->previous) === ['$sealed']);
+check('sealed values can be rolled back', $sealing->rollback('secret', $sealed) > $sealed && $sealing['secret'] === 'first');
 $other = new Cfgstore\Client(prefix: test_prefix(), keyring: write_keyring(getenv('CFGSTORE_TEST_DIR') . '/other.json', ['two' => random_bytes(32)]));
 [$last] = $other->history('secret', 1);
-check('one of an unknown key says so', $last->error instanceof Cfgstore\Exception\SealedException && $last->previous === null);
+check('a value sealed with an unknown key has an error', $last->error instanceof Cfgstore\Exception\SealedException && $last->previous === null);
 echo failure(fn () => $last->value), "\n";
 
 echo failure(fn () => $client->history('')), "\n";
@@ -99,36 +99,36 @@ $few->setRetention('x', 3, maxAge: 60);
 $few->setRetention('', 2);
 check('rules in order', array_map(fn ($rule) => (array) $rule, $few->retention())
     === [['prefix' => '', 'count' => 2, 'maxAge' => 0], ['prefix' => 'x', 'count' => 3, 'maxAge' => 60]]);
-check('the longer prefix counts', [count($few->history('x')), count($few->history('y'))] === [3, 2]);
+check('the longer prefix applies', [count($few->history('x')), count($few->history('y'))] === [3, 2]);
 $few->removeRetention('x');
-check('then the shorter', [count($few->history('x')), count($few->retention())] === [2, 1]);
+check('the shorter prefix applies after removal', [count($few->history('x')), count($few->retention())] === [2, 1]);
 $few->removeRetention('');
-check('none is left', $few->retention() === []);
+check('no rule is left', $few->retention() === []);
 echo failure(fn () => $few->removeRetention('')), "\n";
 echo failure(fn () => $few->setRetention('x', -1)), "\n";
 echo failure(fn () => $few->setRetention('x', 1, -1)), "\n";
 ?>
 --EXPECTF--
-ok - of a key that never was
+ok - a key that never existed has no history
 ok - the newest first
 ok - kinds
 ok - values as get() gives them
-ok - and those before
+ok - previous values
 ok - comments
-ok - nobody has authenticated
-ok - from this host
-ok - just now
+ok - the author is not authenticated
+ok - client address
+ok - timestamps
 ok - a limit
 ok - of a prefix
 ok - by author
 ok - by time
 ok - bytes
-ok - a reason for a delete
-ok - and none where nothing is deleted
-ok - a key as it was, at once
-ok - with its reason
+ok - a delete has a comment
+ok - deleting a missing key records nothing
+ok - a rollback is visible immediately
+ok - a rollback has a comment
 ok - nothing to change
-ok - to where it was not
+ok - rollback to a revision without the key
 ok - a prefix, as one revision
 HTTP/1.1 200 OK
 ok - the last ones are kept
@@ -137,10 +137,10 @@ bool(false)
 bool(false)
 int(300)
 ok - beyond compaction
-ok - sealed ones are opened
-ok - but not without a key
-ok - and rolled back
-ok - one of an unknown key says so
+ok - sealed values are opened
+ok - sealed values stay sealed without a keyring
+ok - sealed values can be rolled back
+ok - a value sealed with an unknown key has an error
 Error: Typed property Cfgstore\HistoryEntry::$value must not be accessed before initialization
 InvalidArgumentException: the key is empty; name at least one byte
 InvalidArgumentException: limit is -1; expected a number of changes, or 0 for all
@@ -158,9 +158,9 @@ ok - nothing was written
 ok - the longest comment
 ok - no rules at first
 ok - rules in order
-ok - the longer prefix counts
-ok - then the shorter
-ok - none is left
+ok - the longer prefix applies
+ok - the shorter prefix applies after removal
+ok - no rule is left
 KeyNotFoundException: %s
 InvalidArgumentException: count is -1; expected 0 to 4294967295 changes
 InvalidArgumentException: maxAge is -1; expected seconds, or 0 for no bound

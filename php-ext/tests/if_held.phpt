@@ -1,5 +1,5 @@
 --TEST--
-A transaction that only the holder of a lock can commit; a lock whose agent is silent is not held for certain
+ifHeld() commits only for the lock holder; a lock whose agent is silent no longer counts as held
 --INI--
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/if_held
 cfgstore.timeout=20
@@ -11,25 +11,25 @@ $lock = $client->lock('job', ttl: 60.0);
 $revision = $client->transaction()->ifHeld($lock)->put('a', 1)->commit();
 check('held', $client->get('a') === 1 && $client->revision() === $revision);
 echo failure(fn () => $client->transaction()->ifHeld($lock)->ifAbsent('a')->put('a', 2)->commit()), "\n";
-check('it counts as a condition alone', $client->transaction()->ifHeld($lock)->commit() >= $revision);
+check('a transaction with only this condition commits', $client->transaction()->ifHeld($lock)->commit() >= $revision);
 $lock->release();
 echo failure(fn () => $client->transaction()->ifHeld($lock)->put('a', 3)->commit()), "\n";
 $next = $client->lock('job', ttl: 60.0);
 echo failure(fn () => $client->transaction()->ifHeld($lock)->put('a', 3)->commit()), "\n";
-// Another client, another prefix: it is the same lock.
+// The lock also works as a condition for a client with a different prefix.
 (new Cfgstore\Client(prefix: '/other/'))->transaction()->ifHeld($next)->put('b', 1)->commit();
 $transaction = $client->transaction()->ifHeld($next)->put('a', 4);
 $transaction->commit();
 echo failure(fn () => $transaction->ifHeld($next)), "\n";
-check('what was refused is not written', $client->get('a') === 4);
+check('rejected transactions wrote nothing', $client->get('a') === 4);
 
-// The agent hangs: nobody says that the lock is lost, and so nobody knows that it is held.
-$short = $client->lock('short', ttl: 3.0);
+// A hung agent cannot report a lost lock, so the client must assume the loss once the TTL may have expired.
 $long = $client->lock('long', ttl: 600.0);
+$short = $client->lock('short', ttl: 3.0);
 check('both are held', $short->isHeld() && $long->isHeld());
 posix_kill(agent_pid(getenv('CFGSTORE_TEST_DIR') . '/if_held'), SIGSTOP);
-await('the silence to last', fn () => !$short->isHeld());
-check('one of which the agent lives long enough', $long->isHeld());
+await('the short lock to expire', fn () => !$short->isHeld());
+check('the lock with the long TTL is still held', $long->isHeld());
 echo preg_replace('/[0-9.]+ s|token [0-9]+/', 'N', failure(fn () => $short->release())), "\n";
 posix_kill(agent_pid(getenv('CFGSTORE_TEST_DIR') . '/if_held'), SIGCONT);
 await('the agent', fn () => $client->lock('short', ttl: 3.0, wait: 20.0)->isHeld());
@@ -37,11 +37,11 @@ await('the agent', fn () => $client->lock('short', ttl: 3.0, wait: 20.0)->isHeld
 --EXPECTF--
 ok - held
 ConflictException: %s"/if_held/a"%s
-ok - it counts as a condition alone
+ok - a transaction with only this condition commits
 LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop what it protects, and take it again
 LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop what it protects, and take it again
 InvalidArgumentException: the transaction was committed before; begin another
-ok - what was refused is not written
+ok - rejected transactions wrote nothing
 ok - both are held
-ok - one of which the agent lives long enough
+ok - the lock with the long TTL is still held
 LockLostException: the lock with N is no longer held for certain: the agent that keeps it has been silent for N; stop what it protects, and take it again

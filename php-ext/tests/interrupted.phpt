@@ -1,15 +1,15 @@
 --TEST--
-A request that ends in the middle of a loop, a callback or a decode, by exit, exception or fatal error, harms neither itself nor the next
+exit, exceptions and fatal errors inside a loop, callback or decode corrupt neither this request nor the next
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
 $client = client();
 $document = ['list' => range(1, 20), 'map' => ['a' => ['b' => 'deep']], 'text' => 'some longer text'];
 $client->transaction()->put('document', $document)->put('x/1', [1])->put('x/2', [2])->put('x/3', [3])->commit();
-// A key like an integer, so that the engine's decoder has to do it, in the request's memory.
+// Integer-like keys force the use of PHP's decoder, which allocates request memory.
 $client->put('large', array_fill(1, 20_000, 'some longer text'));
-putenv('USE_ZEND_ALLOC=1'); // under valgrind it is off, and with it memory_limit
-// php-cgi -T runs all of them in one process; each case is followed by a request that checks what is read.
+putenv('USE_ZEND_ALLOC=1'); // valgrind runs disable the Zend allocator, which memory_limit needs
+// php-cgi -T runs all cases in one process; each case is followed by a request that checks what is read.
 $code = <<<'PHP'
 $client = new Cfgstore\Client(prefix: '/interrupted/');
 $start = $client->revision() - 1;
@@ -38,10 +38,10 @@ $turn = intdiv((int) @filesize($log), 2);
 $checks = (int) @filesize($log) % 2;
 file_put_contents($log, 'x', FILE_APPEND);
 if ($checks) {
-    $client->put('changed', $turn);     // the values before are outdated for their process
-    $fine = md5(serialize($client->get('document'))) === getenv('DOCUMENT') && $client->get('x/2') === [2] && $client->get('changed') === $turn
+    $client->put('changed', $turn);     // makes this process's cached values outdated
+    $correct = md5(serialize($client->get('document'))) === getenv('DOCUMENT') && $client->get('x/2') === [2] && $client->get('changed') === $turn
         && count($client->get('large')) === 20_000 && !$client->has('z') && count($client->all('x/')) === 3 && $client->lock('l', wait: 20.0)->isHeld();
-    echo $fine ? "" : "AND HARMS THE NEXT REQUEST\n";
+    echo $correct ? "" : "AND HARMS THE NEXT REQUEST\n";
     $client->put('large', array_fill(1, 20_000, "text number $turn"));  // so that the next request has to decode it
     return;
 }
@@ -51,7 +51,7 @@ Late::$all = [$client->get('document'), new Late($client, $client->get('document
 register_shutdown_function(fn () => print($client->get('document')['map']['a']['b'] === 'deep' ? "" : "WRONG AT SHUTDOWN\n"));
 $name = array_keys($cases)[$turn];
 echo "$name: ";
-try { $cases[$name](); echo "came to its end\n"; } catch (DomainException $e) { echo $e->getMessage(), "\n"; }
+try { $cases[$name](); echo "was not interrupted\n"; } catch (DomainException $e) { echo $e->getMessage(), "\n"; }
 PHP;
 putenv('DOCUMENT=' . md5(serialize($document)));
 foreach (['immutable', 'refcounted'] as $mode) {

@@ -31,23 +31,23 @@ foreach ($cases as $i => $bytes) {
 }
 echo count($cases), " cases, $different different\n";
 
-// Documents by chance, half of them with a few bytes lost, put in or changed.
+// Random documents. In half of them a few bytes are deleted, inserted or changed.
 $atoms = ['null', 'true', 'false', '3', '0', '-1', '12', '-0', '-0.0', '1.5', '-2.5e3', '1E-7', '10.25e+2', '12345678901234567', '123456789012345678',
     '9223372036854775807', '9223372036854775808', '""', '"a"', '"eight or more bytes of text"', '"\\n\\"\\\\ \\/\\b\\f\\r\\t end"', "\"gr\u{fc}n\"",
     "\"\u{20ac} and \u{1f600}\"", 'TRUE', '"\\u00fc"', '"\\ud83d\\ude00"', "\"\xed\xa0\x80\"", "\"\xc0\x80\"", "\"\xf4\x90\x80\x80\"", "\"\xe2\x82\"", '"\\"', "\"\x1f\""];
 $keys = ['"a"', '"b"', '"c"', '"key"', '"a key of some length"', '"0"', '"1"', '"-5"', '"007"', '"2fa"', '"-"', '""', "\"gr\u{fc}n\"", '"tab\\t"', '"\\u0000x"'];
 $space = fn () => ['', '', '', ' ', "\n\t", "\r "][mt_rand(0, 5)];
-// Of the atoms and keys only the first, which are the plainest, in a part of the documents.
-$make = function (int $depth, int $of_atoms, int $of_keys) use (&$make, $atoms, $keys, $space): string {
+// Some documents use only the first atoms and keys, which are the simplest.
+$make = function (int $depth, int $max_atom, int $max_key) use (&$make, $atoms, $keys, $space): string {
     $members = [];
     for ($i = mt_rand(0, 12); $i > 0; $i--) {
-        $members[] = $space() . ($depth > 0 && mt_rand(0, 3) === 0 ? $make($depth - 1, $of_atoms, $of_keys) : $atoms[mt_rand(0, $of_atoms)]) . $space();
+        $members[] = $space() . ($depth > 0 && mt_rand(0, 3) === 0 ? $make($depth - 1, $max_atom, $max_key) : $atoms[mt_rand(0, $max_atom)]) . $space();
     }
     if (mt_rand(0, 1)) {
         return '[' . implode(',', $members) . ']';
     }
     foreach ($members as $i => &$member) {
-        $key = $of_keys > 4 ? $keys[mt_rand(0, $of_keys)] : substr($keys[$i % 5], 0, -1) . intdiv($i, 5) . '"';
+        $key = $max_key > 4 ? $keys[mt_rand(0, $max_key)] : substr($keys[$i % 5], 0, -1) . intdiv($i, 5) . '"';
         $member = $space() . $key . $space() . ':' . $member;
     }
     return '{' . implode(',', $members) . '}';
@@ -73,7 +73,7 @@ foreach (array_chunk($documents, 100) as $chunk) {
         $value = $client->get("random/$i");
         $same = serialize($value) === serialize($expected);
         if ($same && is_array($value)) {
-            // What is there can be found, and what is added comes where it would.
+            // Every key can be looked up, and appending behaves as it does on an ordinary array.
             foreach ($expected as $key => $member) { $same = $same && array_key_exists($key, $value) && serialize($value[$key]) === serialize($member); }
             $value[] = $expected[] = 'added'; $value['new'] = $expected['new'] = [1];
             $same = $same && serialize($value) === serialize($expected) && serialize(array_reverse($value)) === serialize(array_reverse($expected));
@@ -81,6 +81,6 @@ foreach (array_chunk($documents, 100) as $chunk) {
         if (!$same) { echo 'DIFFERENT: ', $document, "\n"; $different++; }
     }
 }
-check('documents by chance: ' . ($decoded > count($documents) / 3 && $decoded < count($documents) * 0.9 ? 'some are JSON' : "$decoded are JSON"), $different === 0);
+check('random documents: ' . ($decoded > count($documents) / 3 && $decoded < count($documents) * 0.9 ? 'some are JSON' : "$decoded are JSON"), $different === 0);
 echo failure(fn () => $client->getBytes('absent')), "\n";
 var_dump($client->getBytes('absent', null), $client->getBytes('absent', 'x'));

@@ -1,5 +1,5 @@
 --TEST--
-The same for immutable values
+Immutable values are decoded exactly as json_decode() does, and anything else is a string
 --CGI--
 --FILE--
 <?php
@@ -7,7 +7,7 @@ require __DIR__ . '/json.inc';
 ?>
 --EXPECTF--
 57 cases, 0 different
-ok - documents by chance: some are JSON
+ok - random documents: some are JSON
 KeyNotFoundException: key "absent" does not exist below "/json_immutable/" at revision %d; put it, or give get() a default
 NULL
 string(1) "x"

@@ -1,5 +1,5 @@
 --TEST--
-A key is bytes: UTF-8 or not, with any byte in it, it is another key than every other
+Keys are arbitrary bytes, and different bytes are different keys
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -20,7 +20,7 @@ $seen = [];
 foreach ($watch as $change) { $seen[] = [$change->type->value, $change->key]; if (count($seen) === 2) break; }
 check('watched', $seen === [['put', "\xff"], ['delete', "\xff\xff"]]);
 echo preg_replace('/:.*/s', '', failure(fn () => $client->get("no\xff"))), "\n";
-// What a server or the core says is text, whatever the key.
+// Error messages from the server and the client core are valid UTF-8 for any key.
 foreach (['put' => fn () => $client->put("\xff", 1, ifRevision: 1), 'commit' => fn () => $client->transaction()->ifAbsent("\xff")->put("\xff", 1)->commit(),
         'too long' => fn () => $client->put(str_repeat("\xff", 65_537), 1)] as $name => $call) {
     $message = failure($call);
@@ -30,7 +30,7 @@ $lock = $client->lock("l\xff");
 check('a lock', $lock->isHeld() && str_contains($lock->key, "l\xff"));
 $lock->release();
 $client->delete("caf\xe9");
-check('deleted, and no other', !$client->has("caf\xe9") && $client->has('café'));
+check('only the named key is deleted', !$client->has("caf\xe9") && $client->has('café'));
 ?>
 --EXPECT--
 ok - key 0
@@ -54,4 +54,4 @@ put: ConflictException
 commit: ConflictException
 too long: TooLargeException
 ok - a lock
-ok - deleted, and no other
+ok - only the named key is deleted

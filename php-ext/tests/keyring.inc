@@ -1,7 +1,7 @@
 <?php
 // Keyrings for the tests of sealed values.
 
-/** Writes a keyring file of these keys, by their ids; the last one seals. */
+/** Writes a keyring file. $keys is indexed by key id, and the last key is the primary one. */
 function write_keyring(string $path, array $keys, array $patterns = ['*'], array $more = []): string
 {
     $json = ['primary' => (string) array_key_last($keys), 'keys' => array_map(base64_encode(...), $keys), 'patterns' => $patterns] + $more;
@@ -11,7 +11,7 @@ function write_keyring(string $path, array $keys, array $patterns = ['*'], array
     return $path;
 }
 
-/** A value as docs/sealed-values.md says, made by PHP's own library. */
+/** Seals a value with PHP's sodium extension, following docs/sealed-values.md. */
 function seal_by_hand(string $id, string $secret, string $key, string $plain): string
 {
     $nonce = random_bytes(24);
@@ -20,7 +20,7 @@ function seal_by_hand(string $id, string $secret, string $key, string $plain): s
     return '{"$sealed":"v1.' . "$id.{$encode($nonce)}.{$encode($text)}\"}";
 }
 
-/** Opens one likewise; false if it does not authenticate. */
+/** Opens a sealed value with sodium. Returns false if authentication fails. */
 function open_by_hand(array $keys, string $key, string $sealed): string|false
 {
     [$version, $id, $nonce, $text] = explode('.', json_decode($sealed, true)['$sealed']);

@@ -1,5 +1,5 @@
 --TEST--
-Reads after the extension's own end of the request: session handlers, and preloading before any request
+Reads work after the extension's request shutdown (session handlers) and before any request (preloading)
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -26,7 +26,7 @@ $_SESSION['a'] = 1;
 PHP;
 foreach (['immutable', 'refcounted'] as $mode) {
     @unlink(getenv('CFGSTORE_TEST_DIR') . '/late');
-    // Without -q, for which the session's headers are too late.
+    // Do not pass -q: it marks headers as sent, and the session could not start.
     echo implode(preg_grep('/Warning|Error/', explode("\n", php($code, ['cfgstore.value_mode' => $mode], true, ['-T', '5']))));
     echo "$mode: ", str_replace("\n", ', ', file_get_contents(getenv('CFGSTORE_TEST_DIR') . '/late')), "\n";
 }

@@ -1,5 +1,5 @@
 --TEST--
-What can grow has a limit: absent keys asked for, old values in one long request, prefixes, timeouts
+Memory stays bounded for cached misses, replaced values in a long request, prefixes and timeouts
 --INI--
 cfgstore.value_mode=immutable
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/limits
@@ -8,18 +8,18 @@ cfgstore.data_dir=${CFGSTORE_TEST_DIR}/limits
 require __DIR__ . '/setup.inc';
 $client = client();
 function resident_kib(): int { preg_match('/VmRSS:\s*(\d+)/', file_get_contents('/proc/self/status'), $m); return (int) $m[1]; }
-function grown(callable $body): int { $before = resident_kib(); $body(); gc_collect_cycles(); return getenv('CFGSTORE_VALGRIND') ? 0 : resident_kib() - $before; }
-$few = getenv('CFGSTORE_VALGRIND') ? 20 : 1;
+function growth_kib(callable $body): int { $before = resident_kib(); $body(); gc_collect_cycles(); return getenv('CFGSTORE_VALGRIND') ? 0 : resident_kib() - $before; }
+$divisor = getenv('CFGSTORE_VALGRIND') ? 20 : 1;
 $client->put('a', 1);
-grown(fn () => $client->has('warm'));
-// 200,000 kept misses would be some 25 MiB.
-check('misses', grown(function () use ($client, $few) { for ($i = 0; $i < 200_000 / $few; $i++) { if ($client->has("absent/$i")) echo "what?\n"; } }) < 4096);
-check('prefixes', grown(function () use ($few) { for ($i = 0; $i < 5000 / $few; $i++) { (new Cfgstore\Client(prefix: "/many/$i/"))->has('x'); } }) < 4096);
-check('timeouts', grown(function () use ($few) { for ($i = 1; $i <= 40 / $few; $i++) { (new Cfgstore\Client(prefix: test_prefix(), timeout: 20 + $i))->put('a', $i); } }) < 8192);
-// This "request" never ends, so old immutable values pile up to the limit of 64 MiB; then values are counted ones.
+growth_kib(fn () => $client->has('warm'));
+// 200,000 cached misses would take about 25 MiB.
+check('misses', growth_kib(function () use ($client, $divisor) { for ($i = 0; $i < 200_000 / $divisor; $i++) { if ($client->has("absent/$i")) echo "unexpected key\n"; } }) < 4096);
+check('prefixes', growth_kib(function () use ($divisor) { for ($i = 0; $i < 5000 / $divisor; $i++) { (new Cfgstore\Client(prefix: "/many/$i/"))->has('x'); } }) < 4096);
+check('timeouts', growth_kib(function () use ($divisor) { for ($i = 1; $i <= 40 / $divisor; $i++) { (new Cfgstore\Client(prefix: test_prefix(), timeout: 20 + $i))->put('a', $i); } }) < 8192);
+// This request never ends, so replaced immutable values accumulate up to 64 MiB. Later values are refcounted.
 $held = null;
-$size = grown(function () use ($client, $few, &$held) {
-    for ($i = 0; $i < 150 / $few; $i++) {
+$size = growth_kib(function () use ($client, $divisor, &$held) {
+    for ($i = 0; $i < 150 / $divisor; $i++) {
         $client->put('large', array_fill(0, 32_000, $i)); // 1 MiB as a value
         $value = $client->get('large');
         if ($value[31_999] !== $i) { echo "wrong value $value[31999] at $i\n"; }
@@ -27,11 +27,11 @@ $size = grown(function () use ($client, $few, &$held) {
     }
 });
 check("old values", $size < 90 * 1024);
-check('an early one is still whole', $held === array_fill(0, 32_000, 0) && $client->get('a') >= 1);
+check('an early value is still intact', $held === array_fill(0, 32_000, 0) && $client->get('a') >= 1);
 ?>
 --EXPECT--
 ok - misses
 ok - prefixes
 ok - timeouts
 ok - old values
-ok - an early one is still whole
+ok - an early value is still intact

@@ -1,5 +1,5 @@
 --TEST--
-Locks: one holder, a growing token, freed by whatever ends first
+Locks are exclusive, have increasing tokens, and are released with their object, request or process
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -8,7 +8,7 @@ $lock = $client->lock('job', ttl: 20.0);
 check('held', $lock->isHeld() && $lock->token > 0 && str_contains($lock->key, '/lock/job'));
 echo failure(fn () => $client->lock('job')), "\n";
 echo failure(fn () => $client->lock('job', wait: 0.2)), "\n";
-check('locks are no keys', !$client->has('job') && (new Cfgstore\Client(prefix: ''))->all('/_cfgstore/') === []);
+check('locks are not visible as keys', !$client->has('job') && (new Cfgstore\Client(prefix: ''))->all('/_cfgstore/') === []);
 check('another name, another prefix', $client->lock('other')->isHeld() && (new Cfgstore\Client(prefix: '/lock2/'))->lock('job')->isHeld());
 $lock->release();
 check('released', !$lock->isHeld());
@@ -21,7 +21,7 @@ check('freed with its object', $third->isHeld());
 $first_token = $third->token;
 unset($third);
 
-// Freed at the end of a request, even when something keeps the object alive; and when its process is killed.
+// A lock is released at the end of the request, even if its object is still referenced, and when its process is killed.
 $settings = ['cfgstore.prefix' => test_prefix()];
 echo php('class Kept { static $lock; } Kept::$lock = (new Cfgstore\Client)->lock("job", ttl: 60, wait: 20); register_shutdown_function(fn () => print(Kept::$lock->isHeld() ? "held to the end\n" : "lost\n"));', $settings);
 check('freed with its process', $client->lock('job', ttl: 60.0, wait: 20.0)->isHeld());
@@ -31,7 +31,7 @@ proc_terminate($holder->handle, SIGKILL);
 $lock = $client->lock('job', ttl: 60.0, wait: 20.0);
 check('freed when its process is killed', $lock->token > $first_token);
 
-// A forked child does not hold it, and frees nothing.
+// A forked child does not hold the lock and cannot release it.
 $pid = pcntl_fork();
 if ($pid === 0) {
     $held = $lock->isHeld();
@@ -55,7 +55,7 @@ check('waiting for ever', $client->lock('free', wait: INF)->isHeld());
 ok - held
 TimeoutException: lock "/lock/job" is held by another; did not wait
 TimeoutException: lock "/lock/job" is held by another; waited 0.2 s
-ok - locks are no keys
+ok - locks are not visible as keys
 ok - another name, another prefix
 ok - released
 ok - the token grows

@@ -3,16 +3,16 @@ Values that a change has replaced are freed: memory is flat over many changes, i
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
-// In stores of its own: others copy the mirror while it changes, and this one changes it as fast as it can.
-// Replaced immutable values rest in memory until they are more than 64 MiB: 60 of these lists of 1.2 MiB are more.
+// Use separate stores: this test changes the mirror as fast as it can, which would disturb tests that copy it. Replaced
+// immutable values stay in memory up to 64 MiB; 60 of these 1.2 MiB lists exceed that.
 $times = getenv('CFGSTORE_VALGRIND') ? 10 : 120;
 $code = <<<'PHP'
 $client = new Cfgstore\Client();
 $n = $client->get('document', ['number' => 0])['number'];
 $client->put('document', ['number' => $n + 1, 'list' => array_fill(0, 80_000, $n % 10)]);
-$fine = $client->get('document')['number'] === $n + 1 && cfgstore_get('document')['list'][79_999] === $n % 10;
+$correct = $client->get('document')['number'] === $n + 1 && cfgstore_get('document')['list'][79_999] === $n % 10;
 preg_match('/VmRSS:\s*(\d+)/', file_get_contents('/proc/self/status'), $match);
-file_put_contents(getenv('CFGSTORE_TEST_DIR') . '/memory', ($fine ? 'fine' : 'WRONG') . " $match[1]\n", FILE_APPEND);
+file_put_contents(getenv('CFGSTORE_TEST_DIR') . '/memory', ($correct ? 'fine' : 'WRONG') . " $match[1]\n", FILE_APPEND);
 PHP;
 foreach (['immutable', 'refcounted'] as $mode) {
     @unlink(getenv('CFGSTORE_TEST_DIR') . '/memory');

@@ -4,10 +4,10 @@ memory_limit reached while a value is decoded ends the request, and the next one
 <?php
 require __DIR__ . '/setup.inc';
 $client = client();
-// A key like an integer, so that the engine's decoder has to do it, in the request's memory.
+// Integer-like keys force the use of PHP's decoder, which allocates request memory.
 $client->put('large', array_fill(1, 100_000, 12));
 $client->put('small', [1, 2]);
-putenv('USE_ZEND_ALLOC=1'); // under valgrind it is off, and with it memory_limit
+putenv('USE_ZEND_ALLOC=1'); // valgrind runs disable the Zend allocator, which memory_limit needs
 $code = <<<'PHP'
 $log = getenv('CFGSTORE_TEST_DIR') . '/memory_limit';
 $turn = (int) @filesize($log);

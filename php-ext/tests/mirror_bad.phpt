@@ -1,37 +1,38 @@
 --TEST--
-A mirror that is foreign, truncated, damaged, of another version or not there: a typed error each, and no crash
+A foreign, truncated, corrupt, incompatible or missing mirror causes a typed error and no crash
 --INI--
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/mirror_bad
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
-// In a store of its own: every byte of it is turned round below.
+// Use a separate, small store, because the test flips bytes throughout its mirror.
 $client = client();
 $client->put('a', 'value');
 $good = $client->status()->mirrorDir;
-$folder = getenv('CFGSTORE_TEST_DIR') . '/mirror_bad_copy';
-// One reader for all of it. Other endpoints are another store to the extension, so each read opens the mirror anew.
+$directory = getenv('CFGSTORE_TEST_DIR') . '/mirror_bad_copy';
+// One reader serves all cases. Each read uses a new endpoint, which makes the extension open the mirror again.
 $reader = php_start(<<<'PHP'
 for ($n = 0; fgets(STDIN) !== false; $n++) {
     try { $read = (new Cfgstore\Client(prefix: '/mirror_bad/', endpoints: "unix:///none/$n.sock", timeout: 1.0))->get('a'); }
     catch (Throwable $e) { $read = preg_replace('/.*Exception.(\w+)/', '$1', get_class($e)); }
     echo json_encode($read), "\n";
 }
-PHP, ['cfgstore.mirror_dir' => $folder, 'cfgstore.autostart' => 0]);
+PHP, ['cfgstore.mirror_dir' => $directory, 'cfgstore.autostart' => 0]);
 function read(): mixed { global $reader; fwrite($reader->input, "\n"); return json_decode(fgets($reader->output)); }
-// The publisher goes on meanwhile: take a set of files that belong together. Without the copies of files, which would do instead.
-@mkdir($folder); chmod($folder, 0750);
-$files = await('a copy', function () use ($good, $folder) {
-    array_map('unlink', glob("$folder/*"));
-    foreach (scandir($good) as $name) { if (is_file("$good/$name") && $name !== 'lock' && !str_starts_with($name, 'recent.')) { @copy("$good/$name", "$folder/$name"); @chmod("$folder/$name", 0640); } }
-    return read() === 'value' ? array_map('file_get_contents', array_combine(glob("$folder/*"), glob("$folder/*"))) : null;
+// The publisher is still running, so retry until the copied files are consistent. Skip the `recent.*` copies, which the
+// reader would use instead of the damaged files.
+@mkdir($directory); chmod($directory, 0750);
+$files = await('a copy', function () use ($good, $directory) {
+    array_map('unlink', glob("$directory/*"));
+    foreach (scandir($good) as $name) { if (is_file("$good/$name") && $name !== 'lock' && !str_starts_with($name, 'recent.')) { @copy("$good/$name", "$directory/$name"); @chmod("$directory/$name", 0640); } }
+    return read() === 'value' ? array_map('file_get_contents', array_combine(glob("$directory/*"), glob("$directory/*"))) : null;
 });
 function restore(): void {
-    global $folder, $files;
-    array_map('unlink', glob("$folder/*"));
+    global $directory, $files;
+    array_map('unlink', glob("$directory/*"));
     foreach ($files as $file => $bytes) { file_put_contents($file, $bytes); chmod($file, 0640); }
 }
-function each_file(string $folder, callable $change): void { foreach (glob("$folder/*.snap") as $file) { file_put_contents($file, $change(file_get_contents($file))); } }
+function each_file(string $directory, callable $change): void { foreach (glob("$directory/*.snap") as $file) { file_put_contents($file, $change(file_get_contents($file))); } }
 echo read(), "\n";
 $cases = [
     'foreign control page' => fn ($f) => file_put_contents("$f/control", str_repeat('x', 4096)),
@@ -45,15 +46,15 @@ $cases = [
     'snapshot cut by a byte' => fn ($f) => each_file($f, fn ($b) => substr($b, 0, -1)),
     'a flipped value' => fn ($f) => each_file($f, fn ($b) => str_replace('value', 'Value', $b)),
     'another version' => fn ($f) => each_file($f, function ($b) { $b[8] = chr(ord($b[8]) + 1); return $b; }),
-    'no folder' => function ($f) { array_map('unlink', glob("$f/*")); rmdir($f); },
+    'no directory' => function ($f) { array_map('unlink', glob("$f/*")); rmdir($f); },
 ];
 foreach ($cases as $name => $change) {
     restore();
-    $change($folder);
+    $change($directory);
     echo "$name: ", read(), "\n";
 }
-mkdir($folder, 0750);
-// Every byte that is turned round is an error or changes nothing that is read: never a crash, never another value.
+mkdir($directory, 0750);
+// A flipped byte must cause an error or have no effect. It must never cause a crash or a wrong value.
 $step = getenv('CFGSTORE_VALGRIND') ? 17 : 7;
 restore();
 $code = <<<'PHP'
@@ -70,8 +71,8 @@ foreach (json_decode($_SERVER['argv'][1] ?? getenv('FILES')) as $file) {
 }
 echo $tried > 5 ? 'tried' : $tried, ', ', count($wrong), ' wrong ', implode(' ', $wrong), "\n";
 PHP;
-putenv('FILES=' . json_encode(glob("$folder/*.snap")));
-echo php(str_replace('STEP', (string) $step, $code), ['cfgstore.mirror_dir' => $folder, 'cfgstore.autostart' => 0]);
+putenv('FILES=' . json_encode(glob("$directory/*.snap")));
+echo php(str_replace('STEP', (string) $step, $code), ['cfgstore.mirror_dir' => $directory, 'cfgstore.autostart' => 0]);
 ?>
 --EXPECT--
 value
@@ -86,5 +87,5 @@ truncated snapshot: CorruptException
 snapshot cut by a byte: CorruptException
 a flipped value: CorruptException
 another version: UnsupportedException
-no folder: UnavailableException
+no directory: UnavailableException
 tried, 0 wrong

@@ -1,5 +1,5 @@
 --TEST--
-The mirror's file system is full: reads go on with the last copy and the status says so; when there is room, all recovers by itself
+The mirror's file system is full: reads use the last copy, the status reports the error, and recovery is automatic
 --INI--
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/mirror_full
 cfgstore.mirror_dir=${CFGSTORE_TEST_DIR}/mirror_full_memory/mirror
@@ -18,13 +18,13 @@ $client = client();
 $client->put('a', ['text' => str_repeat('1', 100_000)]);
 $first = fn ($client) => $client->get('a')['text'][0];
 $lock = $client->lock('l', ttl: 4.0);
-check('there is room', $first($client) === '1' && $client->status()->lastError === null);
+check('no error while there is free space', $first($client) === '1' && $client->status()->lastError === null);
 $filler = fopen("$memory/filler", 'w');
 stream_set_write_buffer($filler, 0);
 while (@fwrite($filler, str_repeat('x', 4096)) === 4096);
-$refused = $client->refresh();
+$last_published = $client->refresh();
 $other = ['cfgstore.mirror_dir' => "$memory/mirror"];
-// A write is a write; but who wants to read it here is told why that can't be.
+// The write succeeds, but reading it back on this host throws an error that gives the reason.
 $writer = <<<'PHP'
 $client = new Cfgstore\Client(prefix: '/mirror_full/');
 echo $client->put('a', ['text' => str_repeat('2', 100_000)]) > 0 ? "written\n" : '';
@@ -35,42 +35,42 @@ $read = function () use ($client) {
 $read();
 $read();
 PHP;
-// It does not wait for what its agent says can't be.
+// The client does not wait for the mirror once the agent has reported that it cannot publish.
 echo php($writer, $other + ['cfgstore.timeout' => 600]);
-check('reads go on', $first($client) === '1' && $client->refresh() === $refused && $first($client) === '1');
-check('the status tells why it is old', $client->status()->lastError !== null);
+check('reads continue', $first($client) === '1' && $client->refresh() === $last_published && $first($client) === '1');
+check('the status reports the error', $client->status()->lastError !== null);
 $reader = '$client = new Cfgstore\Client(prefix: "/mirror_full/"); var_dump($client->get("a")["text"][0], $client->status()->lastError);';
 echo php($reader, $other);
-// Nobody is told that the last copy is the newest.
+// The last copy must not be reported as current.
 $refuses = '$c = new Cfgstore\Client; try { $c->get("a", null); } catch (Cfgstore\Exception\UnavailableException) { echo "refused"; }';
 $stale = ['cfgstore.stale_after' => 3, 'cfgstore.on_stale' => 'throw'];
-check('it grows old', await('three seconds', fn () => php($refuses, $other + $stale) === 'refused'));
-// But the agent lives, and keeps what it holds.
-check('the agent lives', $client->status()->agentAlive && $lock->isHeld());
+check('the mirror becomes stale', await('three seconds', fn () => php($refuses, $other + $stale) === 'refused'));
+// The agent is still alive and keeps its locks.
+check('the agent is alive', $client->status()->agentAlive && $lock->isHeld());
 $lock->release();
 echo php($reader, $other + ['cfgstore.autostart' => 0]);
 echo php('try { (new Cfgstore\Client)->get("a"); } catch (Cfgstore\Exception\UnavailableException $e) { echo "refused\n"; }',
     $other + ['cfgstore.stale_after' => 1, 'cfgstore.on_stale' => 'throw']);
 ftruncate($filler, 0);
-check('there is room again, and no trouble', await('its end', fn () => $client->status()->lastError === null));
+check('the error clears when space is freed', await('the error to clear', fn () => $client->status()->lastError === null));
 check('the new value is there', await('the new value', fn () => $first($client) === '2'));
 echo php($reader, $other);
 ?>
 --EXPECT--
-ok - there is room
+ok - no error while there is free space
 written
 the write is committed at revision N, but this host's mirror is still at revision N after N s: read again later, or look at the agent's log; its agent says: the mirror could not be published, and readers keep the last copy; it is tried again, and the agent's log says why
 reads 1
-ok - reads go on
-ok - the status tells why it is old
+ok - reads continue
+ok - the status reports the error
 string(1) "1"
 string(114) "the mirror could not be published, and readers keep the last copy; it is tried again, and the agent's log says why"
-ok - it grows old
-ok - the agent lives
+ok - the mirror becomes stale
+ok - the agent is alive
 string(1) "1"
 string(114) "the mirror could not be published, and readers keep the last copy; it is tried again, and the agent's log says why"
 refused
-ok - there is room again, and no trouble
+ok - the error clears when space is freed
 ok - the new value is there
 string(1) "2"
 NULL

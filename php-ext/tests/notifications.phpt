@@ -1,11 +1,11 @@
 --TEST--
-Notifications: rules set, listed and removed, what they tell, and what could not be delivered
+Notifications: managing rules, payloads and dead letters
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
 use Cfgstore\ChangeType;
 
-/** Takes one request after another in another process, and prints the body of each. */
+/** Starts an HTTP server in another process, which prints the body of each request. */
 function receiver(string $address): object
 {
     $receiver = php_start('
@@ -25,13 +25,13 @@ function receiver(string $address): object
     return $receiver;
 }
 
-$folder = getenv('CFGSTORE_TEST_DIR') . '/notifications';
-$store = proc_open([getenv('CFGSTORED'), '--data-dir', $folder, '--notify-give-up-after', '0'], [1 => ['file', '/dev/null', 'w'], ['redirect', 1]], $pipes);
+$directory = getenv('CFGSTORE_TEST_DIR') . '/notifications';
+$store = proc_open([getenv('CFGSTORED'), '--data-dir', $directory, '--notify-give-up-after', '0'], [1 => ['file', '/dev/null', 'w'], ['redirect', 1]], $pipes);
 register_shutdown_function(fn () => proc_terminate($store, 9));
-await('the store', fn () => file_exists("$folder/cfgstore.sock"));
-$endpoint = "unix://$folder/cfgstore.sock";
+await('the store', fn () => file_exists("$directory/cfgstore.sock"));
+$endpoint = "unix://$directory/cfgstore.sock";
 $client = new Cfgstore\Client(prefix: '/n/', endpoints: $endpoint);
-check('there is none', $client->notifications() === [] && $client->deadLetters() === []);
+check('no rules at first', $client->notifications() === [] && $client->deadLetters() === []);
 
 $receiver = receiver('127.0.0.1:0');
 $url = "http://$receiver->address/";
@@ -40,12 +40,12 @@ $mail = ['server' => 'smtps://mail.example.com', 'from' => 'a@example.com', 'to'
 $client->setNotification('mail', ['email' => $mail], 'other/');
 (new Cfgstore\Client(prefix: '', endpoints: $endpoint))->setNotification('chat', ['slack' => ['url' => 'env:CFGSTORE_SECRET_CHAT']], kinds: [ChangeType::Delete, ChangeType::Put]);
 [$chat, $mails, $site] = $client->notifications();
-check('by name', [$chat->name, $mails->name, $site->name] === ['chat', 'mail', 'site']);
+check('sorted by name', [$chat->name, $mails->name, $site->name] === ['chat', 'mail', 'site']);
 check('targets', $chat->target === ['slack' => ['url' => 'env:CFGSTORE_SECRET_CHAT', 'channel' => '']] && $mails->target === ['email' => $mail]);
-check('no query of a URL', $site->target === ['webhook' => ['url' => "$url?…", 'secret' => '']]);
-check('prefixes are whole', [$chat->prefix, $mails->prefix, $site->prefix] === ['', '/n/other/', '/n/app/']);
+check('the query string is hidden', $site->target === ['webhook' => ['url' => "$url?…", 'secret' => '']]);
+check('prefixes include the client prefix', [$chat->prefix, $mails->prefix, $site->prefix] === ['', '/n/other/', '/n/app/']);
 check('kinds', [$chat->kinds, $mails->kinds, $site->kinds] === [[ChangeType::Put, ChangeType::Delete], [], [ChangeType::Put]]);
-check('the rest', $site->values && !$mails->values && $site->deadLetters === 0 && $site->lastError === null);
+check('other properties', $site->values && !$mails->values && $site->deadLetters === 0 && $site->lastError === null);
 
 // Only the webhook can be reached.
 $client->removeNotification('chat');
@@ -56,24 +56,24 @@ $client->delete('app/a');
 $revision = $client->put('app/a', 'y', comment: 'why');
 $first = json_decode(fgets($receiver->output), true);
 $second = json_decode(fgets($receiver->output), true);
-check('told of puts below the prefix', $first['changes'][0]['key'] === '/n/app/a' && $first['changes'][0]['value'] === 'x');
+check('puts below the prefix are delivered', $first['changes'][0]['key'] === '/n/app/a' && $first['changes'][0]['value'] === 'x');
 check('in order', $second['revision'] === $revision && $second['comment'] === 'why');
 await('the progress', fn () => $client->notifications()[0]->doneThroughRevision >= $revision);
 proc_terminate($receiver->handle);
 proc_close($receiver->handle);
 
-// Nobody listens there any more, and this store gives up at once.
+// The receiver has stopped, and this store abandons a delivery after the first failure.
 [$lost, $also] = [$client->put('app/b', 1), $client->put('app/c', 1)];
 await('two dead letters', fn () => count($client->deadLetters('site')) === 2);
 [$letter, $next] = $client->deadLetters();
 check('a dead letter', $letter->name === 'site' && $letter->fromRevision === $lost && $letter->toRevision === $lost);
-check('says why and when', str_contains($letter->reason, '127.0.0.1') && !str_contains($letter->reason, 'hunter2') && abs($letter->time - time()) < 600);
+check('reason and time', str_contains($letter->reason, '127.0.0.1') && !str_contains($letter->reason, 'hunter2') && abs($letter->time - time()) < 600);
 check('counted', $client->notifications()[0]->deadLetters === 2 && $next->id !== $letter->id && $next->fromRevision === $also);
-check('none is delivered', $client->retryDeadLetters('site') === 0 && count($client->deadLetters()) === 2);
+check('a retry without a receiver delivers nothing', $client->retryDeadLetters('site') === 0 && count($client->deadLetters()) === 2);
 $receiver = receiver($receiver->address);
-check('one is', $client->retryDeadLetters('site', [$next->id]) === 1 && json_decode(fgets($receiver->output), true)['revision'] === $also);
-check('and no more there', array_column($client->deadLetters('site'), 'id') === [$letter->id]);
-check('the other is forgotten', $client->retryDeadLetters('site', forget: true) === 0 && $client->deadLetters() === []);
+check('a retry delivers the selected dead letter', $client->retryDeadLetters('site', [$next->id]) === 1 && json_decode(fgets($receiver->output), true)['revision'] === $also);
+check('the delivered dead letter is removed', array_column($client->deadLetters('site'), 'id') === [$letter->id]);
+check('the other dead letter is discarded', $client->retryDeadLetters('site', forget: true) === 0 && $client->deadLetters() === []);
 proc_terminate($receiver->handle);
 
 $client->setNotification('site', ['webhook' => ['url' => $url, 'secret' => 'file:hook']]);
@@ -106,22 +106,22 @@ echo failure(fn () => $client->retryDeadLetters('site', [-1])), "\n";
 check('nothing was set', $client->notifications() === []);
 ?>
 --EXPECTF--
-ok - there is none
-ok - by name
+ok - no rules at first
+ok - sorted by name
 ok - targets
-ok - no query of a URL
-ok - prefixes are whole
+ok - the query string is hidden
+ok - prefixes include the client prefix
 ok - kinds
-ok - the rest
-ok - told of puts below the prefix
+ok - other properties
+ok - puts below the prefix are delivered
 ok - in order
 ok - a dead letter
-ok - says why and when
+ok - reason and time
 ok - counted
-ok - none is delivered
-ok - one is
-ok - and no more there
-ok - the other is forgotten
+ok - a retry without a receiver delivers nothing
+ok - a retry delivers the selected dead letter
+ok - the delivered dead letter is removed
+ok - the other dead letter is discarded
 ok - replaced
 ok - removed
 InvalidArgumentException: the target of the notification: give one of webhook, slack and email

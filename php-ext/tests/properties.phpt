@@ -1,5 +1,5 @@
 --TEST--
-What a program does to the properties of an object does not reach the extension
+Tampering with an object's properties does not affect the extension's state
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -29,11 +29,11 @@ $properties = new ArrayObject($change);
 try { $properties['revision'] = 'none'; } catch (Error) {}
 check('a change with another revision', $watch->key() === $first);
 $watch->next();
-check('the watch goes on', $watch->key() > $first && $watch->current()->value === 2);
+check('the watch continues', $watch->key() > $first && $watch->current()->value === 2);
 ?>
 --EXPECTF--
 ok - a lock
 LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop what it protects, and take it again
 ok - a change by reference
 ok - a change with another revision
-ok - the watch goes on
+ok - the watch continues

@@ -1,12 +1,12 @@
 --TEST--
-Code of the program that runs inside a call: destructors, conversions and serializers that use the same client
+Destructors, conversions and serializers can use a client while a call of that client is running
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
 $client = client();
 $other = new Cfgstore\Client(prefix: test_prefix());
 
-/** Leaves the collector's buffer full but for some entries, so that it runs when the next arrays are let go of. */
+/** Fills the garbage collector's root buffer except for $left entries, so releasing a few arrays triggers it. */
 function fill_roots(int $left): void
 {
     global $kept;
@@ -18,7 +18,7 @@ function fill_roots(int $left): void
     }
 }
 
-/** Garbage that only the collector finds, whose destructor calls. */
+/** A reference cycle whose destructor runs a callback. */
 class Garbage
 {
     public $self;
@@ -34,15 +34,15 @@ class Garbage
     }
 }
 
-/** Runs the first so that the collector runs the second in its midst, wherever that lets go of an array. */
-function collected_during(Closure $prepare, Closure $call, Closure $by): void
+/** Runs $call repeatedly, so that the collector runs $destructor at each point where $call releases an array. */
+function collected_during(Closure $prepare, Closure $call, Closure $destructor): void
 {
     for ($left = 0; $left < 10; $left++) {
         $prepare();
         gc_collect_cycles();
-        // So many that the collector does not raise its threshold.
+        // Create enough garbage that the collector does not raise its threshold.
         $garbage = array_map(fn () => new Garbage(fn () => null), range(1, 150));
-        $garbage[] = new Garbage($by);
+        $garbage[] = new Garbage($destructor);
         unset($garbage);
         fill_roots($left);
         $call();
@@ -59,48 +59,48 @@ $put_all = function (Cfgstore\Client $client, int $n) use ($document) {
     $transaction->commit();
 };
 $held = $new = null;
-$fine = true;
+$correct = true;
 $prepare = function () use ($client, $other, $put_all, &$held, &$new) {
     $held = $new = null;
     $put_all($client, 1);
     $held = $client->all();
     $put_all($other, 2);
 };
-collected_during($prepare, function () use ($client, $document, &$held, &$fine) {
+collected_during($prepare, function () use ($client, $document, &$held, &$correct) {
     $new = $client->get('k0');
-    $fine = $fine && $new === $document(2) && $held['k0'] === $document(1) && $client->get('k0') === $document(2);
+    $correct = $correct && $new === $document(2) && $held['k0'] === $document(1) && $client->get('k0') === $document(2);
 }, fn () => $client->get('k0'));
-check('get', $fine);
-collected_during($prepare, function () use ($client, $document, &$held, &$fine) {
+check('get', $correct);
+collected_during($prepare, function () use ($client, $document, &$held, &$correct) {
     $new = $client->all();
-    $fine = $fine && in_array(array_unique(array_column($new, 'n')), [[2], [3]], true) && count($new) === 40
+    $correct = $correct && in_array(array_unique(array_column($new, 'n')), [[2], [3]], true) && count($new) === 40
         && array_unique(array_column($held, 'n')) === [1] && $held['k39'] === $document(1);
 }, function () use ($client, $put_all) {
     $put_all($client, 3);
     $client->all();
 });
-check('all', $fine);
+check('all', $correct);
 
-// The collector, while the scope that is read has no client.
+// The collector runs during a read from a scope that no client references.
 collected_during(function () use ($document, &$held) {
     $held = null;
     ini_set('cfgstore.prefix', test_prefix());
     (new Cfgstore\Client())->put('k', $document(1));
     $held = cfgstore_get('k');
     (new Cfgstore\Client())->put('k', $document(2));
-}, function () use ($document, &$held, &$fine) {
+}, function () use ($document, &$held, &$correct) {
     $new = cfgstore_get('k', null);
-    $fine = $fine && in_array($new, [$document(2), null], true) && $held === $document(1);
+    $correct = $correct && in_array($new, [$document(2), null], true) && $held === $document(1);
 }, function () {
     ini_set('cfgstore.prefix', '/elsewhere/');
     for ($i = 0; $i < 200; $i++) {
         new Cfgstore\Client(prefix: "/y$i/");
     }
 });
-check('cfgstore_get', $fine);
+check('cfgstore_get', $correct);
 ini_restore('cfgstore.prefix');
 
-// A watch that moves on while it lets go of its change.
+// A destructor advances a watch while the watch releases its current change.
 $from = $client->put('w0', [0]);
 foreach (range(1, 9) as $i) {
     $client->put("w$i", [$i]);
@@ -112,15 +112,15 @@ collected_during(function () use ($client, $from, &$watch, &$held) {
     $watch->rewind();
     $watch->next();
     $held = $watch->current();
-}, function () use (&$watch, &$held, &$fine) {
+}, function () use (&$watch, &$held, &$correct) {
     $watch->next();
-    $fine = $fine && $held->key === 'w1' && $held->value === [1] && in_array($watch->current()->key, ['w2', 'w3'], true);
+    $correct = $correct && $held->key === 'w1' && $held->value === [1] && in_array($watch->current()->key, ['w2', 'w3'], true);
 }, function () use (&$watch) {
     $watch->next();
 });
-check('a watch', $fine);
+check('a watch', $correct);
 
-// The engine converts the right side when it has read the left one.
+// The engine converts the right operand after it has read the left one.
 class Text
 {
     public function __construct(private Closure $call)
@@ -139,7 +139,7 @@ $client['text'] .= new Text(function () use ($client) {
     $client['text'] = [1, 2];
     $client->get('text');
 });
-check('what is replaced during .=', $client['text'] === "$text!");
+check('a value replaced during .=', $client['text'] === "$text!");
 $client['text'] = $text;
 $client['text'] .= new Text(function () use ($client) {
     unset($client['text']);
@@ -147,11 +147,11 @@ $client['text'] .= new Text(function () use ($client) {
         $client->get("absent/$i", null);
     }
 });
-check('what is swept during .=', $client['text'] === "$text!");
+check('a value evicted during .=', $client['text'] === "$text!");
 $read = $client['text'];
 check('offsetGet', $client->offsetGet('text') === $read && $client['text'][0] === 's' && ($client['none'] ?? 5) === 5);
 
-// A client that becomes another while it is asked.
+// The client's constructor runs again during a call.
 class Rebuilds implements JsonSerializable
 {
     public function __construct(private Cfgstore\Client $client)
@@ -178,7 +178,7 @@ foreach ([fn ($c) => $c->checkValue('k', new Rebuilds($c)), fn ($c) => $c->check
     check('rebuilt', (new Cfgstore\Client(prefix: '/other/'))->get('n') === $i);
 }
 
-// What is thrown when the value is encoded already.
+// An exception is thrown after the value has been encoded.
 class Throws
 {
     public function __destruct()
@@ -201,7 +201,7 @@ echo failure(fn () => $client->put('refused', new Returns('Throws'))), "\n";
 echo failure(fn () => $client->transaction()->put('refused', new Returns('Throws'))->commit()), "\n";
 check('nothing is written', !$client->has('refused'));
 
-check('no two are equal', $client != $other && !in_array($other, [$client], false) && $watch != $client->watch('w', timeout: 0.0)
+check('distinct objects are not equal', $client != $other && !in_array($other, [$client], false) && $watch != $client->watch('w', timeout: 0.0)
     && $client == $client && $client->transaction() != $client->transaction());
 
 class Exits
@@ -219,8 +219,8 @@ ok - get
 ok - all
 ok - cfgstore_get
 ok - a watch
-ok - what is replaced during .=
-ok - what is swept during .=
+ok - a value replaced during .=
+ok - a value evicted during .=
 ok - offsetGet
 ok - rebuilt
 ok - rebuilt
@@ -228,5 +228,5 @@ ok - rebuilt
 Exception: no!
 Exception: no!
 ok - nothing is written
-ok - no two are equal
+ok - distinct objects are not equal
 exit in a destructor

@@ -1,13 +1,13 @@
 --TEST--
-A long-running script whose store is replaced by a new one reads the new one, and at once what it wrote to it
+A long-running script switches to a store that replaces the old one, and immediately reads its own writes there
 --INI--
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/replaced
 cfgstore.timeout=20
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
-$folder = getenv('CFGSTORE_TEST_DIR') . '/replaced';
-// Revisions of this store are higher than any of the one that comes after it.
+$directory = getenv('CFGSTORE_TEST_DIR') . '/replaced';
+// Give the old store higher revisions than its replacement will reach.
 $old = new Cfgstore\Client(prefix: test_prefix(), timeout: 19.0); // each timeout has a connection of its own
 for ($n = 1; $n <= 20; $n++) { $old->put('n', $n); }
 $revision = $old->revision();
@@ -30,11 +30,11 @@ if (!file_exists("$step-read")) {
 PHP, [], true, ['-q', '-T', '2']);
 await('the first request', fn () => file_exists("$step-read"));
 
-// As a server that hangs, whose folder somebody moves away. It still has its mirror, and the script reads that.
-$pid = agent_pid($folder);
+// Simulate a hung server whose data directory is moved away. Its mirror still exists, and the script still reads it.
+$pid = agent_pid($directory);
 posix_kill($pid, SIGSTOP);
 register_shutdown_function(fn () => posix_kill($pid, SIGKILL));
-rename($folder, "$folder-old");
+rename($directory, "$directory-old");
 echo php('(new Cfgstore\Client(prefix: "/replaced/"))->put("other", "of the new store");');
 $client = new Cfgstore\Client(prefix: test_prefix());
 $written = $client->put('n', 'of the new store');
@@ -42,10 +42,10 @@ check('watches what it wrote to the new store', $client->subscribe(fromRevision:
 file_put_contents("$step-new", $written);
 rename("$step-new", "$step-written");
 stream_get_contents($requests->output);
-echo 'the next request watches what is ', file_get_contents("$step-seen"), "\n";
+echo 'the next request receives the value ', file_get_contents("$step-seen"), "\n";
 check('reads what it wrote to the new store', $client->get('n') === 'of the new store');
-check('reads what another wrote to it', $client->get('other') === 'of the new store');
-check('its revisions are lower', $client->revision() < $revision);
+check('reads what another process wrote to it', $client->get('other') === 'of the new store');
+check('the new store has lower revisions', $client->revision() < $revision);
 echo preg_replace('/:.*/', '', failure(fn () => $watch->next(60.0))), " ends the watch of the old one\n";
 echo preg_replace('/:.*/', '', failure(fn () => $client->subscribe(fromRevision: $revision + 1)->next(60.0))), " ends a watch from a revision of the old one\n";
 $watch = $client->subscribe();
@@ -55,10 +55,10 @@ check('the new one is watched', $watch->next(60.0)->value === 'again');
 --EXPECT--
 ok - reads what it wrote
 ok - watches what it wrote to the new store
-the next request watches what is of the new store
+the next request receives the value of the new store
 ok - reads what it wrote to the new store
-ok - reads what another wrote to it
-ok - its revisions are lower
+ok - reads what another process wrote to it
+ok - the new store has lower revisions
 CompactedException ends the watch of the old one
 CompactedException ends a watch from a revision of the old one
 ok - the new one is watched

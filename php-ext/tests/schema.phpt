@@ -1,5 +1,5 @@
 --TEST--
-A value that violates its schema is refused, and says where
+A value that violates its schema is rejected, and the error names the path
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -7,22 +7,22 @@ $client = client();
 $client->put('db/old', ['host' => 'db1']);
 $schema = ['type' => 'object', 'required' => ['password'], 'properties' => ['port' => ['type' => 'integer']]];
 echo failure(fn () => $client->bindSchema('db/*', $schema)), "\n";
-check('what is in the way', $client->checkSchema('db/*', $schema) === [['key' => '/schema/db/old', 'path' => '/password', 'message' => 'is required']]);
+check('checkSchema() lists existing violations', $client->checkSchema('db/*', $schema) === [['key' => '/schema/db/old', 'path' => '/password', 'message' => 'is required']]);
 $client->delete('db/old');
-check('nothing is', $client->checkSchema('db/*', $schema) === [] && $client->schemas() === []);
+check('checkSchema() passes and binds nothing', $client->checkSchema('db/*', $schema) === [] && $client->schemas() === []);
 $client->bindSchema('db/*', $schema);
 [$bound] = $client->schemas();
-check('it is listed', [$bound->pattern, $bound->schema, $bound->sealed] === ['db/*', $schema, false]);
+check('the schema is listed', [$bound->pattern, $bound->schema, $bound->sealed] === ['db/*', $schema, false]);
 check('below its prefix', array_column($client->withPrefix('db/')->schemas(), 'pattern') === ['*'] && $client->withPrefix('x/')->schemas() === []);
-check('a value can be asked about', $client->checkValue('db/main', ['port' => 'SECRET']) === [
+check('checkValue() lists violations', $client->checkValue('db/main', ['port' => 'SECRET']) === [
     ['key' => '/schema/db/main', 'path' => '/password', 'message' => 'is required'],
     ['key' => '/schema/db/main', 'path' => '/port', 'message' => 'must be an integer, but is a string']]);
-check('also a good one', $client->checkValue('db/main', ['password' => 'x']) === [] && $client->checkValue('free', 1) === []);
+check('checkValue() accepts valid values', $client->checkValue('db/main', ['password' => 'x']) === [] && $client->checkValue('free', 1) === []);
 try {
     $client->put('db/main', ['port' => 'SECRET']);
 } catch (Cfgstore\Exception\SchemaException $e) {
     echo json_encode($e->violations(), JSON_UNESCAPED_SLASHES), "\n";
-    check('it is certain, not retryable and quotes nothing', !$e->isRetryable() && !$e->mayHaveHappened()
+    check('the failure is definite, not retryable and quotes no value', !$e->isRetryable() && !$e->mayHaveHappened()
         && !str_contains($e->getMessage(), 'SECRET'));
 }
 echo failure(fn () => $client->transaction()->put('free', 1)->put('db/main', [])->commit()), "\n";
@@ -44,19 +44,19 @@ $client->bindSealed('secret/*');
 check('only sealed values are allowed', [$bound->pattern, $bound->schema, $bound->sealed] === ['secret/*', null, true]);
 echo failure(fn () => $client->put('secret/a', 1)), "\n";
 $client->unbindSchema('secret/*');
-check('everything again', $client->put('secret/a', 1) > 0 && $client->schemas() === []);
+check('any value is allowed after unbinding', $client->put('secret/a', 1) > 0 && $client->schemas() === []);
 check('a new exception has no violations', (new Cfgstore\Exception\SchemaException)->violations() === []);
 ?>
 --EXPECTF--
 SchemaException: bind schema of "/schema/db/*" failed at %s: cfgstore: /schema/db/old: /password is required (schema of /schema/db/*); nothing was written: correct the value, or change the schema first
-ok - what is in the way
-ok - nothing is
-ok - it is listed
+ok - checkSchema() lists existing violations
+ok - checkSchema() passes and binds nothing
+ok - the schema is listed
 ok - below its prefix
-ok - a value can be asked about
-ok - also a good one
+ok - checkValue() lists violations
+ok - checkValue() accepts valid values
 [{"key":"/schema/db/main","path":"/password","message":"is required"},{"key":"/schema/db/main","path":"/port","message":"must be an integer, but is a string"}]
-ok - it is certain, not retryable and quotes nothing
+ok - the failure is definite, not retryable and quotes no value
 SchemaException: transaction failed at %s: cfgstore: /schema/db/main: the value must be an object, but is an array (schema of /schema/db/*); nothing was written: correct the value, or change the schema first
 ok - nothing was written
 InvalidArgumentException: %sat "/type": this must be "null", "boolean",%s
@@ -68,5 +68,5 @@ KeyNotFoundException: %sthere is no schema%s
 SchemaException: bind schema of "/schema/secret/*" failed at %s: cfgstore: /schema/secret/a:%ssealed%s
 ok - only sealed values are allowed
 SchemaException: put of "/schema/secret/a" failed at %s: cfgstore: /schema/secret/a:%ssealed%s
-ok - everything again
+ok - any value is allowed after unbinding
 ok - a new exception has no violations

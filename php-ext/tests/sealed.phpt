@@ -1,14 +1,14 @@
 --TEST--
-Sealed values: stored sealed, read plain, each failure at its own key
+Sealed values are stored encrypted and read as plaintext, and an error affects only its own key
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
 require __DIR__ . '/keyring.inc';
 $prefix = test_prefix();
 $keys = ['one' => random_bytes(32)];
-$place = write_keyring(getenv('CFGSTORE_TEST_DIR') . '/sealed.json', $keys, ["{$prefix}secret/*"]);
+$keyring_path = write_keyring(getenv('CFGSTORE_TEST_DIR') . '/sealed.json', $keys, ["{$prefix}secret/*"]);
 $raw = client();
-$cfg = new Cfgstore\Client(prefix: $prefix, keyring: $place);
+$cfg = new Cfgstore\Client(prefix: $prefix, keyring: $keyring_path);
 $value = ['host' => 'db1', 'password' => 'correct horse', 'ports' => [1, 2.5, null, true], 'ä' => "\u{1F511}\0"];
 
 $cfg->put('secret/a', $value);
@@ -24,12 +24,12 @@ check('others see an envelope', array_keys($raw->get('secret/a')) === ['$sealed'
     && !str_contains($raw->getBytes('secret/a'), 'horse'));
 check('no keyring at all', array_keys((new Cfgstore\Client(prefix: $prefix, keyring: ''))->get('secret/b')) === ['$sealed']);
 
-// By PHP's own library, from the words of docs/sealed-values.md.
+// Interoperability with an independent implementation of docs/sealed-values.md.
 check('sealed here, opened elsewhere', json_decode(open_by_hand($keys, "{$prefix}secret/a", $raw->getBytes('secret/a')), true) === $value);
 $raw->putBytes('secret/e', seal_by_hand('one', $keys['one'], "{$prefix}secret/e", '{"n":1}'));
 check('sealed elsewhere, opened here', $cfg->get('secret/e') === ['n' => 1]);
 
-// Each failure is its key's alone.
+// An error affects only its own key.
 $raw->putBytes('secret/moved', $raw->getBytes('secret/a'));
 $raw->putBytes('secret/cut', substr($raw->getBytes('secret/a'), 0, -9));
 $raw->putBytes('secret/altered', strtr($raw->getBytes('secret/b'), ['v1.one.' => 'v1.one.A']));
@@ -44,11 +44,11 @@ foreach (['has' => fn () => $cfg->has('secret/cut'), '[]' => fn () => $cfg['secr
         'getBytes' => fn () => $cfg->getBytes('secret/cut'), 'default' => fn () => $cfg->get('secret/cut', 'x'), 'all' => fn () => $cfg->all('secret/')] as $how => $call) {
     check("$how throws", str_starts_with(failure($call), 'SealedException: '));
 }
-check('the others are there', $cfg->get('secret/a') === $value && $cfg->get('theme') === 'dark' && $cfg->all('secret/b') === ['secret/b' => 'batch']);
+check('other keys stay readable', $cfg->get('secret/a') === $value && $cfg->get('theme') === 'dark' && $cfg->all('secret/b') === ['secret/b' => 'batch']);
 try { $cfg->get('secret/cut'); } catch (Cfgstore\Exception\SealedException $e) { check('not retryable', !$e->isRetryable() && !$e->mayHaveHappened()); }
-check('put anew', $cfg->put('secret/cut', 7) > 0 && $cfg->get('secret/cut') === 7);
+check('a damaged value can be overwritten', $cfg->put('secret/cut', 7) > 0 && $cfg->get('secret/cut') === 7);
 check('a value that is sealed already', $cfg->putBytes('secret/b', $raw->getBytes('secret/b')) > 0 && $cfg->get('secret/b') === 'batch');
-check('but of another key', str_starts_with(failure(fn () => $cfg->putBytes('secret/x', $raw->getBytes('secret/b'))), 'SealedException') && !$raw->has('secret/x'));
+check('a value sealed for another key is rejected', str_starts_with(failure(fn () => $cfg->putBytes('secret/x', $raw->getBytes('secret/b'))), 'SealedException') && !$raw->has('secret/x'));
 ?>
 --EXPECTF--
 ok - read back
@@ -73,8 +73,8 @@ ok - entry throws
 ok - getBytes throws
 ok - default throws
 ok - all throws
-ok - the others are there
+ok - other keys stay readable
 ok - not retryable
-ok - put anew
+ok - a damaged value can be overwritten
 ok - a value that is sealed already
-ok - but of another key
+ok - a value sealed for another key is rejected

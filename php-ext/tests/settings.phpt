@@ -1,5 +1,5 @@
 --TEST--
-Settings: a bad one is refused with the reason, an unknown one is named
+An invalid setting is rejected with the reason, and an unknown setting causes a warning
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -15,7 +15,7 @@ ini_set('cfgstore.prefix', '/settings/');
 client()->put('a', 1);
 check('a prefix set at run time', cfgstore_get('a') === 1 && (new Cfgstore\Client)->get('a') === 1);
 ini_set('cfgstore.prefix', '/nothing/');
-check('and another', cfgstore_get('a', 'none') === 'none');
+check('the prefix can change again', cfgstore_get('a', 'none') === 'none');
 ini_restore('cfgstore.prefix');
 foreach (['ftp://x', 'http://', 'unix://relative', 'https://a', 'http://a:b', ['http://a', 7]] as $endpoints) {
     echo failure(fn () => new Cfgstore\Client(endpoints: $endpoints)), "\n";
@@ -66,7 +66,7 @@ bool(false)
 bool(false)
 bool(false)
 ok - a prefix set at run time
-ok - and another
+ok - the prefix can change again
 InvalidArgumentException: %s
 InvalidArgumentException: %s
 InvalidArgumentException: %s

@@ -1,9 +1,9 @@
 <?php
-// What the tests share. Each test works below a prefix of its own in one store; those that harm a store have their own.
+// Shared test helpers. Tests use one store, each under its own prefix. Tests that disrupt a store start their own.
 
 error_reporting(E_ALL);
 
-/** A client with an empty prefix of this test's own. */
+/** Returns a client for this test's prefix, after deleting all keys under it. */
 function client(): Cfgstore\Client
 {
     $client = new Cfgstore\Client(prefix: test_prefix());
@@ -18,10 +18,10 @@ function test_prefix(): string
     return '/' . basename($_SERVER['SCRIPT_FILENAME'] ?? __FILE__, '.php') . '/';
 }
 
-/** A command that runs PHP with this extension and these settings. */
+/** Returns the command that runs PHP with the extension and the given settings. */
 function php_command(string $file, array $settings = [], bool $cgi = false, array $options = []): array
 {
-    // The code that pcre generates looks to valgrind like reads of uninitialised memory.
+    // valgrind reports reads of uninitialised memory in PCRE's JIT code.
     $settings += ['pcre.jit' => 0, 'extension' => getenv('CFGSTORE_SO'), 'cfgstore.cfgstored' => getenv('CFGSTORED'), 'cfgstore.timeout' => '20',
         'cfgstore.data_dir' => ini_get('cfgstore.data_dir')];
     $command = [getenv($cgi ? 'TEST_PHP_CGI_EXECUTABLE' : 'TEST_PHP_EXECUTABLE'), '-n', ...$options];
@@ -34,7 +34,7 @@ function php_command(string $file, array $settings = [], bool $cgi = false, arra
     return [...$command, $file];
 }
 
-/** Runs code in another PHP and returns what it prints, errors included. */
+/** Runs code in another PHP process and returns what it prints, errors included. */
 function php(string $code, array $settings = [], bool $cgi = false, array $options = []): string
 {
     $process = php_start($code, $settings, $cgi, $options);
@@ -43,7 +43,7 @@ function php(string $code, array $settings = [], bool $cgi = false, array $optio
     return $output;
 }
 
-/** Starts code in another PHP: ->output is its stdout and stderr, ->input its stdin. */
+/** Starts code in another PHP process: ->output is its stdout and stderr, ->input its stdin. */
 function php_start(string $code, array $settings = [], bool $cgi = false, array $options = []): object
 {
     $file = tempnam(getenv('CFGSTORE_TEST_DIR'), 'code');
@@ -57,26 +57,29 @@ function php_start(string $code, array $settings = [], bool $cgi = false, array 
     return (object) ['handle' => $handle, 'input' => $pipes[0], 'output' => $pipes[1]];
 }
 
-/** Waits, bounded, until something is true. */
+/** Polls until the condition returns a truthy value, and returns it. Throws on timeout. */
 function await(string $what, callable $condition, float $seconds = 60.0)
 {
     $end = microtime(true) + $seconds;
     while (!($result = $condition())) {
         if (microtime(true) > $end) {
-            throw new Exception("waited in vain for $what");
+            throw new Exception("timed out waiting for $what");
         }
         usleep(5000);
     }
     return $result;
 }
 
-/** Seconds of a clock. The runner runs a test again, unasked, that reads one or sleeps by itself. */
+/**
+ * Returns monotonic seconds. Defined here because PHP's runner retries failed tests whose own file reads a clock or
+ * sleeps.
+ */
 function now(): float
 {
     return hrtime(true) / 1e9;
 }
 
-/** What a call throws, as "Class: message". */
+/** Returns the exception that a call throws, as "Class: message". */
 function failure(callable $call): string
 {
     try {
@@ -91,14 +94,14 @@ function check(string $what, bool $holds): void
     echo $holds ? 'ok' : 'NOT OK', " - $what\n";
 }
 
-/** Debian's etcd on free ports, in a folder: ->url is where it serves, ->process what to end. */
-function start_etcd(string $folder, ?object $again = null): object
+/** Starts etcd on free ports, or on those of $previous. ->url is its client URL and ->process its handle. */
+function start_etcd(string $directory, ?object $previous = null): object
 {
-    [$client, $peer] = $again->urls ?? array_map(function () {
+    [$client, $peer] = $previous->urls ?? array_map(function () {
         $socket = stream_socket_server('tcp://127.0.0.1:0');
         return 'http://' . stream_socket_get_name($socket, false);
     }, [1, 2]);
-    $command = ['etcd', '--name', 'm', '--log-level', 'error', '--data-dir', $folder, '--listen-client-urls', $client, '--advertise-client-urls', $client,
+    $command = ['etcd', '--name', 'm', '--log-level', 'error', '--data-dir', $directory, '--listen-client-urls', $client, '--advertise-client-urls', $client,
         '--listen-peer-urls', $peer, '--initial-advertise-peer-urls', $peer, '--initial-cluster', "m=$peer"];
     $null = ['file', '/dev/null', 'w'];
     $process = proc_open($command, [['file', '/dev/null', 'r'], $null, $null], $pipes);
@@ -108,7 +111,7 @@ function start_etcd(string $folder, ?object $again = null): object
     return (object) ['url' => $client, 'urls' => [$client, $peer], 'process' => $process];
 }
 
-/** The process that serves a data folder. */
+/** Returns the id of the process that serves a data directory. */
 function agent_pid(string $data_dir): int
 {
     return (int) preg_replace('/\D/', '', (string) @file_get_contents("$data_dir/lock"));

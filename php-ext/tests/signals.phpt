@@ -7,7 +7,7 @@ cfgstore.data_dir=${CFGSTORE_TEST_DIR}/signals
 require __DIR__ . '/setup.inc';
 $client = client();
 
-/** Another PHP that waits in a call, and then for its input to end. */
+/** Starts a PHP process that blocks in the given call, and afterwards waits for its input to close. */
 function waiting(string $call, array $settings = []): object
 {
     $process = php_start('pcntl_async_signals(true);
@@ -33,7 +33,7 @@ posix_kill($process->pid, SIGTERM);
 echo fgets($process->output);
 $lock->release();
 $lock = $client->lock('job', ttl: 600.0, wait: 60.0);
-check('who has given up does not get the lock', $lock->isHeld());
+check('a canceled waiter does not get the lock', $lock->isHeld());
 fclose($process->input);
 proc_close($process->handle);
 
@@ -44,7 +44,8 @@ foreach ([SIGUSR2, SIGHUP] as $signal) {
     proc_close($process->handle);
 }
 
-// The handler sends the next signal while the call goes on, so that one is pending when the lock is taken and the mirror is looked at.
+// The handler keeps sending the signal during the call, so one is pending when the client has acquired the lock and
+// checks the mirror.
 $lock = $client->lock('first', ttl: 600.0);
 $process = waiting('pcntl_signal(SIGUSR1, function () use ($client) {
         $client->status();
@@ -59,17 +60,18 @@ echo $line;
 fclose($process->input);
 proc_close($process->handle);
 
-// A store that starts slowly, as this one waits to be told: the handler's write does not wait for the one that it interrupts.
-mkdir($folder = getenv('CFGSTORE_TEST_DIR') . '/signals-slow', 0755);
-file_put_contents("$folder/slow", '#!/bin/sh
+// This store starts only when the file `go` exists. The handler's write must not wait for the write that it
+// interrupted.
+mkdir($directory = getenv('CFGSTORE_TEST_DIR') . '/signals-slow', 0755);
+file_put_contents("$directory/slow", '#!/bin/sh
     touch "$2/started"; until [ -e "$2/go" ]; do sleep 0.02; done; exec ' . getenv('CFGSTORED') . ' "$@"');
-chmod("$folder/slow", 0755);
+chmod("$directory/slow", 0755);
 $process = waiting('pcntl_signal(SIGUSR1, function () use ($client) { echo "handling\n"; $client->put("by", "handler"); echo "handled\n"; });
-    $client->put("x", 1)', ['cfgstore.data_dir' => $folder, 'cfgstore.cfgstored' => "$folder/slow"]);
-await('the start', fn () => file_exists("$folder/started"));
+    $client->put("x", 1)', ['cfgstore.data_dir' => $directory, 'cfgstore.cfgstored' => "$directory/slow"]);
+await('the start', fn () => file_exists("$directory/started"));
 posix_kill($process->pid, SIGUSR1);
 echo fgets($process->output);
-touch("$folder/go");
+touch("$directory/go");
 echo fgets($process->output), fgets($process->output);
 fclose($process->input);
 proc_close($process->handle);
@@ -88,14 +90,14 @@ foreach (['put("x", 1)', 'transaction()->put("x", 1)->commit()', 'history("x")']
 }
 posix_kill($agent, SIGCONT);
 // A first read asks the agent for the mirror.
-mkdir($folder = getenv('CFGSTORE_TEST_DIR') . '/signals-silent', 0755);
-$silent = stream_socket_server("unix://$folder/cfgstore.sock");
-$end(waiting('$client->get("x")', ['cfgstore.data_dir' => $folder, 'cfgstore.timeout' => '600']));
+mkdir($directory = getenv('CFGSTORE_TEST_DIR') . '/signals-silent', 0755);
+$silent = stream_socket_server("unix://$directory/cfgstore.sock");
+$end(waiting('$client->get("x")', ['cfgstore.data_dir' => $directory, 'cfgstore.timeout' => '600']));
 ?>
 --EXPECT--
 handled, handler
 ended by an exception
-ok - who has given up does not get the lock
+ok - a canceled waiter does not get the lock
 ended by exit()
 Fatal error: Allowed memory size
 handling

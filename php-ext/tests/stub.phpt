@@ -1,5 +1,5 @@
 --TEST--
-The stub says what Reflection says of the extension, and nothing else
+The stub matches the extension's Reflection data exactly
 --FILE--
 <?php
 $describe = var_export(__DIR__ . '/describe.inc', true);
@@ -10,7 +10,8 @@ $of_extension = $run('-d extension=' . escapeshellarg(getenv('CFGSTORE_SO')) . '
 // Reflection gives null for a default it can't evaluate; the stub's UNKNOWN has to be a constant to be loaded at all.
 foreach (array_diff($of_stub, $of_extension) as $line) { echo "only in the stub: $line\n"; }
 foreach (array_diff($of_extension, $of_stub) as $line) { echo "only in the extension: $line\n"; }
-// What is not compared above: there is none of it, or it is in the table of the README, which names each setting and its default.
+// The extension must define no other classes, functions or constants, and its settings and their defaults must match
+// the table in the README.
 $extension = new ReflectionExtension('cfgstore');
 $elsewhere = fn (array $names) => preg_grep('/^cfgstore(\\\\|_)/i', $names, PREG_GREP_INVERT);
 echo json_encode([$elsewhere($extension->getClassNames()), $elsewhere(array_keys($extension->getFunctions())), $extension->getConstants()]), "\n";

@@ -1,5 +1,5 @@
 --TEST--
-subscribe() is a stream that is readable while there are changes to take
+The stream of a subscription is readable while changes are pending
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -11,14 +11,14 @@ function readable($stream, float $seconds): bool {
 $subscription = $client->subscribe('app/');
 $stream = $subscription->stream();
 check('a stream', is_resource($stream) && get_resource_type($stream) === 'stream' && stream_get_meta_data($stream)['stream_type'] === 'cfgstore');
-check('not blocking is all it knows', stream_set_blocking($stream, false) && fread($stream, 10) === '' && !feof($stream));
+check('the stream is non-blocking and carries no data', stream_set_blocking($stream, false) && fread($stream, 10) === '' && !feof($stream));
 await('the watch to begin', function () use ($subscription, $stream) { return $subscription->next(0.01) === null && !readable($stream, 0.05); });
 check('nothing yet', $subscription->next() === null && $subscription->next(0.01) === null);
 $revision = $client->transaction()->put('app/a', 1)->put('app/b', 2)->put('app/c', 3)->commit();
 $client->put('other', 1);
 $taken = [];
 while (count($taken) < 3) {
-    // One at a time, as an event loop does: it must become readable again for the rest.
+    // Take one change at a time, like an event loop. The stream must become readable again for the rest.
     check('readable', readable($stream, 20));
     if ($change = $subscription->next()) {
         $taken[] = "$change->key=$change->value";
@@ -43,7 +43,7 @@ echo failure(fn () => $client->subscribe(fromRevision: -5)), "\n";
 ?>
 --EXPECTF--
 ok - a stream
-ok - not blocking is all it knows
+ok - the stream is non-blocking and carries no data
 ok - nothing yet
 ok - readable
 %A

@@ -18,10 +18,10 @@ echo failure(fn () => $transaction->put('d', 2)), "\n";
 echo failure(fn () => $client->transaction()->put('', 1)), "\n";
 echo failure(fn () => $client->transaction()->ifRevision('a', 0)), "\n";
 echo failure(fn () => $client->transaction()->put('e', 1)->put('e', 2)->commit()), "\n";
-check('an empty one', $client->transaction()->commit() >= $next);
+check('an empty transaction', $client->transaction()->commit() >= $next);
 $kept = (new Cfgstore\Client(prefix: test_prefix()))->transaction();
 gc_collect_cycles();
-check('it keeps its client', $kept->put('kept', 1)->commit() > $next && $client->get('kept') === 1);
+check('a transaction keeps its client alive', $kept->put('kept', 1)->commit() > $next && $client->get('kept') === 1);
 ?>
 --EXPECTF--
 ok - both at one revision
@@ -34,5 +34,5 @@ InvalidArgumentException: the transaction was committed before; begin another
 InvalidArgumentException: the key is empty; name at least one byte
 InvalidArgumentException: revision 0 is no revision of a key; they begin at 1 (ifAbsent() asks for none)
 InvalidArgumentException: %s
-ok - an empty one
-ok - it keeps its client
+ok - an empty transaction
+ok - a transaction keeps its client alive

@@ -1,5 +1,5 @@
 --TEST--
-Typed reads give a value of the type or an exception, which never shows the value
+Typed reads return the requested type or throw an exception that does not show the value
 --FILE--
 <?php
 declare(strict_types=1);
@@ -12,7 +12,7 @@ foreach ($values as $key => $value) {
 $methods = ['int' => 'getInt', 'float' => 'getFloat', 'bool' => 'getBool', 'string' => 'getString', 'array' => 'getArray'];
 foreach ($methods as $type => $method) {
     foreach ($values as $key => $value) {
-        // Each twice: the first read loads the value, the second finds it.
+        // Read twice: the first read decodes the value, and the second uses the cache.
         foreach ([1, 2] as $read) {
             $got = failure(fn () => $client->$method($key));
         }
@@ -31,7 +31,7 @@ foreach ($defaults as $method => $default) {
     check("no default of $method where there is a value", $client->$method(strtolower(substr($method, 3)), $default) !== $default);
     echo failure(fn () => $client->$method('absent')), "\n";
 }
-check('an int is a default of a float', $client->getFloat('absent', 7) === 7.0);
+check('getFloat accepts an int default', $client->getFloat('absent', 7) === 7.0);
 echo failure(fn () => $client->getInt('null', 1)), "\n";
 echo failure(fn () => $client->getInt('absent', 'x')), "\n";
 echo failure(fn () => $client->getString('absent', null)), "\n";
@@ -39,7 +39,7 @@ echo failure(fn () => $client->getInt('')), "\n";
 echo failure(fn () => $client->getInt()), "\n";
 echo failure(fn () => $client->getInt([])), "\n";
 $client->putBytes('bytes', 'not JSON');
-check('what is not JSON is a string', $client->getString('bytes') === 'not JSON');
+check('bytes that are not JSON are a string', $client->getString('bytes') === 'not JSON');
 $client->put('document', ['port' => 'secret', 'hosts' => [['name' => 'db1']]]);
 check('at a path', $client->getString('document.hosts.0.name') === 'db1' && $client->getArray('document.hosts.0') === ['name' => 'db1']);
 echo failure(fn () => $client->getInt('document.port')), "\n";
@@ -49,11 +49,11 @@ echo failure(fn () => (new Cfgstore\Client(prefix: ''))->getInt(test_prefix() . 
 try { $client->getInt('string'); } catch (Cfgstore\Exception\ExceptionInterface $e) { var_dump($e->isRetryable(), $e->mayHaveHappened()); }
 
 $below = $client->withPrefix('app/');
-check('a client below another', $below->put('a', 1) > 0 && $client->get('app/a') === 1 && $below->getInt('a') === 1 && !$below->has('int')
+check('withPrefix()', $below->put('a', 1) > 0 && $client->get('app/a') === 1 && $below->getInt('a') === 1 && !$below->has('int')
     && $below->withPrefix('')->get('a') === 1);
 echo failure(fn () => $below->get('b')), "\n";
 unset($client);
-check('it outlives the other', $below->getInt('a') === 1);
+check('the derived client outlives its parent', $below->getInt('a') === 1);
 ?>
 --EXPECTF--
 ok - getInt of int
@@ -101,14 +101,14 @@ KeyNotFoundException: key "absent" does not exist below "/typed/" at revision %d
 ok - the default of getArray
 ok - no default of getArray where there is a value
 KeyNotFoundException: key "absent" does not exist below "/typed/" at revision %d; put it, or give get() a default
-ok - an int is a default of a float
+ok - getFloat accepts an int default
 TypeException: key "null" below "/typed/" holds null, not an int; put the other type there, or read it with get()
 TypeError: Cfgstore\Client::getInt(): Argument #2 ($default) must be of type int, string given
 TypeError: Cfgstore\Client::getString(): Argument #2 ($default) must be of type string, null given
 InvalidArgumentException: the key is empty; name at least one byte
 ArgumentCountError: Cfgstore\Client::getInt() expects at least 1 argument, 0 given
 TypeError: Cfgstore\Client::getInt(): Argument #1 ($key) must be of type string, array given
-ok - what is not JSON is a string
+ok - bytes that are not JSON are a string
 ok - at a path
 TypeException: key "document" below "/typed/" holds a string at "port", not an int; put the other type there, or read it with get()
 TypeException: key "document" below "/typed/" holds an array at "hosts.0", not a string; put the other type there, or read it with get()
@@ -116,6 +116,6 @@ KeyNotFoundException: key "document.hosts.1" does not exist below "/typed/" at r
 TypeException: key "/typed/string" holds a string, not an int; put the other type there, or read it with get()
 bool(false)
 bool(false)
-ok - a client below another
+ok - withPrefix()
 KeyNotFoundException: key "b" does not exist below "/typed/app/" at revision %d; put it, or give get() a default
-ok - it outlives the other
+ok - the derived client outlives its parent

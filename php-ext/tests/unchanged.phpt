@@ -3,8 +3,8 @@ After a change, only the document that changed is decoded again
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
-putenv('USE_ZEND_ALLOC=1'); // under valgrind it is off, and with it what memory is used
-// In stores of their own: a large store makes it slow for others to copy a mirror that changes.
+putenv('USE_ZEND_ALLOC=1'); // valgrind runs disable the Zend allocator, which memory_get_usage() needs
+// Use separate stores, because large values would slow down tests that copy the mirror.
 $code = <<<'PHP'
 $client = new Cfgstore\Client();
 $text = str_repeat('a long text. ', 8_000);
@@ -19,7 +19,7 @@ $read = function (int ...$numbers) use ($client): int {
     }
     return memory_get_peak_usage() - $before;
 };
-// To decode a document with a key like an integer takes a copy of the bytes in the request's memory.
+// Decoding a document with an integer-like key copies its bytes into request memory, which makes decoding measurable.
 echo json_encode($read(...range(0, 19)) > strlen($text)), ' ';
 $client->put('document/7', ['1' => $text, 'n' => 'changed']);
 $client->revision();

@@ -22,13 +22,13 @@ function show(iterable $changes, int $most = PHP_INT_MAX): void {
 }
 $watch = $client->watch(fromRevision: $start + 1);
 show($watch, 2);
-check('it goes on from its position', $watch->position() === $start + 4);
+check('the position follows the last change', $watch->position() === $start + 4);
 show($watch, 3);
-check('a second loop went on', $watch->position() === $start + 6);
+check('a second loop continues from there', $watch->position() === $start + 6);
 show($client->watch('b', timeout: 20.0, fromRevision: $start + 1), 1);
-check('a value is of its type', (function () use ($client, $start) { foreach ($client->watch(fromRevision: $start + 1) as $c) { return $c->type === Cfgstore\ChangeType::Put && $c->value === ['n' => 1]; } })());
+check('values are decoded', (function () use ($client, $start) { foreach ($client->watch(fromRevision: $start + 1) as $c) { return $c->type === Cfgstore\ChangeType::Put && $c->value === ['n' => 1]; } })());
 
-// Without fromRevision it goes on after the last read: what comes between is not lost.
+// Without fromRevision the watch starts after the last read, so a change in between is not lost.
 $client->refresh();
 $client->pin();
 $other->put('/watch/between', 1);
@@ -36,7 +36,7 @@ $client->unpin();
 foreach ($client->watch('between', timeout: 20.0) as $change) { echo "{$change->key} is not lost\n"; break; }
 $begin = now();
 foreach ($client->watch('never', timeout: 0.25) as $change) { echo "unexpected\n"; }
-check('it ends in time', now() - $begin >= 0.25);
+check('the loop does not end before its timeout', now() - $begin >= 0.25);
 foreach ($client->watch('never', timeout: 0.0) as $change) { echo "unexpected\n"; }
 
 $watch = $client->watch('never');
@@ -54,15 +54,15 @@ foreach ($client->watch(fromRevision: $start + 1) as $change) { echo "exit in th
 --EXPECT--
 1 put a {"n":1} was null
 3 put a 2 was {"n":1}
-ok - it goes on from its position
+ok - the position follows the last change
 4 put b "x" was null
 4 put c null was null
 5 delete a null was 2
-ok - a second loop went on
+ok - a second loop continues from there
 4 put b "x" was null
-ok - a value is of its type
+ok - values are decoded
 between is not lost
-ok - it ends in time
+ok - the loop does not end before its timeout
 bool(false)
 NULL
 NULL

@@ -7,7 +7,7 @@ client()->put('x', 1);
 $code = <<<'PHP'
 pcntl_async_signals(true);
 pcntl_signal(SIGUSR1, function () { echo "handled\n"; });
-pcntl_signal(SIGTERM, function () { throw new Exception('told to end'); });
+pcntl_signal(SIGTERM, function () { throw new Exception('interrupted'); });
 $client = new Cfgstore\Client(prefix: '/watch_signal/');
 $changes = $client->watch('none/');
 echo "ready\n";
@@ -16,7 +16,7 @@ try {
 } catch (Exception $e) {
     echo $e->getMessage(), "\n";
 }
-try { $client->subscribe('none/')->next(0.05); echo "and goes on\n"; } catch (Exception $e) { echo "unexpected\n"; }
+try { $client->subscribe('none/')->next(0.05); echo "the client still works\n"; } catch (Exception $e) { echo "unexpected\n"; }
 PHP;
 $process = php_start($code);
 echo fgets($process->output);
@@ -24,26 +24,31 @@ $pid = proc_get_status($process->handle)['pid'];
 await('it to wait', fn () => str_contains(file_get_contents("/proc/$pid/stat"), ') S '));
 posix_kill($pid, SIGUSR1);
 echo fgets($process->output);
-$sent = now();
 posix_kill($pid, SIGTERM);
+// Count only the time that the child sleeps after the signal, which does not grow on a busy machine.
+$seconds_asleep = 0.0;
+do {
+    $seconds_asleep += str_contains(file_get_contents("/proc/$pid/stat"), ') S ') ? 0.01 : 0.0;
+    [$readable, $none] = [[$process->output], null];
+} while ($seconds_asleep < 5 && stream_select($readable, $none, $none, 0, 10_000) === 0);
 echo fgets($process->output), fgets($process->output);
-check('promptly', getenv('CFGSTORE_VALGRIND') || now() - $sent < 5);
+check('the signal wakes the watch', $seconds_asleep < 5);
 echo 'status ', proc_close($process->handle), "\n";
-// A worker that says nothing about signals ends by one, as any program does.
+// Without a handler, the signal terminates the process as usual.
 $process = php_start('$changes = (new Cfgstore\Client(prefix: "/watch_signal/"))->watch("none/"); echo "ready\n"; foreach ($changes as $change) {}');
 echo fgets($process->output);
 $pid = proc_get_status($process->handle)['pid'];
 await('it to wait', fn () => str_contains(file_get_contents("/proc/$pid/stat"), ') S '));
 posix_kill($pid, SIGTERM);
-await('its end', function () use ($process, &$ended) { $ended = proc_get_status($process->handle); return !$ended['running']; });
+await('the process to exit', function () use ($process, &$ended) { $ended = proc_get_status($process->handle); return !$ended['running']; });
 check('ended by SIGTERM', $ended['signaled'] && $ended['termsig'] === SIGTERM);
 ?>
 --EXPECT--
 ready
 handled
-told to end
-and goes on
-ok - promptly
+interrupted
+the client still works
+ok - the signal wakes the watch
 status 0
 ready
 ok - ended by SIGTERM

@@ -1,5 +1,5 @@
 --TEST--
-A script that is told of a change reads it, or what came after it, never what was before
+After a script receives a change, its reads see that change or a later one
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
@@ -24,7 +24,7 @@ foreach ($client->watch('other') as $change) {
 check('watch()', $stale === 0);
 proc_close($writer->handle);
 
-// One that is pinned stays, whatever it is told of.
+// Receiving a change does not move a pinned revision.
 $pinned = $client->pin();
 $value = $client->get('counter');
 php("(new Cfgstore\\Client(prefix: '/watch_then_read/'))->put('counter', 'new');");

@@ -34,7 +34,7 @@ echo failure(fn () => $client->put('big', str_repeat('x', 2 << 20))), "\n";
 try {
     $client->put('a', 1, ifRevision: 1);
 } catch (Cfgstore\Exception\ConflictException $e) {
-    check('a conflict is certain and not retryable', !$e->isRetryable() && !$e->mayHaveHappened());
+    check('a conflict is definite and not retryable', !$e->isRetryable() && !$e->mayHaveHappened());
 }
 ?>
 --EXPECTF--
@@ -56,4 +56,4 @@ InvalidArgumentException: the key is empty; name at least one byte
 InvalidArgumentException: the key is empty; name at least one byte
 TooLargeException: the key with its prefix is 65544 bytes; the limit is 65536
 TooLargeException: %s
-ok - a conflict is certain and not retryable
+ok - a conflict is definite and not retryable
