@@ -132,7 +132,7 @@ ok - rollback to a revision without the key
 ok - a prefix, as one revision
 HTTP/1.1 200 OK
 ok - the last ones are kept
-rollback of "many" failed at unix://%s: cfgstore: what was there at revision %d is no longer kept; the history is whole from revision %d on; that history is gone: read the current state and go on from there
+rollback of "many" failed at unix://%s: cfgstore: the state at revision %d is no longer kept; the history is complete from revision %d on; that history is gone: read the current state and go on from there
 bool(false)
 bool(false)
 int(300)

@@ -111,7 +111,7 @@ pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since revision ";
 
 /// How a member begins to say that its history does not go back to the revision that the caller named.
-const NOT_KEPT: &str = "cfgstore: what was there at revision ";
+const NOT_KEPT: &str = "cfgstore: the state at revision ";
 
 /// How members begin to say that others were faster, each time they tried: certainly nothing was done.
 const OVERTAKEN: [&str; 3] = [
@@ -295,7 +295,7 @@ mod tests {
         assert_eq!(
             of(
                 Code::OutOfRange,
-                "cfgstore: what was there at revision 3 is no longer kept; the history is whole from revision 7 on"
+                "cfgstore: the state at revision 3 is no longer kept; the history is complete from revision 7 on"
             ),
             (ErrorKind::Compacted, Refused)
         );

@@ -1,7 +1,7 @@
-//! Milliseconds for one command that changes very many keys: `cargo bench -p cfgstore-store --bench bulk`.
+//! Measures single commands that change many keys: `cargo bench -p cfgstore-store --bench bulk`.
 //!
-//! Everything else waits while a member applies such a command. The state before it stays published, as it does in a server, so
-//! that the cost of copying what readers still share is in the figures.
+//! All other writes wait while a member applies such a command. The previous state stays alive, as in a
+//! server, so the results include the cost of copying nodes that readers share.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -19,13 +19,13 @@ fn apply(store: &mut Store, command: &Command) {
         .expect("a valid command");
 }
 
-/// As if many clients wrote at once: neighbours in the order of keys lie far from each other in memory.
+/// Shuffles the batches to imitate concurrent clients: adjacent keys end up far apart in memory.
 fn scattered(mut firsts: Vec<usize>) -> Vec<usize> {
     firsts.sort_by_key(|first| first.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     firsts
 }
 
-/// As many keys without a lease as with one.
+/// Returns a store with `KEYS` leased keys and `KEYS` ordinary keys.
 fn loaded() -> Store {
     let mut store = Store::new();
     let lease = LeaseGrant {
@@ -85,7 +85,7 @@ fn main() {
     });
     let restored = measure("rollback of 300,000 keys", &deleted, &rollback);
     let revoke = Command::LeaseRevoke(LeaseRevoke { id: LEASE });
-    let revoked = measure("end of a lease with 300,000 keys", &restored, &revoke);
+    let revoked = measure("revocation of a lease with 300,000 keys", &restored, &revoke);
     let compact = Command::Compact(Compact {
         revision: revoked.state().revision(),
     });

@@ -1,7 +1,7 @@
 //! Nanoseconds per operation on a store of 100,000 keys: `cargo bench -p cfgstore-store`.
 //!
-//! A state is taken and held for every 64 commands, as a server publishes one per batch, so that the cost of copying
-//! what readers still share is in the figures.
+//! The benchmark keeps a state every 64 commands, as a server publishes one per batch, so the results include
+//! the cost of copying nodes that readers share.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -25,7 +25,7 @@ fn put_command(number: usize) -> Command {
     })
 }
 
-/// Time this thread has spent on a CPU, where Linux tells: it does not count what other programs take.
+/// Returns this thread's CPU time on Linux. Unlike wall time, it excludes other programs.
 fn cpu_ns() -> Option<u64> {
     std::fs::read_to_string("/proc/thread-self/schedstat")
         .ok()?
@@ -35,7 +35,7 @@ fn cpu_ns() -> Option<u64> {
         .ok()
 }
 
-/// The best of three rounds: the least disturbed one.
+/// Prints the best of three rounds, which has the least noise.
 fn measure<T>(name: &str, count: usize, mut setup: impl FnMut() -> T, mut run: impl FnMut(&mut T)) {
     let best = (0..3)
         .map(|_| {
@@ -102,7 +102,7 @@ fn main() {
     );
     let changes = full.state().change_count();
     measure(
-        "forgetting a history, per change",
+        "pruning a history, per change",
         changes,
         || full.clone(),
         |store| apply_all(store, std::slice::from_ref(&no_history)),
@@ -222,13 +222,13 @@ fn main() {
         records.len(),
         || (),
         |()| {
-            let mut loader = StateLoader::new(header).expect("a good header");
+            let mut loader = StateLoader::new(header).expect("a valid header");
             for record in &records {
                 loader
                     .record(codec::RecordView::of(record))
-                    .expect("a good record");
+                    .expect("a valid record");
             }
-            black_box(loader.finish().expect("a good state"));
+            black_box(loader.finish().expect("a valid state"));
         },
     );
 }

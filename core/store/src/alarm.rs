@@ -1,24 +1,31 @@
-//! Alarms: what stops a cluster from taking some commands until a person has looked at it.
+//! Alarms, which make a cluster reject some commands until the alarm is disarmed.
+//!
+//! Alarms are part of the replicated state, so all members reject the same commands, starting at the same log
+//! entry. Local conditions, such as a member's quota or disk, only decide whether an alarm is raised or
+//! lowered.
 
 use std::sync::Arc;
 
-/// The most alarms raised at once. Members raise three each at most; but a caller may name members that do not exist.
+/// Maximum number of active alarms. A member raises at most three, but a client may raise alarms for members
+/// that do not exist.
 pub const MAX_ALARMS: usize = 1_024;
 
-/// What is wrong.
+/// The cause of an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AlarmKind {
-    /// The data has reached its quota: nothing that makes the data larger is applied until a person lowers the alarm.
+    /// The data has reached its quota. Commands that add data are rejected until an operator lowers the
+    /// alarm.
     NoSpace = 1,
-    /// Members hold different data: nothing is applied at all but the end of the alarm.
+    /// Members have different data. All commands except alarm changes are rejected.
     Corrupt = 2,
-    /// The disk of a member is full, and the others are too few without it. The effect is that of [`AlarmKind::NoSpace`], but the leader
-    /// lowers the alarm itself once there is room again. The difference is part of the state, so that every leader knows it.
+    /// A member's disk is full, and the other members do not form a majority. The effect is that of
+    /// [`AlarmKind::NoSpace`], but the leader lowers the alarm once there is free space. It is a separate
+    /// kind so that a new leader also knows that it may do so.
     DiskFull = 3,
 }
 
 impl AlarmKind {
-    /// The kind with this number in the byte formats; `None` for other numbers. The first two are also etcd's.
+    /// Returns the kind that is encoded as `number`, if any. Numbers 1 and 2 are the same as in etcd.
     pub fn from_number(number: u8) -> Option<AlarmKind> {
         match number {
             1 => Some(AlarmKind::NoSpace),
@@ -29,16 +36,16 @@ impl AlarmKind {
     }
 }
 
-/// An alarm that is raised.
+/// An active alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Alarm {
-    /// What is wrong.
+    /// The cause.
     pub kind: AlarmKind,
-    /// Where: the id of the member that said so.
+    /// The id of the member that reported the problem.
     pub member_id: u64,
 }
 
-/// The alarms that are raised, in order. A clone is O(1).
+/// The sorted set of active alarms. Cloning is O(1).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Alarms(Arc<[Alarm]>);
 
@@ -51,7 +58,7 @@ impl Alarms {
         self.0.iter().any(|alarm| alarm.kind == kind)
     }
 
-    /// `false` if there is no room for it.
+    /// Adds an alarm. Returns `false` if that would exceed [`MAX_ALARMS`].
     #[must_use]
     pub fn raise(&mut self, alarm: Alarm) -> bool {
         let Err(at) = self.0.binary_search(&alarm) else {
@@ -66,7 +73,7 @@ impl Alarms {
         true
     }
 
-    /// Whether it was raised.
+    /// Removes an alarm. Returns whether it was active.
     pub fn lower(&mut self, alarm: Alarm) -> bool {
         let Ok(at) = self.0.binary_search(&alarm) else {
             return false;

@@ -1,23 +1,26 @@
-//! How much a transaction may ask for.
+//! Limits the work that one transaction can cause.
 //!
-//! A few bytes can name every key, and transactions in transactions multiply them. [`check`](crate::check()) bounds what can be
-//! counted in the request; this bounds what depends on the store.
+//! A range of a few bytes can cover every key, and nested transactions multiply the ranges.
+//! [`check`](crate::check()) limits the size of the request. This module limits the number of keys visited,
+//! which depends on the store's content.
 
 use crate::command::{Txn, TxnOp};
 use crate::error::CommandError;
 use crate::key::KeyRange;
 use crate::state::State;
 
-/// How many keys the comparisons and operations of one transaction may look at together, a key counted as often as it is looked at. A
-/// store with more keys lets a transaction look at each of them once.
+/// Maximum number of key visits by all comparisons and operations of one transaction. If the store has more
+/// keys than this, the limit is the number of keys.
 pub const MAX_TXN_KEYS: usize = 1_000_000;
 
 impl State {
-    /// How many keys a transaction looks at, on all its paths together. This is meant for before the transaction is proposed or read:
-    /// applying it checks nothing of the kind, as members may differ in this limit.
+    /// Returns the number of keys that a transaction visits, summed over all branches.
+    ///
+    /// Call this before proposing or reading the transaction. Applying does not check the limit, because it
+    /// may differ between members.
     ///
     /// # Errors
-    /// [`CommandError::TooManyKeys`] if there are more than [`MAX_TXN_KEYS`] says.
+    /// [`CommandError::TooManyKeys`] if the number exceeds the limit described at [`MAX_TXN_KEYS`].
     pub fn check_txn_keys(&self, txn: &Txn) -> Result<usize, CommandError> {
         let limit = MAX_TXN_KEYS.max(self.live.len() + self.tombstones.len());
         let keys = self.txn_keys(txn);

@@ -1,27 +1,27 @@
-//! What can be said about a command without looking at the store.
+//! Command checks that do not depend on the state.
 
 use crate::command::{Command, DeleteRange, LeaseGrant, Put, Range, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::key::MAX_KEY_BYTES;
 use crate::write_set::WriteSet;
 
-/// The deepest nesting of transactions; a transaction in a transaction has depth 2. Bounds every recursion over a
-/// transaction; protobuf libraries stop decoding at about the same depth.
+/// Maximum nesting depth of transactions, where the outermost has depth 1. It bounds all recursion over a
+/// transaction. Protobuf libraries stop decoding at about the same depth.
 pub const MAX_TXN_DEPTH: usize = 48;
 
 /// The longest time to live of a lease, in seconds (etcd's limit).
 pub const MAX_LEASE_TTL_SECS: i64 = 9_000_000_000;
 
-/// Limits that are a setting of the server, not of the store.
+/// Limits that are configured per server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckLimits {
-    /// The most comparisons, and the most operations on either path, of a transaction. A nested transaction has what
-    /// the outer one left over: the limit less the length of the outer one's longest list (etcd's `--max-txn-ops`).
+    /// Maximum number of comparisons, and of operations per branch (etcd's `--max-txn-ops`). For a nested
+    /// transaction, the limit is reduced by the length of its parent's longest list.
     pub max_txn_ops: usize,
 }
 
 impl CheckLimits {
-    /// No limit: what [`Store::apply`](crate::Store::apply) checks with.
+    /// No limits, as used by [`Store::apply`](crate::Store::apply).
     pub const NONE: CheckLimits = CheckLimits {
         max_txn_ops: usize::MAX,
     };
@@ -34,17 +34,17 @@ impl Default for CheckLimits {
     }
 }
 
-/// Checks what can be checked before a command is proposed, so that a hopeless one costs no replication.
+/// Checks a command before it is proposed, to avoid replicating an invalid one.
 ///
-/// [`Store::apply`](crate::Store::apply) checks the same again, save `limits`: a limit is a setting, may differ between
-/// members, and must not decide what a replicated command does.
+/// [`Store::apply`](crate::Store::apply) repeats the checks without `limits`. Limits may differ between
+/// members, so they must not affect the result of a replicated command.
 pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError> {
     match command {
         Command::Put(put) => check_put(put),
         Command::DeleteRange(delete) => check_delete_range(delete),
         Command::Txn(txn) => check_txn(txn, limits),
         Command::LeaseGrant(grant) => check_lease_grant(grant),
-        Command::Judged(judged) => match &*judged.command {
+        Command::Judged(validated) => match &*validated.command {
             command @ (Command::Put(_) | Command::Txn(_) | Command::Rollback(_)) if command.has_puts() => {
                 check(command, limits)
             }
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_limited_where_they_are_kept() {
+    fn key_length_is_limited_only_for_puts() {
         let put = |length: usize| Put {
             key: vec![b'k'; length].into(),
             ..Put::default()
@@ -162,7 +162,7 @@ mod tests {
             ..Txn::default()
         };
         assert_eq!(check(&Command::Txn(txn), &limits), Err(too_large));
-        // A read or delete of a longer key finds nothing, but is no error, as in etcd.
+        // As in etcd, reading or deleting a longer key succeeds and finds nothing.
         let delete = DeleteRange {
             key: vec![b'k'; MAX_KEY_BYTES + 1].into(),
             ..DeleteRange::default()

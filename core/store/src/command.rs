@@ -1,8 +1,8 @@
-//! What a client asks of the store: the commands that change it, and the reads inside transactions.
+//! Commands that change the store, and the reads inside transactions.
 //!
-//! The types mirror etcd's requests one to one; byte strings are [`Bytes`], so that a decoded network buffer or log
-//! entry is not copied. [`Store::apply`](crate::Store::apply) copies what it keeps, so a command never pins its buffer
-//! for longer than it lives itself.
+//! The types correspond to etcd's requests. Byte strings are [`Bytes`], so decoding a network buffer or a log
+//! entry copies nothing. [`Store::apply`](crate::Store::apply) copies the data that it stores, so the buffer
+//! can be freed with the command.
 
 use bytes::Bytes;
 
@@ -11,27 +11,29 @@ use crate::change_log::Retention;
 use crate::error::CommandError;
 use crate::rules::{DeadLetter, SchemaRule};
 
-/// On whose behalf a command runs, and why. The default is an anonymous caller.
+/// The author and reason of a command. The default is an anonymous caller.
+///
+/// The caller travels with every command into the replicated log. It is not yet used for access control.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Caller {
-    /// The authenticated user, once the server has checked who it is.
+    /// The authenticated user.
     pub user: Option<String>,
-    /// What the client calls itself; nobody has verified it.
+    /// The name that the client reported. It is not verified.
     pub client: Option<String>,
-    /// Where the call came from: an address, or `unix:uid=33` for a process of the member's host.
+    /// The client's network address, or for example `unix:uid=33` for a local process.
     pub address: Option<String>,
-    /// What the caller gave as the reason.
+    /// The reason that the caller gave.
     pub comment: Option<String>,
 }
 
 impl Caller {
-    /// The name by which changes are looked for: the user, else the client's.
+    /// Returns the author name that history queries match: the user, or else the client name.
     pub fn name(&self) -> Option<&str> {
         self.user.as_deref().or(self.client.as_deref())
     }
 }
 
-/// One change to the store, applied as a whole or not at all.
+/// An atomic change to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Writes one key.
@@ -40,7 +42,7 @@ pub enum Command {
     DeleteRange(DeleteRange),
     /// Compares, then runs one of two lists of operations, all at one revision.
     Txn(Txn),
-    /// Forgets superseded records.
+    /// Discards superseded records.
     Compact(Compact),
     /// Creates a lease.
     LeaseGrant(LeaseGrant),
@@ -48,42 +50,41 @@ pub enum Command {
     LeaseRevoke(LeaseRevoke),
     /// Raises or lowers an alarm.
     Alarm(AlarmChange),
-    /// A command with puts whose values were judged by the schemas.
+    /// Runs a command whose values were validated against the schemas.
     Judged(Judged),
     /// Binds a schema, or unbinds it.
     SetSchema(SetSchema),
-    /// Says how much history a prefix keeps.
+    /// Sets or removes a retention rule.
     SetRetention(SetRetention),
     /// Sets a notification rule, or removes it.
     SetNotification(SetNotification),
-    /// Says how far notifications have got.
+    /// Records the delivery progress of a notification rule.
     NotificationProgress(NotificationProgress),
-    /// Makes a range of keys what it was at a revision.
+    /// Restores a range of keys to an earlier revision.
     Rollback(Rollback),
 }
 
-/// A put or transaction, and what the schemas say of its values.
+/// A put, transaction or rollback together with the result of its schema validation.
 ///
-/// Values are judged by the member that proposes, never here: members of different versions could judge differently,
-/// and a slow schema would hold up all of them. What is applied is only whether the judgement holds: it was made with the
-/// schemas that are bound now, and none of the puts that run is among those found wanting.
+/// The proposing member validates the values. The store never does, because members of different versions
+/// could disagree, and a slow schema would block all of them. The store only checks that the schemas are
+/// unchanged and that no put that would run has a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Judged {
-    /// [`State::schema_revision`](crate::State::schema_revision) of the state whose schemas judged.
+    /// The [`State::schema_revision`](crate::State::schema_revision) at the time of validation.
     pub schema_revision: i64,
-    /// The puts whose values violate a schema, in order of their numbers.
+    /// The puts whose values violate a schema, sorted by index.
     pub violations: Vec<PutViolation>,
-    /// The command; neither judged itself nor one that [`Command::has_puts`] denies.
+    /// The wrapped command. It must contain puts ([`Command::has_puts`]) and must not be wrapped itself.
     pub command: Box<Command>,
 }
 
 /// A put whose value violates a schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutViolation {
-    /// Which put of the command: they are numbered from 0 in the order they are written, those of `success` before
-    /// those of `failure`, those of nested transactions where these stand.
+    /// Index of the put in the command. Puts are counted depth-first from 0, `success` before `failure`.
     pub put: u32,
-    /// What is wrong, in the words of whoever judged.
+    /// The validator's report, which is opaque to the store.
     pub report: Bytes,
 }
 
@@ -94,15 +95,15 @@ pub struct SetSchema {
     pub pattern: Bytes,
     /// The schema; `None` unbinds.
     pub schema: Option<SchemaRule>,
-    /// The revision at which the existing values were judged: that no key under the pattern has been put since is checked
-    /// here.
+    /// The revision at which the existing values were validated. The command fails if a matching key has been
+    /// put since.
     pub checked_revision: i64,
 }
 
-/// Says how much history the keys of a prefix keep.
+/// Sets or removes the retention rule for a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SetRetention {
-    /// The prefix; empty is every key.
+    /// The prefix. An empty prefix matches every key.
     pub prefix: Bytes,
     /// The rule; its floor is ignored. `None` removes it.
     pub retention: Option<Retention>,
@@ -113,25 +114,25 @@ pub struct SetRetention {
 pub struct SetNotification {
     /// Its name.
     pub name: String,
-    /// What it says, in the words of whoever sends notifications; `None` removes it.
+    /// The encoded rule, which is opaque to the store. `None` removes the rule.
     pub rule: Option<Bytes>,
 }
 
-/// How far the notifications of a rule have got.
+/// Records the delivery progress of a notification rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotificationProgress {
-    /// The rule.
+    /// The name of the rule.
     pub name: String,
-    /// Every change up to this revision was delivered or is a dead letter. It never goes back.
+    /// Every change up to this revision was delivered or is a dead letter. It never decreases.
     pub done_through_revision: i64,
-    /// What could not be delivered; their ids are given here, those that they carry are ignored.
+    /// New dead letters. The store assigns their ids and ignores the ids given here.
     pub dead_letters: Vec<DeadLetter>,
-    /// Ids of dead letters that are done with.
+    /// Ids of the dead letters to remove.
     pub forget: Vec<u64>,
 }
 
 impl Command {
-    /// Whether the command may make the data larger. Such commands are refused while an alarm says that there is no space.
+    /// Returns whether the command may add data. Such commands are rejected during an out-of-space alarm.
     pub fn grows(&self) -> bool {
         match self {
             Command::LeaseGrant(_) => true,
@@ -141,12 +142,12 @@ impl Command {
         }
     }
 
-    /// Whether an operation on any path puts a key, and so makes the data larger.
+    /// Returns whether any branch of the command puts a key.
     pub fn has_puts(&self) -> bool {
         match self {
             Command::Put(_) => true,
             Command::Txn(txn) => txn.has_puts(),
-            Command::Judged(judged) => judged.command.has_puts(),
+            Command::Judged(validated) => validated.command.has_puts(),
             Command::Rollback(_) => true,
             _ => false,
         }
@@ -160,17 +161,17 @@ pub struct Put {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The lease to attach the key to; 0 attaches to none, and detaches from the lease it had.
+    /// The lease to attach the key to. 0 detaches the key from its current lease.
     pub lease: i64,
     /// Whether the outcome carries the record that was replaced.
     pub prev_kv: bool,
-    /// Keep the value the key has; then `value` must be empty and the key must exist.
+    /// Keeps the current value. `value` must be empty and the key must exist.
     pub ignore_value: bool,
-    /// Keep the lease the key has; then `lease` must be 0 and the key must exist.
+    /// Keeps the current lease. `lease` must be 0 and the key must exist.
     pub ignore_lease: bool,
 }
 
-/// Deletes the keys that `(key, range_end)` names (see [`KeyRange`](crate::KeyRange)).
+/// Deletes the keys in a [`KeyRange`](crate::KeyRange).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRange {
     /// The key or the start of the range, not empty.
@@ -181,47 +182,48 @@ pub struct DeleteRange {
     pub prev_kv: bool,
 }
 
-/// Makes the keys that `(key, range_end)` names (see [`KeyRange`](crate::KeyRange)) what they were at a revision, all in one new
-/// revision: what [`State::rollback_plan`](crate::State::rollback_plan) says.
+/// Restores a [`KeyRange`](crate::KeyRange) to an earlier revision by applying
+/// [`State::rollback_plan`](crate::State::rollback_plan) as one new revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rollback {
     /// The key or the start of the range, not empty.
     pub key: Bytes,
     /// The end of the range.
     pub range_end: Bytes,
-    /// The revision that the keys are to be as at.
+    /// The revision to restore.
     pub revision: i64,
-    /// The revision at which the rollback was planned, and its values were judged: that no key of the range has changed since is
-    /// checked here.
+    /// The revision at which the rollback was planned and validated. The command fails if a key in the range
+    /// has changed since.
     pub planned_at: i64,
 }
 
-/// Reads the keys that `(key, range_end)` names (see [`KeyRange`](crate::KeyRange)).
+/// Reads the keys in a [`KeyRange`](crate::KeyRange).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Range {
     /// The key or the start of the range, not empty.
     pub key: Bytes,
     /// The end of the range.
     pub range_end: Bytes,
-    /// The most records to return; 0 or less is no limit.
+    /// Maximum number of records to return; 0 or less means no limit.
     pub limit: i64,
     /// The revision to read at; 0 or less is the current one.
     pub revision: i64,
     /// The order of the records.
     pub sort_order: SortOrder,
-    /// What the records are ordered by.
+    /// The field to sort by.
     pub sort_target: SortTarget,
-    /// The caller wants no values. The records still carry them (they are shared, not copied): the wire leaves them out.
+    /// Omits values from the response. The store still returns whole records, because they are shared and not
+    /// copied; the server drops the values.
     pub keys_only: bool,
-    /// The caller wants the count only; no record is returned.
+    /// Returns only the count and no records.
     pub count_only: bool,
-    /// Leaves out records with a lower mod revision; 0 is no bound.
+    /// Leaves out records with a lower mod revision; 0 means no bound.
     pub min_mod_revision: i64,
-    /// Leaves out records with a higher mod revision; 0 is no bound.
+    /// Leaves out records with a higher mod revision; 0 means no bound.
     pub max_mod_revision: i64,
-    /// Leaves out records with a lower create revision; 0 is no bound.
+    /// Leaves out records with a lower create revision; 0 means no bound.
     pub min_create_revision: i64,
-    /// Leaves out records with a higher create revision; 0 is no bound.
+    /// Leaves out records with a higher create revision; 0 means no bound.
     pub max_create_revision: i64,
 }
 
@@ -237,7 +239,7 @@ pub enum SortOrder {
     Descend,
 }
 
-/// What a range's records are ordered by. Records that compare equal come in ascending order of their keys.
+/// The field by which a range is sorted. Ties are in ascending key order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
     /// The key.
@@ -286,17 +288,17 @@ impl TryFrom<i32> for SortTarget {
 /// A transaction: if every comparison holds, `success` runs, else `failure`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
-    /// The comparisons, all of which must hold; none is true.
+    /// The comparisons, which must all hold. An empty list succeeds.
     pub compare: Vec<Compare>,
-    /// What runs when they hold.
+    /// Operations to run if all comparisons hold.
     pub success: Vec<TxnOp>,
-    /// What runs when one does not.
+    /// Operations to run otherwise.
     pub failure: Vec<TxnOp>,
 }
 
 impl Txn {
-    /// Whether no operation on any path can write. Such a transaction needs no replication:
-    /// [`State::read_txn`](crate::State::read_txn) answers it.
+    /// Returns whether all branches only read. [`State::read_txn`](crate::State::read_txn) can run such a
+    /// transaction without replication.
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| match op {
             TxnOp::Range(_) => true,
@@ -305,7 +307,7 @@ impl Txn {
         })
     }
 
-    /// Whether an operation on any path puts a key, and so makes the data larger.
+    /// Returns whether any branch puts a key.
     pub fn has_puts(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match op {
             TxnOp::Put(_) => true,
@@ -318,13 +320,13 @@ impl Txn {
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnOp {
-    /// Reads; sees what earlier operations of the transaction wrote.
+    /// Reads keys, including earlier writes of the same transaction.
     Range(Range),
     /// Writes one key.
     Put(Put),
     /// Deletes keys.
     DeleteRange(DeleteRange),
-    /// A transaction in the transaction. Its comparisons see the store as it was before the outermost transaction.
+    /// A nested transaction. Its comparisons see the state before the outermost transaction.
     Txn(Txn),
 }
 
@@ -333,12 +335,12 @@ pub enum TxnOp {
 pub struct Compare {
     /// The key or the start of the range, not empty.
     pub key: Bytes,
-    /// The end of the range. The comparison must hold for every key in the range; a range without keys compares like
-    /// one key that is missing.
+    /// The end of the range. The comparison must hold for every key in the range; a range without keys
+    /// compares like one key that is missing.
     pub range_end: Bytes,
     /// How the target must compare to the operand.
     pub result: CompareResult,
-    /// What is compared, and with what.
+    /// The field to compare, and the operand.
     pub target: CompareTarget,
 }
 
@@ -356,8 +358,8 @@ pub enum CompareResult {
     NotEqual,
 }
 
-/// What of a key is compared, with the operand. A missing key has 0 for every number and fails any comparison of its
-/// value.
+/// The field to compare, and the operand. For a missing key, all numeric fields are 0 and every value
+/// comparison fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The version.
@@ -372,10 +374,10 @@ pub enum CompareTarget {
     Lease(i64),
 }
 
-/// Forgets what no read at or after `revision` can see.
+/// Discards the records that no read at or after `revision` can see.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compact {
-    /// The oldest revision that can still be read; more than the compact revision, at most the current one.
+    /// The new oldest readable revision. It must be above the compact revision and not in the future.
     pub revision: i64,
 }
 
@@ -384,8 +386,8 @@ pub struct Compact {
 pub struct LeaseGrant {
     /// The id, chosen before the command is proposed; not 0.
     pub id: i64,
-    /// Time to live, in seconds. The proposer has raised it to its minimum already; the store takes less than 1 as 1,
-    /// and refuses more than [`MAX_LEASE_TTL_SECS`](crate::MAX_LEASE_TTL_SECS).
+    /// Time to live in seconds. The proposer has already enforced its minimum. The store raises values below
+    /// 1 to 1 and rejects values above [`MAX_LEASE_TTL_SECS`](crate::MAX_LEASE_TTL_SECS).
     pub ttl_secs: i64,
 }
 
@@ -396,11 +398,11 @@ pub struct LeaseRevoke {
     pub id: i64,
 }
 
-/// Raises or lowers an alarm. To raise one that is raised, or to lower one that is not, changes nothing.
+/// Raises or lowers an alarm. Both are idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AlarmChange {
     /// The alarm.
     pub alarm: Alarm,
-    /// Whether it is raised.
+    /// `true` raises the alarm, and `false` lowers it.
     pub raised: bool,
 }

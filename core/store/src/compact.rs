@@ -1,4 +1,4 @@
-//! Compaction: forgetting what no read at or after the compact revision can see.
+//! Compaction, which discards the records that no read at or after the compact revision can see.
 
 use crate::error::CommandError;
 use crate::record::Record;
@@ -8,8 +8,8 @@ use crate::write::{key_cost_bytes, record_cost_bytes};
 impl State {
     /// Makes `revision` the oldest readable one.
     ///
-    /// Kept are all records made at `revision` or later, a tombstone exactly at it included, and of each key the last
-    /// record made before, if it is a put that no record up to `revision` replaced.
+    /// Keeps all records from `revision` onwards, including tombstones, and each older put that is still live
+    /// at `revision`.
     pub(crate) fn compact(&mut self, revision: i64) -> Result<(), CommandError> {
         if revision <= self.compact_revision {
             return Err(CommandError::Compacted {
@@ -30,25 +30,25 @@ impl State {
         let (live, tombstones) = (self.live.clone(), self.tombstones.clone());
         let (mut live, mut newest_tombstones) = (live.finder(), tombstones.finder());
         let (mut deleted, mut survivors) = (Vec::new(), Vec::new());
-        let forgotten = self.log.iter_from(first_seq);
-        for record in forgotten.take((keep_from - first_seq) as usize) {
+        let compacted = self.log.iter_from(first_seq);
+        for record in compacted.take((keep_from - first_seq) as usize) {
             let key = record.shared_key();
             let is_newest =
                 |newest: Option<&Record>| newest.is_some_and(|newest| newest.seq() == record.seq());
             if replaced.contains(record.seq() - first_seq) {
-                self.forget(&record);
+                self.account_for_discarded(&record);
             } else if record.is_tombstone() {
-                // Nothing of the key was made up to `revision` after it, so the key may still be deleted.
+                // The key was not written again up to `revision`, so this may still be its newest record.
                 if is_newest(newest_tombstones.get(key)) {
                     deleted.push((key.clone(), None));
                     self.size_bytes -= key_cost_bytes(&record);
                 }
-                self.forget(&record);
+                self.account_for_discarded(&record);
             } else if !is_newest(live.get(key)) {
                 survivors.push((record.seq(), Some(record)));
             }
         }
-        // Commands that delete many keys do so in order: a stable sort makes use of that.
+        // Range deletions produce sorted runs, for which the stable sort is fast.
         deleted.sort_by(|(a, _), (b, _)| a.cmp(b));
         self.tombstones.update(deleted);
         self.survivors.update(survivors);
@@ -58,36 +58,37 @@ impl State {
         Ok(())
     }
 
-    /// Drops the survivors, and marks the records of the log, that a record made up to `revision` replaced.
+    /// Finds the records that were replaced at or before `revision`. Drops those that are survivors, and
+    /// returns the log offsets of the others.
     fn drop_survivors_and_mark_replaced(&mut self, revision: i64) -> SeqSet {
         let first_seq = self.log.first_seq();
         let end = self.log.seq_at_revision(revision + 1);
-        let mut replaced = SeqSet::with_room_for(end - first_seq);
+        let mut replaced = SeqSet::with_capacity(end - first_seq);
         for record in self.log.iter_from(first_seq).take((end - first_seq) as usize) {
             if record.prev_seq() >= first_seq {
                 replaced.insert(record.prev_seq() - first_seq);
             } else if record.prev_seq() != 0
                 && let Some(survivor) = self.survivors.remove(&record.prev_seq())
             {
-                self.forget(&survivor);
+                self.account_for_discarded(&survivor);
             }
         }
         replaced
     }
 
-    /// Forgets a record that is not live.
-    fn forget(&mut self, record: &Record) {
+    /// Subtracts a discarded record, which must not be live, from the counters.
+    fn account_for_discarded(&mut self, record: &Record) {
         self.record_count -= 1;
         self.history_key_bytes -= record.key().len() as u64;
         self.size_bytes -= record_cost_bytes(record);
     }
 }
 
-/// A set of small numbers: one bit each.
+/// A bit set of log offsets.
 struct SeqSet(Vec<u64>);
 
 impl SeqSet {
-    fn with_room_for(count: u64) -> SeqSet {
+    fn with_capacity(count: u64) -> SeqSet {
         SeqSet(vec![0; count.div_ceil(64) as usize])
     }
 

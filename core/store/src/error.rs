@@ -1,9 +1,9 @@
-//! Why a command or a read was refused. A refused command has changed nothing.
+//! Errors of commands and reads. A failed command changes nothing.
 
 use bytes::Bytes;
 use thiserror::Error;
 
-/// Why a command or a read was refused. The server maps each variant to etcd's exact text and code.
+/// The reason a command or read failed. The server maps each variant to etcd's exact text and code.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommandError {
     /// A key was empty.
@@ -14,7 +14,7 @@ pub enum CommandError {
     KeyTooLarge {
         /// The key's length in bytes.
         size_bytes: usize,
-        /// The most that is allowed.
+        /// The maximum.
         limit_bytes: usize,
     },
     /// `ignore_value` or `ignore_lease` on a key that does not exist.
@@ -43,29 +43,30 @@ pub enum CommandError {
     LeaseTtlTooLarge {
         /// The time to live asked for, in seconds.
         ttl_secs: i64,
-        /// The most that is allowed, in seconds.
+        /// The maximum, in seconds.
         limit_secs: i64,
     },
-    /// A transaction has more comparisons or operations than allowed; a nested one has what its outer ones left over.
+    /// A transaction exceeds [`CheckLimits::max_txn_ops`](crate::CheckLimits::max_txn_ops).
     #[error("the transaction has {count} comparisons or operations in one list, {limit} are allowed here")]
     TooManyOps {
         /// The length of the longest of its lists.
         count: usize,
-        /// The most that is allowed at this depth.
+        /// The maximum at this depth.
         limit: usize,
     },
-    /// Transactions nested deeper than [`MAX_TXN_DEPTH`](crate::MAX_TXN_DEPTH). etcd reports too many operations.
+    /// Transactions nested deeper than [`MAX_TXN_DEPTH`](crate::MAX_TXN_DEPTH). etcd reports too many
+    /// operations.
     #[error("transactions are nested deeper than {limit} levels")]
     TxnTooDeep {
         /// The deepest nesting allowed.
         limit: usize,
     },
-    /// A transaction covers more keys than [`MAX_TXN_KEYS`](crate::MAX_TXN_KEYS) says, on all its paths together.
+    /// The branches of a transaction together exceed [`MAX_TXN_KEYS`](crate::MAX_TXN_KEYS).
     #[error(
         "the comparisons and ranges of the transaction cover more than {limit} keys together; use fewer or narrower ranges"
     )]
     TooManyKeys {
-        /// The most that is allowed.
+        /// The maximum.
         limit: usize,
     },
     /// A transaction could write one key twice: two puts, or a put and a delete, on one path.
@@ -87,36 +88,36 @@ pub enum CommandError {
         /// The state's revision.
         revision: i64,
     },
-    /// A number that is no sort order or sort target.
+    /// The sort order or sort target is unknown.
     #[error("{number} is not a sort order or sort target")]
     InvalidSortOption {
         /// The number given.
         number: i32,
     },
-    /// An alarm is raised because space has run out; only what makes the data no larger is applied.
+    /// An out-of-space alarm is active, and the command would add data.
     #[error("the store is out of space; delete keys, compact, then disarm the alarm NOSPACE")]
     NoSpace,
-    /// An alarm is raised because members hold different data; nothing is applied.
+    /// An alarm is active because members have different data.
     #[error("members hold different data; replace the corrupt member, then disarm the alarm CORRUPT")]
     Corrupt,
-    /// One more alarm than can be raised at once.
+    /// The maximum number of alarms is already active.
     #[error("{limit} alarms are raised already; disarm some first")]
     TooManyAlarms {
-        /// The most that is allowed.
+        /// The maximum.
         limit: usize,
     },
     /// The history does not go back that far.
     #[error(
-        "what was there at revision {requested} is no longer kept; the history is whole from revision {kept_from} on"
+        "the state at revision {requested} is no longer kept; the history is complete from revision {kept_from} on"
     )]
     NotKept {
         /// The revision asked for.
         requested: i64,
-        /// Where the history of what is missing begins.
+        /// The revision at which the retained history of the affected keys begins.
         kept_from: i64,
     },
-    /// The values of the command were judged by other schemas than those that are bound now; judge and propose again.
-    #[error("the schemas have changed meanwhile; the values have to be judged again")]
+    /// The schemas changed after the command was validated. Validate and propose it again.
+    #[error("the schemas have changed meanwhile; the values have to be validated again")]
     SchemasChanged {
         /// The state's schema revision.
         schema_revision: i64,
@@ -124,32 +125,33 @@ pub enum CommandError {
     /// A value that violates a schema.
     #[error("a value violates its schema")]
     SchemaViolation {
-        /// What is wrong with it, in the words of whoever judged.
+        /// The validator's report.
         report: Bytes,
     },
-    /// Keys that a command concerns have changed since it was planned and their values were judged; plan and propose again.
+    /// The affected keys changed after the command was planned and validated. Plan and propose it again.
     #[error("the values have changed meanwhile; try again")]
     ValuesChanged,
-    /// No schema, retention rule or notification rule of that name.
+    /// The schema, retention rule or notification rule does not exist.
     #[error("there is no {kind} {name:?}")]
     RuleNotFound {
-        /// What was looked for.
+        /// The kind of rule.
         kind: &'static str,
         /// Its pattern, prefix or name.
         name: String,
     },
-    /// One more rule than there may be, or more bytes of them.
-    #[error("{limit} are the most that can be kept of {kind}; remove some first")]
+    /// The number or size of rules would exceed a limit.
+    #[error("the limit of {limit} {kind} would be exceeded; remove some first")]
     TooManyRules {
-        /// Of what.
+        /// The quantity that is limited.
         kind: &'static str,
-        /// The most that is allowed.
+        /// The maximum.
         limit: u64,
     },
-    /// A command that wraps what it must not.
-    #[error("only a put or a transaction with puts can have been judged")]
+    /// A validation result wraps a command without puts, or another validation result.
+    #[error("only a put or a transaction with puts can carry a validation result")]
     NotJudgeable,
-    /// A transaction with writes was given to [`State::read_txn`](crate::State::read_txn); propose it instead.
+    /// A transaction with writes was given to [`State::read_txn`](crate::State::read_txn); propose it
+    /// instead.
     #[error("the transaction writes; it has to be proposed as a command")]
     NotReadOnly,
 }

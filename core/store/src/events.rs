@@ -1,4 +1,4 @@
-//! Watch history: what happened, in order, from any revision that is not compacted.
+//! Watch history: the ordered events since any revision that is not compacted.
 
 use crate::error::CommandError;
 use crate::key::KeyRange;
@@ -7,18 +7,18 @@ use crate::record::Record;
 use crate::state::State;
 
 impl State {
-    /// What happened at `from_revision` or later, in order of revision and sub-revision, with what each change
-    /// replaced. Nothing, if `from_revision` is in the future.
+    /// Returns the events from `from_revision` onwards, sorted by revision and sub-revision. The iterator is
+    /// empty if `from_revision` is in the future.
     ///
     /// # Errors
-    /// [`CommandError::Compacted`] if `from_revision` is below the compact revision; at it is allowed.
+    /// [`CommandError::Compacted`] if `from_revision` is below the compact revision.
     pub fn events(&self, from_revision: i64) -> Result<Events, CommandError> {
         Ok(Events {
             changes: self.changes(from_revision)?,
         })
     }
 
-    /// As [`State::events`], only the records: cheaper, and [`State::previous`] finds what one of them replaced.
+    /// Like [`State::events`], but cheaper because it does not look up [`State::previous`] for each record.
     ///
     /// # Errors
     /// As [`State::events`].
@@ -43,7 +43,7 @@ impl State {
 pub struct Event {
     /// The put or tombstone. Its `mod_revision` is the event's revision.
     pub record: Record,
-    /// The key's record before, as of the revision before; absent for a creation, and if that revision is compacted.
+    /// The key's record at the previous revision. `None` for a creation, or if that revision is compacted.
     pub prev: Option<Record>,
 }
 
@@ -54,7 +54,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// Only the events of keys in `keys`.
+    /// Keeps only the events of `keys`.
     pub fn within(self, keys: KeyRange<'_>) -> impl Iterator<Item = Event> + use<'_> {
         let Changes { state, records } = self.changes;
         records
@@ -89,12 +89,12 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The state whose history this is.
+    /// Returns the state that the iterator reads.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Only the records of keys in `keys`.
+    /// Keeps only the records of `keys`.
     pub fn within(self, keys: KeyRange<'_>) -> impl Iterator<Item = Record> + use<'_> {
         self.records.filter(move |record| keys.contains(record.key()))
     }

@@ -1,16 +1,17 @@
-//! Old records of a key: how they are linked, and how the one live at a revision is found.
+//! Finds the record of a key at an old revision.
 //!
-//! Each record names the previous one of its key by number. To read a key with a million old records at an old revision
-//! in a few steps, each record also names one further back, chosen as in a skew-binary list: when the last two skips of
-//! the chain are equally long, the new record skips over both, else to its predecessor. Any earlier record is a correct
-//! choice, so skips are derived, not stored, and a rebuilt chain may choose others; only the number of steps
-//! (logarithmic) depends on it.
+//! Each record links to the previous record of its key by sequence number. It also has a skip link, as in a
+//! skew-binary list, so that a search takes a logarithmic number of steps. If the last two skips in the chain
+//! have equal length, a new record skips over both. Otherwise it skips to its predecessor.
+//!
+//! Any earlier record is a correct skip target. Skip links are therefore not persisted, and a reloaded chain
+//! may have different ones.
 
 use crate::record::{Record, Skip};
 use crate::state::State;
 
 impl State {
-    /// A superseded record or tombstone by number, if kept. (A live record outside the log is found by its key only.)
+    /// Looks up a superseded record or tombstone. Live records outside the log can only be found by key.
     pub(crate) fn superseded(&self, seq: u64) -> Option<&Record> {
         if seq >= self.log.first_seq() {
             self.log.get(seq)
@@ -19,7 +20,7 @@ impl State {
         }
     }
 
-    /// The skip for a record whose predecessor is `prev`.
+    /// Returns the skip for a record whose predecessor is `prev`.
     pub(crate) fn skip_after(&self, prev: Option<&Record>) -> Skip {
         let Some(prev) = prev else { return Skip::default() };
         let depth = prev.skip().depth.wrapping_add(1);
@@ -35,24 +36,24 @@ impl State {
         Skip { depth, seq }
     }
 
-    /// The record that was live at a readable `revision`, in the chain that ends with `newest`.
+    /// Returns the record that was live at a readable `revision`, searching back from `newest`.
     pub(crate) fn as_of<'a>(&'a self, newest: &'a Record, revision: i64) -> Option<&'a Record> {
         assert!(revision >= self.compact_revision);
         let mut record = newest;
         while record.mod_revision() > revision {
             record = match self.superseded(record.skip().seq) {
                 Some(skipped_to) if skipped_to.mod_revision() > revision => skipped_to,
-                // A link to a record that is not kept: a tombstone from before the compact revision.
+                // A missing predecessor is a compacted tombstone, so the key did not exist.
                 _ => self.superseded(record.prev_seq())?,
             };
         }
         (!record.is_tombstone()).then_some(record)
     }
 
-    /// What `record` replaced: its key's record as of the revision before. Absent for a creation, and if the revision
-    /// before `record`'s is compacted. `record` must be one of this state's.
+    /// Returns the record that `record` replaced, or `None` for a creation or if the previous revision is
+    /// compacted. `record` must belong to this state.
     pub fn previous(&self, record: &Record) -> Option<&Record> {
-        // What was replaced at or before the compact revision is not kept, so it is not found either.
+        // Records replaced at or before the compact revision are already discarded, so no check is needed.
         self.superseded(record.prev_seq())
             .filter(|prev| !prev.is_tombstone())
     }
@@ -72,7 +73,7 @@ mod tests {
         store.apply(0, &Caller::default(), &Command::Put(put)).unwrap();
     }
 
-    /// The number of links that reading the record of `revision` follows.
+    /// Returns the number of links that reading the record of `revision` follows.
     fn steps_to(state: &State, revision: i64) -> u32 {
         let mut record = state.get(b"k").unwrap();
         let mut steps = 0;
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_record_is_a_logarithm_away_also_after_compaction() {
+    fn finding_an_old_record_takes_logarithmic_steps_also_after_compaction() {
         let mut store = Store::new();
         (0..5000).for_each(|_| put(&mut store));
         let check = |state: &State| {

@@ -9,10 +9,10 @@ use std::ops::Bound;
 use bytes::Bytes;
 use triomphe::ThinArc;
 
-/// The longest key, in bytes. etcd has no such limit of its own; ours keeps one index entry small.
+/// Maximum key length in bytes. etcd has no such limit; ours keeps index entries small.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
 
-/// A key, shared by every record, index entry and lease that names it: one pointer wide, one allocation per key.
+/// A reference-counted key, one pointer wide. All records, indexes and leases share one allocation per key.
 ///
 /// Ordered, compared and hashed as its bytes, so that a map of keys is searched with a `&[u8]`.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ impl Key {
         Key(ThinArc::from_header_and_slice((), bytes))
     }
 
-    /// The bytes of the key.
+    /// Returns the bytes of the key.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0.slice
@@ -59,7 +59,7 @@ impl PartialOrd for Key {
 
 impl Ord for Key {
     fn cmp(&self, other: &Key) -> Ordering {
-        // Most often, equal keys are the same allocation.
+        // Equal keys usually share their allocation.
         if self.0.ptr() == other.0.ptr() {
             return Ordering::Equal;
         }
@@ -79,22 +79,23 @@ impl fmt::Debug for Key {
     }
 }
 
-/// The keys that an etcd `(key, range_end)` pair names. The only place that knows the rules:
+/// The keys selected by an etcd `(key, range_end)` pair:
 ///
 /// | `range_end`   | keys                                   |
 /// |---------------|----------------------------------------|
 /// | empty         | `key` alone                            |
 /// | the byte `\0` | every key at or after `key`            |
-/// | other         | from `key` up to, not with, `range_end` |
+/// | other         | from `key` to `range_end`, exclusive   |
 ///
-/// A `range_end` at or before `key` names no key. `key = "\0", range_end = "\0"` names every key, as no key is empty.
+/// The range is empty if `range_end` is at or before `key`. `("\0", "\0")` selects every key, because keys
+/// are never empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyRange<'a> {
     /// One key.
     Single(&'a [u8]),
     /// Every key at or after the start.
     From(&'a [u8]),
-    /// From the start up to, not with, the end.
+    /// The keys from the start (inclusive) to the end (exclusive).
     Between(&'a [u8], &'a [u8]),
 }
 
@@ -108,14 +109,14 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// The first key that may be in the range.
+    /// Returns the first key that may be in the range.
     pub fn start(&self) -> &'a [u8] {
         match *self {
             KeyRange::Single(key) | KeyRange::From(key) | KeyRange::Between(key, _) => key,
         }
     }
 
-    /// Whether `key` is in the range.
+    /// Returns whether `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         match *self {
             KeyRange::Single(single) => key == single,
@@ -124,12 +125,12 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// Whether no key can be in the range (a watch on such a range is refused).
+    /// Returns whether no key can be in the range (a watch on such a range is refused).
     pub fn is_empty(&self) -> bool {
         matches!(*self, KeyRange::Between(start, end) if start >= end)
     }
 
-    /// The range as bounds for our map, where those of an empty range name nothing. The library's maps refuse a start behind the end.
+    /// Returns the bounds for our own map. They may be inverted, which would make a `BTreeMap` panic.
     pub(crate) fn bounds(&self) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
         match *self {
             KeyRange::Single(key) => (Bound::Included(key), Bound::Included(key)),
@@ -139,9 +140,9 @@ impl<'a> KeyRange<'a> {
     }
 }
 
-/// The `range_end` that, with `prefix` as key, names every key that starts with `prefix`.
+/// Returns the `range_end` that, with `prefix` as the key, selects all keys that start with `prefix`.
 ///
-/// An empty prefix, and one of nothing but `0xff` bytes, give `\0`: every key at or after it.
+/// If the prefix is empty or consists of `0xff` bytes, the result is `\0`, which means no upper bound.
 pub fn prefix_range_end(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|&byte| byte != 0xff) {
         Some(last) => {
@@ -168,13 +169,13 @@ mod tests {
         }
         for range in &ranges {
             let found = keys.iter().any(|key| range.contains(key));
-            // The keys above hold a member of every range that is not empty.
+            // Every non-empty range contains at least one of the keys above.
             assert_eq!(found, !range.is_empty(), "{range:?}");
         }
     }
 
     #[test]
-    fn range_end_decides() {
+    fn range_end_determines_the_kind_of_range() {
         assert_eq!(KeyRange::new(b"a", b""), KeyRange::Single(b"a"));
         assert_eq!(KeyRange::new(b"a", b"\0"), KeyRange::From(b"a"));
         assert_eq!(KeyRange::new(b"a", b"\0\0"), KeyRange::Between(b"a", b"\0\0"));

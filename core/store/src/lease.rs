@@ -1,16 +1,16 @@
-//! Leases: what the replicated state knows of them. Deadlines are the leader's business, not the store's.
+//! The replicated part of leases. The leader tracks their deadlines outside the store.
 
 use crate::key::Key;
 use crate::map::Map;
 
-/// A lease and the keys attached to it. A clone is O(1).
+/// A lease and the keys attached to it. Cloning is O(1).
 #[derive(Clone)]
 pub struct Lease {
     /// The id, not 0.
     pub id: i64,
     /// The time to live granted, in seconds.
     pub ttl_secs: i64,
-    /// The live keys whose record names this lease. The value is nothing: this is a set.
+    /// The set of live keys attached to this lease.
     pub(crate) attached: Map<Key, ()>,
 }
 
@@ -23,12 +23,12 @@ impl Lease {
         }
     }
 
-    /// How many keys are attached.
+    /// Returns the number of attached keys.
     pub fn key_count(&self) -> usize {
         self.attached.len()
     }
 
-    /// The attached keys, in key order.
+    /// Returns the attached keys, in key order.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.attached.iter().map(|(key, ())| key)
     }

@@ -1,8 +1,9 @@
 //! The key-value state machine of cfgstore: etcd v3's semantics, deterministic and free of I/O.
 //!
-//! [`Store`] is the single writer: it applies [`Command`]s in order. [`State`] is what readers hold: an immutable
-//! version of everything, cloned in O(1), on which ranges, old revisions, watch history and snapshots are read without
-//! blocking the writer. [`codec`] gives commands, records and leases their bytes; [`StateLoader`] rebuilds a store.
+//! [`Store`] is the single writer and applies [`Command`]s in order. Readers use a [`State`], an immutable
+//! version of the store that is built from persistent maps and cloned in O(1). Ranges, watches, snapshots and
+//! checkpoints therefore never block the writer and are never blocked by it. [`codec`] defines the byte
+//! formats, and [`StateLoader`] rebuilds a store.
 //!
 //! ```
 //! use cfgstore_store::{Caller, Command, Put, Range, Store};
@@ -18,8 +19,9 @@
 //! # Ok::<(), cfgstore_store::CommandError>(())
 //! ```
 //!
-//! The crate reads no clock, starts no thread, knows no network and no disk: time, randomness and ids arrive inside
-//! the commands.
+//! This crate must not do I/O, read a clock, generate random numbers, start threads or use async code, and it
+//! depends on no other cfgstore crate. Time, ids and the caller's identity arrive with the commands, so every
+//! member computes the same state.
 
 mod alarm;
 mod budget;

@@ -1,30 +1,31 @@
-//! Which stores this one continues: it was restored from a backup of the last of them, which had been restored from one of
-//! the one before, and so on.
+//! The ancestors of a store that was restored from a backup.
 //!
-//! Revisions of two stores can't be compared, though one was restored from a backup of the other: from the backup on, each
-//! has its own. So a restored store has an id of its own ([`State::cluster_id`]), whatever its cluster is called, and names
-//! those that it continues, so that a copy of one of them can be replaced by a copy of this one.
+//! After a backup, the original and the restored store assign revisions independently, so their revisions
+//! cannot be compared. A restored store therefore gets a new [`State::cluster_id`], regardless of the
+//! cluster's name. It also lists its ancestors, so that an agent can see that it may replace its copy of an
+//! ancestor with a copy of this store.
 
 use std::sync::Arc;
 
 use crate::state::State;
 use crate::store::Store;
 
-/// The most ancestors kept; the oldest are forgotten for new ones.
+/// Maximum number of ancestors. Beyond it, the oldest are discarded.
 pub const MAX_ANCESTORS: usize = 64;
 
-/// A store that another one continues.
+/// A store from whose backup another store was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ancestor {
-    /// Its id, as [`State::cluster_id`] gives it; 0: the backup does not say.
+    /// Its [`State::cluster_id`], or 0 if the backup does not contain it.
     pub cluster_id: u64,
-    /// Its revision in the backup: the last one that both have.
+    /// The revision of the backup, which is the last one that both stores have in common.
     pub revision: i64,
-    /// A digest of the backup's content: two backups may have the same revision and differ, in leases for instance. 0: it is not known.
+    /// A digest of the backup's content, or 0 if unknown. Two backups at the same revision can differ, for
+    /// example in their leases.
     pub backup: u64,
 }
 
-/// All ancestors, the oldest first. A clone is O(1).
+/// All ancestors, the oldest first. Cloning is O(1).
 #[derive(Clone, Default)]
 pub(crate) struct Lineage(Option<Arc<[Ancestor]>>);
 
@@ -49,12 +50,12 @@ fn mixed(number: u64) -> u64 {
 }
 
 impl State {
-    /// The stores that this one continues, the oldest first; none, unless it was restored from a backup.
+    /// Returns the ancestors, oldest first. The list is empty unless the store was restored from a backup.
     pub fn ancestors(&self) -> &[Ancestor] {
         self.lineage.ancestors()
     }
 
-    /// A number that stands for all ancestors; 0 if there are none. Equal on all members of a cluster.
+    /// Returns a hash of all ancestors, or 0 without ancestors. It is the same on all members.
     pub fn origin(&self) -> u64 {
         let ancestors = self.ancestors().iter();
         ancestors.fold(0, |origin, ancestor| {
@@ -64,8 +65,8 @@ impl State {
         })
     }
 
-    /// Names the store that this state is a version of: revisions can be compared only if this is the same. It is the
-    /// cluster's id, unless the store was restored from a backup.
+    /// Returns the id that clients see. Revisions are comparable only between states with the same id. It
+    /// equals the Raft `group_id` unless the store was restored from a backup.
     pub fn cluster_id(&self, group_id: u64) -> u64 {
         match self.origin() {
             0 => group_id,
@@ -75,8 +76,8 @@ impl State {
 }
 
 impl Store {
-    /// Makes this the successor of the store that it was loaded from a backup of. Not for a store that is in use: it
-    /// changes [`State::cluster_id`].
+    /// Records that this store was restored from a backup of `ancestor`. This changes [`State::cluster_id`],
+    /// so the store must not be in use yet.
     pub fn succeed(&mut self, ancestor: Ancestor) {
         self.state.lineage.push(ancestor);
     }
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_restore_makes_another_store() {
+    fn each_restore_changes_the_cluster_id() {
         let group_id = 7;
         let mut store = Store::new();
         assert_eq!(
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn restores_of_different_backups_make_different_stores() {
+    fn restores_of_different_backups_have_different_origins() {
         let restored = |backup| {
             let mut store = Store::new();
             store.succeed(Ancestor {
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_ancestors_are_forgotten() {
+    fn the_oldest_ancestors_are_discarded() {
         let mut store = Store::new();
         for cluster_id in 1..=100 {
             store.succeed(Ancestor {

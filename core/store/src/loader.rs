@@ -1,4 +1,4 @@
-//! Rebuilds a store from what a snapshot or checkpoint holds.
+//! Rebuilds a store from a snapshot or checkpoint.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::store::Store;
 use crate::write::NextRecord;
 
-/// The numbers that a snapshot or checkpoint starts with.
+/// The counters at the start of a snapshot or checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateHeader {
     /// [`State::revision`].
@@ -29,7 +29,7 @@ pub struct StateHeader {
 }
 
 impl StateHeader {
-    /// The header of a state.
+    /// Returns the header of a state.
     pub fn of(state: &State) -> StateHeader {
         StateHeader {
             revision: state.revision(),
@@ -39,8 +39,8 @@ impl StateHeader {
     }
 }
 
-/// Why what was loaded is no state: it is damaged, incomplete, or was put together wrongly. There is no repair; load
-/// another snapshot or replay the log.
+/// The loaded data is corrupt, incomplete or in the wrong order. It cannot be repaired; load another snapshot
+/// or replay the log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LoadError {
@@ -48,61 +48,62 @@ pub enum LoadError {
     #[error("revision {}, compact revision {} and next record number {} contradict each other",
         .0.revision, .0.compact_revision, .0.next_seq)]
     Header(StateHeader),
-    /// A lease that cannot be.
+    /// A lease is invalid.
     #[error("lease {id:x}: {fault}")]
     Lease {
         /// The lease's id.
         id: i64,
-        /// What is wrong with it.
+        /// A description of the problem.
         fault: &'static str,
     },
-    /// More alarms than can be raised at once.
+    /// There are too many alarms.
     #[error("there are more alarms than {}", crate::alarm::MAX_ALARMS)]
     TooManyAlarms,
-    /// A record that cannot be, or not after those before it.
+    /// A record is invalid, or inconsistent with earlier records.
     #[error("record {seq}: {fault}")]
     Record {
         /// The record's number.
         seq: u64,
-        /// What is wrong with it.
+        /// A description of the problem.
         fault: &'static str,
     },
-    /// A change of the change log that cannot be, or not after those before it.
+    /// A logged change is invalid or out of order.
     #[error("the change of revision {revision}: {fault}")]
     Change {
         /// Its revision.
         revision: i64,
-        /// What is wrong with it.
+        /// A description of the problem.
         fault: &'static str,
     },
-    /// A rule that cannot be.
-    #[error("a rule cannot be: {0}")]
+    /// A rule is invalid.
+    #[error("invalid rule: {0}")]
     Rule(CommandError),
     /// Records are missing at the end.
     #[error(
         "the last record is number {last_seq}, but the next one should be {next_seq}: records are missing"
     )]
     Incomplete {
-        /// The number of the last record given; 0 if none was.
+        /// The sequence number of the last record loaded, or 0.
         last_seq: u64,
-        /// The header's next number.
+        /// The next sequence number according to the header.
         next_seq: u64,
     },
 }
 
-/// Rebuilds a [`Store`]: give it the header, then every lease, then the rules, then every record in order of seq, then every
-/// change of the change log, then finish.
+/// Rebuilds a [`Store`]. Pass it the header, the leases, the rules, the records in sequence order and the
+/// logged changes, then call [`finish`](Self::finish).
 ///
-/// It checks all invariants that can be checked: it never builds a state that commands could not have built, with one
-/// exception: of the compact revision, records may be missing, even all when it is the current one. etcd before 3.5.16
-/// drops tombstones there, so its snapshots lack them. It cannot notice that a whole key is missing; checksums must.
+/// The loader rejects any state that commands could not have produced, with one exception. Records of the
+/// compact revision may be missing (even all of them, if it is the current revision), because etcd before
+/// 3.5.16 drops its tombstones. The loader cannot detect that a whole key is missing, so files need
+/// checksums.
 pub struct StateLoader {
     header: StateHeader,
     state: State,
     last: RecordMeta,
-    /// The numbers of the records that the log does not hold, ascending.
+    /// Ascending sequence numbers of the records that are older than the log.
     old_seqs: Vec<u64>,
-    /// Whether the numbers of change log and schemas were given.
+    /// Whether [`RuleItem::Numbers`] was loaded.
     has_numbers: bool,
     last_change: (i64, u32),
     last_commit: Option<Arc<Commit>>,
@@ -127,7 +128,7 @@ impl StateLoader {
         let mut state = State::empty();
         state.revision = revision;
         state.compact_revision = compact_revision;
-        // Until the first record of the log comes, every record is one that the log does not hold.
+        // The records that are older than the log come first. Until then, the log is empty.
         state.log = Log::starting_at(next_seq);
         Ok(StateLoader {
             header,
@@ -151,7 +152,7 @@ impl StateLoader {
         } else if !(1..=MAX_LEASE_TTL_SECS).contains(&ttl_secs) {
             "the time to live is out of bounds"
         } else if self.state.lease(id).is_some() {
-            "it is there twice"
+            "the id is duplicated"
         } else if self.last.seq != 0 {
             "it comes after a record"
         } else {
@@ -182,10 +183,10 @@ impl StateLoader {
         let fail = |fault| Err(LoadError::Record { seq: meta.seq, fault });
         let newest = self.state.newest(key);
         let faults = [
-            check_alone(&self.header, &record),
-            check_place(&self.header, &self.last, meta),
+            check_fields(&self.header, &record),
+            check_position(&self.header, &self.last, meta),
             check_chain(&self.header, newest, meta),
-            self.check_forgotten(newest, meta),
+            self.check_first_link(newest, meta),
         ];
         if let Some(fault) = faults.into_iter().flatten().next() {
             return fail(fault);
@@ -212,8 +213,8 @@ impl StateLoader {
         Ok(())
     }
 
-    /// Adds a rule, or the numbers that belong to them, at any time before the first change. Without numbers, nothing is
-    /// known of what was before this state: it comes from a store without a change log.
+    /// Adds a rule item, at any time before the first change. Without [`RuleItem::Numbers`], as in a snapshot
+    /// from etcd, the history before this state is marked as unknown.
     ///
     /// # Errors
     /// [`LoadError::Rule`].
@@ -240,7 +241,7 @@ impl StateLoader {
             RuleItem::Schema { pattern, rule } => {
                 let schema_revision = state.schema_revision();
                 let set = state.rules.set_schema(&pattern, Some(&rule));
-                // Loading changes no schema.
+                // Loading a schema must not advance the schema revision.
                 state.rules.set_schema_revision(schema_revision);
                 set.map_err(LoadError::Rule)
             }
@@ -261,23 +262,23 @@ impl StateLoader {
     /// [`LoadError::Change`].
     pub fn change(&mut self, change: ChangeView<'_>) -> Result<(), LoadError> {
         let RecordView { key, value, meta } = change.record;
-        let place = (meta.mod_revision, meta.sub);
+        let position = (meta.mod_revision, meta.sub);
         let fail = |fault| {
             Err(LoadError::Change {
                 revision: meta.mod_revision,
                 fault,
             })
         };
-        if place <= self.last_change {
+        if position <= self.last_change {
             return fail("it is out of order");
         }
         if meta.mod_revision > self.header.revision || change.previous.0 >= meta.mod_revision {
             return fail("its revision is out of bounds");
         }
-        self.last_change = place;
+        self.last_change = position;
         let state = &mut self.state;
         let newest = state.newest(key);
-        let same = |record: &&Record| (record.mod_revision(), record.sub()) == place;
+        let same = |record: &&Record| (record.mod_revision(), record.sub()) == position;
         let record = newest
             .filter(same)
             .or_else(|| {
@@ -314,9 +315,9 @@ impl StateLoader {
         Ok(())
     }
 
-    /// A link from the first kept record of a key must lead to a record that is not kept: reads trust that it does not
-    /// lead to another key.
-    fn check_forgotten(&self, newest: Option<&Record>, meta: &RecordMeta) -> Option<&'static str> {
+    /// Checks that the oldest retained record of a key does not link to a retained record. That record would
+    /// belong to another key, and reads follow links without comparing keys.
+    fn check_first_link(&self, newest: Option<&Record>, meta: &RecordMeta) -> Option<&'static str> {
         let is_kept =
             |seq: u64| self.state.log.get(seq).is_some() || self.old_seqs.binary_search(&seq).is_ok();
         first_fault(&[(
@@ -337,15 +338,15 @@ impl StateLoader {
             has_numbers,
             ..
         } = self;
-        // Which changes there were beside those that came with the state is not known.
+        // Any change up to this revision may have been pruned before the snapshot was written.
         state.change_log.forgotten_upto = header.revision;
         if !has_numbers {
             state.change_log.retention.raise_floors(header.revision);
             let has_schemas = state.schemas().next().is_some();
             state.rules.set_schema_revision(i64::from(has_schemas));
         }
-        // The newest revision is never compacted, so the last record is there and was made at it, unless the newest is
-        // the compact revision, whose records may be missing.
+        // The last record must belong to the newest revision, unless that is also the compact revision, whose
+        // records may be missing.
         let is_newest =
             last.seq + 1 == header.next_seq && (last.seq == 0 || last.mod_revision == header.revision);
         let is_dropped = header.compact_revision == header.revision && !is_in_log(&header, &last);
@@ -367,13 +368,13 @@ impl StateLoader {
     }
 }
 
-/// Whether the log holds the record; not for the zero that stands for no record.
+/// Returns whether the record belongs in the log. Sequence number 0 means "no record".
 fn is_in_log(header: &StateHeader, meta: &RecordMeta) -> bool {
     meta.seq != 0 && meta.mod_revision >= header.compact_revision
 }
 
-/// What is wrong with a record, whatever came before it.
-fn check_alone(header: &StateHeader, record: &RecordView<'_>) -> Option<&'static str> {
+/// Checks the fields of a record independently of other records.
+fn check_fields(header: &StateHeader, record: &RecordView<'_>) -> Option<&'static str> {
     let RecordView { key, value, meta } = record;
     let is_put = !meta.tombstone;
     let faults = [
@@ -401,7 +402,7 @@ fn check_alone(header: &StateHeader, record: &RecordView<'_>) -> Option<&'static
         ),
         (
             meta.detached && (meta.tombstone || meta.lease != 0),
-            "a detached place that is deleted, or attached to a lease",
+            "a detached queue entry that is deleted, or attached to a lease",
         ),
         (
             is_put && (meta.version < 1 || !(2..=meta.mod_revision).contains(&meta.create_revision)),
@@ -419,14 +420,14 @@ fn check_alone(header: &StateHeader, record: &RecordView<'_>) -> Option<&'static
     first_fault(&faults)
 }
 
-/// What is wrong with the place of a record after the `last` one (all zero at the start).
-fn check_place(header: &StateHeader, last: &RecordMeta, meta: &RecordMeta) -> Option<&'static str> {
+/// Checks that a record may follow `last`, which is all zeros for the first record.
+fn check_position(header: &StateHeader, last: &RecordMeta, meta: &RecordMeta) -> Option<&'static str> {
     let in_order = meta.seq > last.seq && meta.mod_revision >= last.mod_revision;
     let same_revision = meta.mod_revision == last.mod_revision;
     let last_in_log = is_in_log(header, last);
     let starts_log = is_in_log(header, meta) && !last_in_log;
     let adjacent = meta.seq.wrapping_sub(last.seq) == 1;
-    // See StateLoader: here records may be missing.
+    // Records of the compact revision may be missing; see `StateLoader`.
     let compacted = meta.mod_revision == header.compact_revision;
     let faults = [
         (!in_order, "it is out of order"),
@@ -447,11 +448,11 @@ fn check_place(header: &StateHeader, last: &RecordMeta, meta: &RecordMeta) -> Op
     first_fault(&faults)
 }
 
-/// What is wrong with the links of a record to the `newest` one of its key so far.
+/// Checks a record against `newest`, the previously loaded record of its key.
 fn check_chain(header: &StateHeader, newest: Option<&Record>, meta: &RecordMeta) -> Option<&'static str> {
     let after_compaction = meta.mod_revision > header.compact_revision;
     let Some(newest) = newest else {
-        // What it replaced was compacted, which leaves a creation or a record that compaction itself could see.
+        // Only a creation, or a record at or before the compact revision, may lack its predecessor.
         return first_fault(&[(
             after_compaction && meta.version != 1,
             "the record it replaced is missing",

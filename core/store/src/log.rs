@@ -1,8 +1,8 @@
-//! The log: a persistent sequence of records with consecutive numbers, appended at the end, cut at the front.
+//! The watch history: a persistent sequence of records that grows at the end and is truncated at the front.
 //!
-//! Records lie in chunks aligned to multiples of [`CHUNK`], the chunks in a persistent map by chunk number. So an append
-//! copies at most one chunk of pointers (when a published state shares the last one), a lookup is one map search, and a
-//! retained record costs its pointer and a byte or two.
+//! Records are stored in chunks aligned to multiples of [`CHUNK`], and the chunks in a persistent map. An
+//! append copies at most one chunk of pointers (if a published state shares it), a lookup is one map search,
+//! and a record costs little more than its pointer.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ const CHUNK: u64 = 32;
 
 /// The records of one chunk. Only the first and the last chunk of a log are not full.
 struct Chunk {
-    /// The number of the first record; above the chunk's aligned start once the front was cut off.
+    /// Sequence number of the first record. It may be unaligned after truncation.
     first_seq: u64,
     records: Vec<Record>,
 }
 
 impl Clone for Chunk {
-    /// Keeps room for the records to come, where a cloned `Vec` would have none.
+    /// Reserves the full capacity for later appends, which cloning the `Vec` would not do.
     fn clone(&self) -> Chunk {
         let mut records = Vec::with_capacity(CHUNK as usize);
         records.extend(self.records.iter().cloned());
@@ -31,7 +31,7 @@ impl Clone for Chunk {
     }
 }
 
-/// A persistent sequence of records with consecutive numbers. A clone is O(1).
+/// A persistent sequence of records with consecutive numbers. Cloning is O(1).
 #[derive(Clone)]
 pub(crate) struct Log {
     /// The number of the first record, or of the next one if the log is empty.
@@ -42,7 +42,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// An empty log whose first record will have the number `next_seq`.
+    /// Returns an empty log whose first record will have the number `next_seq`.
     pub fn starting_at(next_seq: u64) -> Log {
         Log {
             first_seq: next_seq,
@@ -91,7 +91,7 @@ impl Log {
         chunk.records.get((seq - chunk.first_seq) as usize)
     }
 
-    /// The number of the first record made at `revision` or later; the next number if there is none.
+    /// Returns the sequence number of the first record at or after `revision`, or else `next_seq`.
     pub fn seq_at_revision(&self, revision: i64) -> u64 {
         let (mut low, mut high) = (self.first_seq, self.next_seq);
         while low < high {
@@ -104,7 +104,7 @@ impl Log {
         low
     }
 
-    /// The records from `seq` (or the first one kept) on. The iterator keeps this version of the log alive.
+    /// Returns the retained records from `seq` onwards. The iterator keeps this version of the log alive.
     pub fn iter_from(&self, seq: u64) -> LogIter {
         LogIter {
             log: self.clone(),
@@ -113,7 +113,7 @@ impl Log {
         }
     }
 
-    /// Forgets every record before `seq`.
+    /// Discards every record before `seq`.
     pub fn cut_before(&mut self, seq: u64) {
         let seq = seq.clamp(self.first_seq, self.next_seq);
         let gone: Vec<u64> = self
@@ -132,7 +132,7 @@ impl Log {
                 self.chunks.remove(&number);
             }
         }
-        // What is left of the chunk that `seq` falls in is copied, for its dead records would pin their values.
+        // Copy the rest of the partly truncated chunk so that its discarded records can be freed.
         if let Some(chunk) = self.chunks.get_mut(&(seq / CHUNK)) {
             let dead = (seq - chunk.first_seq) as usize;
             if dead == chunk.records.len() {
@@ -150,7 +150,7 @@ impl Log {
     }
 }
 
-/// The records of a log from some number on, in order; holds its own version of the log.
+/// An iterator over a log. It owns its version of the log.
 #[derive(Clone)]
 pub(crate) struct LogIter {
     log: Log,
@@ -199,7 +199,7 @@ mod tests {
         Record::new(Key::copy_from(b"k"), b"", &meta, Skip::default())
     }
 
-    /// `log` holds exactly the records `first..next`.
+    /// Asserts that `log` contains exactly the records `first..next`.
     fn assert_holds(log: &Log, first: u64, next: u64) {
         assert_eq!((log.first_seq(), log.next_seq()), (first, next));
         let seqs: Vec<u64> = log.iter_from(0).map(|record| record.seq()).collect();

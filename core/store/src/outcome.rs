@@ -1,7 +1,7 @@
-//! What commands and reads answer.
+//! Results of commands and reads.
 //!
-//! `revision` in an outcome is what the header of its etcd response says: for an operation inside a transaction, the
-//! revision that operation saw or made.
+//! An outcome's `revision` goes into the header of the etcd response. Inside a transaction, it is the
+//! revision that the operation saw or created.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,90 +11,90 @@ use crate::command::Range;
 use crate::record::Record;
 use crate::state::State;
 
-/// What an applied [`Command`](crate::Command) answers, variant by variant.
+/// The result of an applied [`Command`](crate::Command).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Of [`Command::Put`](crate::Command::Put).
+    /// Result of [`Command::Put`](crate::Command::Put).
     Put(PutOutcome),
-    /// Of [`Command::DeleteRange`](crate::Command::DeleteRange).
+    /// Result of [`Command::DeleteRange`](crate::Command::DeleteRange).
     DeleteRange(DeleteRangeOutcome),
-    /// Of [`Command::Txn`](crate::Command::Txn).
+    /// Result of [`Command::Txn`](crate::Command::Txn).
     Txn(TxnOutcome),
-    /// Of [`Command::Compact`](crate::Command::Compact).
+    /// Result of [`Command::Compact`](crate::Command::Compact).
     Compact,
-    /// Of [`Command::LeaseGrant`](crate::Command::LeaseGrant).
+    /// Result of [`Command::LeaseGrant`](crate::Command::LeaseGrant).
     LeaseGrant {
         /// The lease's id.
         id: i64,
         /// The time to live granted, in seconds.
         ttl_secs: i64,
     },
-    /// Of [`Command::LeaseRevoke`](crate::Command::LeaseRevoke).
+    /// Result of [`Command::LeaseRevoke`](crate::Command::LeaseRevoke).
     LeaseRevoke,
-    /// Of [`Command::Alarm`](crate::Command::Alarm): the alarm that is raised now, or was until now. `None` if one was
-    /// to be lowered that was not raised.
+    /// Result of [`Command::Alarm`](crate::Command::Alarm): the alarm that was raised or lowered, or `None`
+    /// if the alarm to lower was not active.
     Alarm(Option<Alarm>),
-    /// Of the commands that set rules: schemas, retention, notifications and their progress.
+    /// Result of the commands that set rules: schemas, retention, notifications and their progress.
     Rules,
-    /// Of [`Command::Rollback`](crate::Command::Rollback).
+    /// Result of [`Command::Rollback`](crate::Command::Rollback).
     Rollback,
 }
 
-/// What a put answers.
+/// The result of a put.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PutOutcome {
-    /// The revision the put made.
+    /// The revision that the put created.
     pub revision: i64,
     /// The record that was replaced, if it was asked for and the key existed.
     pub prev: Option<Record>,
 }
 
-/// What a delete answers.
+/// The result of a delete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRangeOutcome {
-    /// The revision the delete made; the one before if it deleted nothing and nothing came before it.
+    /// The revision that the delete created, or the current one if nothing has been written.
     pub revision: i64,
-    /// How many keys were deleted.
+    /// Number of deleted keys.
     pub deleted: i64,
     /// The deleted records in key order, if asked for.
     pub prev: Vec<Record>,
 }
 
-/// What a range answers.
+/// The result of a range read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeOutcome {
     /// The current revision (not the one read at).
     pub revision: i64,
     /// The records, filtered, sorted, limited. Empty for `count_only`.
     pub records: Vec<Record>,
-    /// How many keys the range holds at the revision read, whatever the limit and the revision filters left out.
+    /// Number of keys in the range at the revision read, ignoring the limit and the revision filters.
     pub count: i64,
-    /// Whether the limit left something out.
+    /// Whether the limit truncated the result.
     pub more: bool,
 }
 
-/// What a range inside a transaction answers, not read yet: only the member whose client waits for the answer reads it, in its own
-/// time, and applying the transaction costs no member more for it.
+/// The lazy result of a range inside a transaction. Only the member that responds to the client evaluates it,
+/// so the range does not slow down applying the transaction.
 #[derive(Clone)]
 pub struct RangeView {
     pub(crate) state: Arc<State>,
-    /// What was asked for; its key and revision can be read.
+    /// The request, whose key and revision are already checked.
     pub(crate) range: Range,
 }
 
 impl RangeView {
-    /// What was asked for.
+    /// Returns the request.
     pub fn range(&self) -> &Range {
         &self.range
     }
 
-    /// Reads the range, in the state that the operations before it had made.
+    /// Reads the range from the state that the preceding operations produced.
     pub fn read(&self) -> RangeOutcome {
         self.state.range_readable(&self.range)
     }
 }
 
-/// Equal are those that answer the same.
+/// Two views are equal if they produce the same result.
 impl PartialEq for RangeView {
     fn eq(&self, other: &RangeView) -> bool {
         self.read() == other.read()
@@ -109,11 +109,11 @@ impl fmt::Debug for RangeView {
     }
 }
 
-/// What a transaction answers.
+/// The result of a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOutcome {
-    /// The revision after the transaction. For a nested transaction: after its last operation (etcd leaves the header
-    /// of a nested response empty).
+    /// The revision after the transaction. For a nested transaction: after its last operation (etcd leaves
+    /// the header of a nested response empty).
     pub revision: i64,
     /// Whether every comparison held.
     pub succeeded: bool,
@@ -121,15 +121,15 @@ pub struct TxnOutcome {
     pub responses: Vec<TxnOpOutcome>,
 }
 
-/// What one operation of a transaction answers.
+/// The result of one operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnOpOutcome {
-    /// Of [`TxnOp::Range`](crate::TxnOp::Range).
+    /// Result of [`TxnOp::Range`](crate::TxnOp::Range).
     Range(RangeView),
-    /// Of [`TxnOp::Put`](crate::TxnOp::Put).
+    /// Result of [`TxnOp::Put`](crate::TxnOp::Put).
     Put(PutOutcome),
-    /// Of [`TxnOp::DeleteRange`](crate::TxnOp::DeleteRange).
+    /// Result of [`TxnOp::DeleteRange`](crate::TxnOp::DeleteRange).
     DeleteRange(DeleteRangeOutcome),
-    /// Of [`TxnOp::Txn`](crate::TxnOp::Txn).
+    /// Result of [`TxnOp::Txn`](crate::TxnOp::Txn).
     Txn(TxnOutcome),
 }

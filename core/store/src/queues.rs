@@ -1,8 +1,8 @@
 //! The queues of locks and elections.
 //!
-//! A client that wants the lock `name` puts the key `name/<lease in hexadecimal>`, attached to that lease (a *place*). The place
-//! that was created first has the lock. This index finds a place's predecessor in O(log n), whatever other keys there are
-//! below the name, and however many places.
+//! To acquire the lock `name`, a client puts a *queue entry*: the key `name/<lease in hexadecimal>`, attached
+//! to that lease. The oldest entry holds the lock. This index finds an entry's predecessor in O(log n),
+//! regardless of how many other keys start with the name.
 
 use std::cmp::Ordering;
 
@@ -11,23 +11,23 @@ use crate::map::Map;
 use crate::record::Record;
 use crate::state::State;
 
-/// Longest lease in hexadecimal.
+/// Maximum length of a lease id in hexadecimal.
 const MAX_LEASE_DIGITS: usize = 16;
 
-/// Every place, by queue and then by age.
+/// All queue entries, sorted by queue and then by age.
 #[derive(Clone, Default)]
-pub(crate) struct Queues(Map<Place, ()>);
+pub(crate) struct Queues(Map<QueueEntry, ()>);
 
-/// Ordered by the queue, which is the key up to its last slash, then by the revision that created it.
+/// Entries are ordered by queue (the key up to its last slash), then by create revision.
 #[derive(Clone)]
-struct Place {
+struct QueueEntry {
     key: Key,
     create_revision: i64,
 }
 
-impl Place {
-    fn of(record: &Record) -> Place {
-        Place {
+impl QueueEntry {
+    fn of(record: &Record) -> QueueEntry {
+        QueueEntry {
             key: record.shared_key().clone(),
             create_revision: record.create_revision(),
         }
@@ -38,25 +38,25 @@ impl Place {
     }
 }
 
-impl Ord for Place {
-    fn cmp(&self, other: &Place) -> Ordering {
+impl Ord for QueueEntry {
+    fn cmp(&self, other: &QueueEntry) -> Ordering {
         self.order().cmp(&other.order())
     }
 }
 
-impl PartialOrd for Place {
-    fn partial_cmp(&self, other: &Place) -> Option<Ordering> {
+impl PartialOrd for QueueEntry {
+    fn partial_cmp(&self, other: &QueueEntry) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Place {
-    fn eq(&self, other: &Place) -> bool {
+impl PartialEq for QueueEntry {
+    fn eq(&self, other: &QueueEntry) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Place {}
+impl Eq for QueueEntry {}
 
 fn split(key: &[u8]) -> (&[u8], &[u8]) {
     let slash = key.iter().rposition(|byte| *byte == b'/');
@@ -67,8 +67,8 @@ fn queue_of(key: &Key) -> &[u8] {
     split(key.as_bytes()).0
 }
 
-/// Whether a key ends as a place does: with a slash and a number in hexadecimal, without leading zeros.
-fn is_place(key: &[u8]) -> bool {
+/// Returns whether a key ends with a slash and a hexadecimal number without leading zeros.
+fn is_entry_key(key: &[u8]) -> bool {
     let (queue, lease) = split(key);
     let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     !queue.is_empty()
@@ -77,21 +77,23 @@ fn is_place(key: &[u8]) -> bool {
         && lease.iter().all(is_digit)
 }
 
-/// Whether the live record of a key is a place. A key becomes one when it is attached to a lease, and stays one until it is deleted: a
-/// put that detaches it does not take the lock from its holder. The record says so itself, since those before it may be compacted.
-pub(crate) fn is_taken(record: &Record) -> bool {
-    (record.lease() != 0 || record.is_detached()) && is_place(record.key())
+/// Returns whether a live record is a queue entry.
+///
+/// A key enters the queue when it is attached to a lease and stays until it is deleted, so detaching it does
+/// not release the lock. The record has its own flag for this, because its predecessors may be compacted.
+pub(crate) fn is_entry(record: &Record) -> bool {
+    (record.lease() != 0 || record.is_detached()) && is_entry_key(record.key())
 }
 
 impl Queues {
-    /// Takes note of a key's new record, and of the live one that it replaces.
-    pub fn note(&mut self, record: &Record, replaced: Option<&Record>) {
-        match (replaced.filter(|replaced| is_taken(replaced)), is_taken(record)) {
+    /// Updates the index for a new record and the live record that it reentries.
+    pub fn update(&mut self, record: &Record, replaced: Option<&Record>) {
+        match (replaced.filter(|replaced| is_entry(replaced)), is_entry(record)) {
             (Some(replaced), false) => {
-                self.0.remove(&Place::of(replaced));
+                self.0.remove(&QueueEntry::of(replaced));
             }
             (None, true) => {
-                self.0.insert(Place::of(record), ());
+                self.0.insert(QueueEntry::of(record), ());
             }
             _ => {}
         }
@@ -99,33 +101,34 @@ impl Queues {
 }
 
 impl State {
-    /// The place that has the lock, or leads the election, `name`; `None` if nobody does.
+    /// Returns the entry that holds the lock or leads the election `name`, if any.
     pub fn first_in_queue(&self, name: &[u8]) -> Option<&Record> {
         let from = bound(name, i64::MIN);
         let (first, ()) = self.queues.0.range(from.clone()..).next()?;
-        // The places behind it are of other queues.
+        // If this queue is empty, the entry found belongs to another queue.
         (queue_of(&first.key) == queue_of(&from.key)).then(|| self.get(first.key.as_bytes()))?
     }
 
-    /// The last place that was taken in the queue `name` before `create_revision`; `None` if that is the first one.
+    /// Returns the newest entry of the queue `name` that was created before `create_revision`, if any.
     pub fn next_before_in_queue(&self, name: &[u8], create_revision: i64) -> Option<&Record> {
-        let places = bound(name, i64::MIN)..bound(name, create_revision);
-        let (before, ()) = self.queues.0.range(places).next_back()?;
+        let entries = bound(name, i64::MIN)..bound(name, create_revision);
+        let (before, ()) = self.queues.0.range(entries).next_back()?;
         self.get(before.key.as_bytes())
     }
 }
 
 impl Record {
-    /// Whether the put takes a place in the queue `name`.
+    /// Returns whether the record is an entry of the queue `name` with a lease.
     pub fn is_in_queue(&self, name: &[u8]) -> bool {
         let (queue, _) = split(self.key());
-        self.lease() != 0 && is_place(self.key()) && queue.strip_suffix(b"/") == Some(name)
+        self.lease() != 0 && is_entry_key(self.key()) && queue.strip_suffix(b"/") == Some(name)
     }
 }
 
-/// Before every place of the queue that was created at the revision or later: no place is as short as its queue.
-fn bound(name: &[u8], create_revision: i64) -> Place {
-    Place {
+/// Returns a lower bound for the queue's entries created at or after `create_revision`. Its key is a strict
+/// prefix of theirs, so it sorts first.
+fn bound(name: &[u8], create_revision: i64) -> QueueEntry {
+    QueueEntry {
         key: Key::copy_from(&[name, b"/"].concat()),
         create_revision,
     }
@@ -162,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn places_are_found_by_age_among_other_keys() {
+    fn entries_are_found_by_age_among_other_keys() {
         let mut store = Store::new();
         for id in [0x1f, 0x2, 0xa0] {
             let grant = Command::LeaseGrant(LeaseGrant { id, ttl_secs: 60 });
             store.apply(0, &Caller::default(), &grant).unwrap();
         }
-        // None of these is a place of the lock `l`: other names, below it, and without a lease.
+        // These keys are not entries of the lock `l`: they have other names, are nested, or have no lease.
         for (other, lease) in [
             ("l/x", 2),
             ("l/02", 2),
@@ -183,7 +186,7 @@ mod tests {
         let first = put(&mut store, "l/a0", 0xa0);
         let second = put(&mut store, "l/1f", 0x1f);
         let third = put(&mut store, "l/2", 0x2);
-        // What a place says, and to which lease it is attached, does not move it.
+        // Changing an entry's value or lease does not move it.
         put(&mut store, "l/a0", 0);
         put(&mut store, "l/a0", 0x2);
         let before = |store: &Store, revision| key(store.state().next_before_in_queue(b"l", revision));

@@ -1,4 +1,6 @@
-//! Ranges of keys, at the current revision and at older ones.
+//! Range reads at the current and at older revisions.
+//!
+//! Reads use one ordered map of keys and no secondary index. A prefix is just a range.
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -15,25 +17,26 @@ use crate::state::State;
 impl State {
     /// Reads a range of keys, at the current revision or an older one.
     ///
-    /// Order of work is filter, sort, limit. `count` ignores both filters and limit. As in etcd, a limit is applied
-    /// before the sort in one case: a sort target other than the key, with no order and no filter, sorts the first
-    /// `limit + 1` keys.
+    /// Records are filtered, sorted and then limited. `count` ignores the filters and the limit. As in etcd,
+    /// there is one exception: with a sort target other than the key, no order and no filter, only the first
+    /// `limit + 1` keys are sorted.
     ///
     /// # Errors
-    /// [`EmptyKey`](CommandError::EmptyKey), [`Compacted`](CommandError::Compacted) below the compact revision (reading
-    /// at it is allowed), [`FutureRevision`](CommandError::FutureRevision) above the current one.
+    /// [`EmptyKey`](CommandError::EmptyKey), [`Compacted`](CommandError::Compacted) below the compact
+    /// revision (reading at it is allowed), [`FutureRevision`](CommandError::FutureRevision) above the
+    /// current one.
     pub fn range(&self, range: &Range) -> Result<RangeOutcome, CommandError> {
         check_range(range)?;
         self.check_readable(range.revision)?;
         Ok(self.range_readable(range))
     }
 
-    /// The live record of a key: one map lookup.
+    /// Returns the live record of a key: one map lookup.
     pub fn get(&self, key: &[u8]) -> Option<&Record> {
         self.live.get(key)
     }
 
-    /// The record of a key that was live at `revision`; 0 or less is the current one.
+    /// Returns the record of a key that was live at `revision`; 0 or less is the current one.
     ///
     /// # Errors
     /// As [`State::range`].
@@ -47,7 +50,7 @@ impl State {
         self.for_each_live(keys, 0, false, visit);
     }
 
-    /// Whether `revision` can be read; 0 or less is the current one.
+    /// Checks that `revision` can be read; 0 or less means the current one.
     pub(crate) fn check_readable(&self, revision: i64) -> Result<(), CommandError> {
         if revision > self.revision {
             Err(CommandError::FutureRevision {
@@ -77,7 +80,7 @@ impl State {
         self.as_of(newest, revision)
     }
 
-    /// Calls `visit` for each record of `keys` live at a readable `revision`, in key order or against it.
+    /// Calls `visit` for each record of `keys` that is live at a readable `revision`, sorted by key.
     pub(crate) fn for_each_live<'a>(
         &'a self,
         keys: KeyRange<'_>,
@@ -85,7 +88,7 @@ impl State {
         reverse: bool,
         visit: impl FnMut(&'a Record) -> ControlFlow<()>,
     ) {
-        // Whether `visit` broke off is its own affair.
+        // The results are ignored because the caller knows whether `visit` stopped early.
         if let KeyRange::Single(key) = keys {
             let _ = self.get_readable(key, revision).into_iter().try_for_each(visit);
             return;
@@ -111,14 +114,14 @@ impl State {
         }
     }
 
-    /// [`State::range`] for a range whose key and revision are known to be good.
+    /// Like [`State::range`], for a range whose key and revision are already checked.
     pub(crate) fn range_readable(&self, range: &Range) -> RangeOutcome {
         let keys = KeyRange::new(&range.key, &range.range_end);
         let limit = limit(range);
         let sort_by_key = range.sort_target == SortTarget::Key;
         let reverse = sort_by_key && range.sort_order == SortOrder::Descend;
         let candidates_max = candidates_max(range);
-        // Only in the past do the keys of a range have to be looked at to be counted.
+        // At the current revision, the map provides the count without visiting the keys.
         let is_counted = self.is_current(range.revision) && !matches!(keys, KeyRange::Single(_));
         let known_count = is_counted.then(|| self.live.records(keys).len());
         let mut visited = 0;
@@ -148,7 +151,7 @@ impl State {
         }
     }
 
-    /// How many keys [`State::range`] looks at. It takes no longer for many keys.
+    /// Returns the number of keys that [`State::range`] would visit, without visiting them.
     pub fn keys_to_visit(&self, range: &Range) -> usize {
         let keys = KeyRange::new(&range.key, &range.range_end);
         let live = self.keys_covered(keys);
@@ -162,7 +165,7 @@ impl State {
         }
     }
 
-    /// How many live keys a range has; a single key counts whether it is there or not.
+    /// Returns the number of live keys in a range. A single key counts as 1 even if it does not exist.
     pub(crate) fn keys_covered(&self, keys: KeyRange<'_>) -> usize {
         match keys {
             KeyRange::Single(_) => 1,
@@ -178,7 +181,7 @@ fn limit(range: &Range) -> usize {
         .unwrap_or(usize::MAX)
 }
 
-/// How many matching records are looked at in key order: all, if they are to be sorted otherwise.
+/// Returns how many matching records to collect in key order. Sorting by another field needs all of them.
 fn candidates_max(range: &Range) -> usize {
     let sort_by_key = range.sort_target == SortTarget::Key;
     match range.sort_order {
@@ -209,7 +212,7 @@ fn passes_filters(range: &Range, record: &Record) -> bool {
     )
 }
 
-/// Stable, so that equal records stay in key order whichever way the target is sorted.
+/// Sorts stably, so that ties stay in key order in both directions.
 fn sort(records: &mut [&Record], target: SortTarget, order: SortOrder) {
     let compare = |a: &&Record, b: &&Record| match target {
         SortTarget::Key => a.key().cmp(b.key()),
@@ -229,7 +232,7 @@ fn sort(records: &mut [&Record], target: SortTarget, order: SortOrder) {
 }
 
 impl Map<Key, Record> {
-    /// The records of a range, in key order. Their number is known without a walk.
+    /// Returns the records of a range, in key order.
     pub(crate) fn records(
         &self,
         keys: KeyRange<'_>,

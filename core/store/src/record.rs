@@ -1,4 +1,9 @@
 //! One version of one key.
+//!
+//! Each put or tombstone is allocated once, together with its value. The live map, the watch history, the
+//! change log and the writers of snapshots and checkpoints all share it. A record refers to its predecessor
+//! by sequence number, so there are no pointer chains, and an old revision costs its value plus about 100
+//! bytes.
 
 use std::fmt;
 
@@ -9,20 +14,19 @@ use crate::key::Key;
 
 /// Marks a tombstone in [`Header::sub_and_flags`].
 const TOMBSTONE_BIT: u32 = 1 << 31;
-/// Marks there what [`RecordMeta::detached`] says; the other bits are the sub-revision.
+/// Stores [`RecordMeta::detached`]. The remaining bits are the sub-revision.
 const DETACHED_BIT: u32 = 1 << 30;
 
-/// The most records one revision can hold: a sub-revision has 30 bits.
+/// Maximum number of records in one revision. A sub-revision has 30 bits.
 pub const MAX_RECORDS_PER_REVISION: u32 = DETACHED_BIT;
 
-/// One version of one key: a put, or a tombstone. Immutable, shared, one pointer wide; a clone is a count, not a copy.
+/// One version of one key: a put or a tombstone. It is immutable, reference-counted and one pointer wide.
 ///
-/// Key and value are the store's own memory, never a slice of a network buffer, so holding a record pins nothing else.
+/// The key and value are never slices of a network buffer, so a record keeps no other memory alive.
 #[derive(Clone)]
 pub struct Record(ThinArc<Header, u8>);
 
-/// Ordered so that nothing is padded: 72 bytes. Together with the count and the length it is what a record costs
-/// over its value.
+/// 72 bytes without padding. With the reference count and the length, this is the overhead per record.
 #[derive(Clone)]
 struct Header {
     key: Key,
@@ -37,36 +41,36 @@ struct Header {
     sub_and_flags: u32,
 }
 
-/// The numbers of a record: all but its key, its value and the links that the store derives.
+/// The fields of a record other than its key, value and skip link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordMeta {
     /// The revision of the put that created the key; 0 in a tombstone.
     pub create_revision: i64,
-    /// The revision that made this record.
+    /// The revision that wrote this record.
     pub mod_revision: i64,
-    /// The place of the record in its revision, from 0.
+    /// The sub-revision: the index of the record within its revision.
     pub sub: u32,
     /// 1 for the put that created the key, one more for each put since; 0 in a tombstone.
     pub version: i64,
-    /// The lease the key was attached to; 0 is none.
+    /// The lease that the key is attached to, or 0.
     pub lease: i64,
     /// Whether the record deletes its key.
     pub tombstone: bool,
-    /// Whether the key is a place in the queue of a lock that an earlier put attached to a lease, and this one to none. It keeps the
-    /// place, also when the earlier record is compacted.
+    /// Whether the key is a lock queue entry that was detached from its lease. The flag keeps it in the queue
+    /// after the record with the lease is compacted.
     pub detached: bool,
-    /// The number of the record among all ever made, from 1.
+    /// The store-wide sequence number, starting at 1.
     pub seq: u64,
-    /// The number of the previous record of the same key; 0 if there was none. The record itself may be compacted.
+    /// Sequence number of the key's previous record, which may be compacted, or 0.
     pub prev_seq: u64,
 }
 
-/// How a record finds older ones of its key quickly: see [`crate::history`].
+/// A link for finding older records of a key quickly; see [`crate::history`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Skip {
-    /// How many records of the key came before it, modulo 2^32.
+    /// Number of earlier records of the key, modulo 2^32.
     pub depth: u32,
-    /// Some earlier record of the key; 0 for none.
+    /// Sequence number of an earlier record of the key, or 0.
     pub seq: u64,
 }
 
@@ -98,29 +102,29 @@ impl Record {
         &self.0.header.header
     }
 
-    /// The key.
+    /// Returns the key.
     #[inline]
     pub fn key(&self) -> &[u8] {
         self.header().key.as_bytes()
     }
 
-    /// The key as the shared allocation that all records of the key point to.
+    /// Returns the key as the shared allocation that all records of the key point to.
     pub fn shared_key(&self) -> &Key {
         &self.header().key
     }
 
-    /// The value; empty in a tombstone.
+    /// Returns the value; empty in a tombstone.
     #[inline]
     pub fn value(&self) -> &[u8] {
         &self.0.slice
     }
 
-    /// The key as [`Bytes`], copied: keys are short.
+    /// Returns a copy of the key. Keys are too short for sharing to pay off.
     pub fn key_bytes(&self) -> Bytes {
         Bytes::copy_from_slice(self.key())
     }
 
-    /// The value as [`Bytes`]: small values are copied, large ones shared with the record, which then lives as long.
+    /// Returns the value as [`Bytes`]. Small values are copied; large ones keep the record alive.
     pub fn value_bytes(&self) -> Bytes {
         struct Value(Record);
         impl AsRef<[u8]> for Value {
@@ -128,7 +132,7 @@ impl Record {
                 self.0.value()
             }
         }
-        // Sharing costs an allocation and a count in both directions; below this a copy is as fast and pins nothing.
+        // Sharing costs an allocation and two reference count updates. Below this size, copying is as fast.
         const SHARE_FROM_BYTES: usize = 1024;
         if self.value().len() < SHARE_FROM_BYTES {
             Bytes::copy_from_slice(self.value())
@@ -137,36 +141,36 @@ impl Record {
         }
     }
 
-    /// The revision of the put that created the key; 0 in a tombstone.
+    /// Returns the revision of the put that created the key; 0 in a tombstone.
     #[inline]
     pub fn create_revision(&self) -> i64 {
         self.header().create_revision
     }
 
-    /// The revision that made this record.
+    /// Returns the revision that wrote this record.
     #[inline]
     pub fn mod_revision(&self) -> i64 {
         self.header().mod_revision
     }
 
-    /// The place of the record in its revision, from 0.
+    /// Returns the sub-revision: the index of the record within its revision.
     pub fn sub(&self) -> u32 {
         self.header().sub_and_flags & !(TOMBSTONE_BIT | DETACHED_BIT)
     }
 
-    /// 1 for the put that created the key, one more for each put since; 0 in a tombstone.
+    /// Returns the number of puts since the key was created, or 0 for a tombstone.
     #[inline]
     pub fn version(&self) -> i64 {
         self.header().version
     }
 
-    /// The id of the lease the key was attached to by this record; 0 is none.
+    /// Returns the lease that the key is attached to, or 0.
     #[inline]
     pub fn lease(&self) -> i64 {
         self.header().lease
     }
 
-    /// Whether the record deletes its key.
+    /// Returns whether the record deletes its key.
     #[inline]
     pub fn is_tombstone(&self) -> bool {
         self.header().sub_and_flags & TOMBSTONE_BIT != 0
@@ -177,24 +181,24 @@ impl Record {
         self.header().sub_and_flags & DETACHED_BIT != 0
     }
 
-    /// Whether the record is the first put of its key, ever or since it was deleted.
+    /// Returns whether the record is the first put of its key, ever or since it was deleted.
     pub fn is_creation(&self) -> bool {
         self.version() == 1
     }
 
-    /// The number of the record among all ever made in this store, from 1. Never reused.
+    /// Returns the store-wide sequence number. Numbers start at 1 and are never reused.
     #[inline]
     pub fn seq(&self) -> u64 {
         self.header().seq
     }
 
-    /// The number of the previous record of the same key; 0 if there was none. That record may be compacted already.
+    /// Returns the sequence number of the key's previous record, which may be compacted, or 0.
     #[inline]
     pub fn prev_seq(&self) -> u64 {
         self.header().prev_seq
     }
 
-    /// All the numbers of the record at once.
+    /// Returns the record's metadata.
     pub fn meta(&self) -> RecordMeta {
         RecordMeta {
             create_revision: self.create_revision(),
@@ -219,7 +223,7 @@ impl Record {
 }
 
 impl PartialEq for Record {
-    /// Equal in key, value and numbers; whether both are the same allocation does not matter.
+    /// Compares the key, value and metadata, not the address.
     fn eq(&self, other: &Record) -> bool {
         self.meta() == other.meta() && self.key() == other.key() && self.value() == other.value()
     }

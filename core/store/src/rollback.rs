@@ -1,7 +1,8 @@
-//! Making a range of keys again what it was at a revision.
+//! Restores a range of keys to an earlier revision.
 //!
-//! The command names the range and the revision, not the values: each member finds those in its own history. So the command
-//! is small, however much it changes.
+//! The command contains only the range and the revision, and each member finds the values in its own history.
+//! The log entry is therefore small, however many keys change. A rollback is applied exactly as planned: if
+//! the range has changed since, the command fails and the proposer plans again.
 
 use std::ops::ControlFlow;
 
@@ -12,18 +13,18 @@ use crate::record::Record;
 use crate::state::State;
 use crate::write::{Origin, Writer};
 
-/// What a rollback changes; both lists are in key order.
+/// The changes that a rollback makes. Both lists are in key order.
 #[derive(Clone, Debug, Default)]
 pub struct RollbackPlan {
     /// The records whose values are put again.
     pub puts: Vec<Record>,
-    /// The live records of keys that did not exist then.
+    /// The live records of keys that did not exist at the target revision.
     pub deletes: Vec<Record>,
 }
 
 impl State {
-    /// What must change so that the keys of a range are what they were at `revision`. Keys that were attached to a lease then are
-    /// not restored, and keys that are attached to one now are not deleted.
+    /// Returns the changes needed to restore a range to `revision`. Keys that had a lease at that revision
+    /// are not restored, and keys that have a lease now are not deleted.
     ///
     /// # Errors
     /// As [`State::keys_at`].

@@ -1,6 +1,7 @@
-//! Rules that are part of the state though they are no keys: schemas, and who is notified.
+//! Schemas and notification rules, which are replicated like keys.
 //!
-//! What a schema or a notification says is opaque here: whoever proposes judges values, and whoever leads sends.
+//! Their content is opaque to the store. The proposing member validates values, and the leader sends
+//! notifications.
 
 use std::sync::Arc;
 
@@ -11,25 +12,25 @@ use crate::error::CommandError;
 use crate::key::prefix_range_end;
 use crate::map::Map;
 
-/// The most schemas.
+/// Maximum number of schemas.
 pub const MAX_SCHEMAS: usize = 10_000;
 
-/// The most that the patterns and texts of all schemas may take together, in bytes.
+/// Maximum total size of all schemas and their patterns, in bytes.
 pub const MAX_SCHEMA_BYTES: u64 = 16 << 20;
 
-/// The most notification rules.
+/// Maximum number of notification rules.
 pub const MAX_NOTIFICATIONS: usize = 100;
 
-/// The longest text of one notification rule, in bytes.
+/// Maximum size of one notification rule, in bytes.
 pub const MAX_NOTIFICATION_BYTES: usize = 64 << 10;
 
-/// The most dead letters kept of one rule; the oldest are forgotten for new ones.
+/// Maximum number of dead letters per rule. Beyond it, the oldest are discarded.
 pub const MAX_DEAD_LETTERS: usize = 1_000;
 
-/// The longest reason kept of a dead letter, in bytes.
+/// Maximum length of a dead letter's reason, in bytes.
 pub const MAX_REASON_BYTES: usize = 500;
 
-/// What values under a pattern may be.
+/// Constraints on the values of the keys that match a pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SchemaRule {
     /// The JSON Schema; empty allows every value.
@@ -41,32 +42,32 @@ pub struct SchemaRule {
 /// Changes that could not be delivered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Names it among those of its rule.
+    /// An id that is unique within the rule.
     pub id: u64,
-    /// The first revision that was to be told of.
+    /// The first undelivered revision.
     pub from_revision: i64,
-    /// The last one.
+    /// The last undelivered revision.
     pub to_revision: i64,
-    /// Why it could not be. Cut off at [`MAX_REASON_BYTES`].
+    /// The delivery error, truncated to [`MAX_REASON_BYTES`].
     pub reason: String,
-    /// When it was given up, in milliseconds since 1970.
+    /// The time at which delivery was abandoned, in milliseconds since 1970.
     pub time_unix_ms: i64,
 }
 
-/// A notification rule, and how far it has got.
+/// A notification rule and its delivery progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotificationRule {
-    /// What it says.
+    /// The encoded rule.
     pub rule: Bytes,
     /// Every change up to this revision was delivered or is a dead letter.
     pub done_through_revision: i64,
-    /// What could not be delivered, oldest first.
+    /// The failed deliveries, oldest first.
     pub dead_letters: Vec<DeadLetter>,
-    /// The id of the next one.
+    /// The id of the next dead letter.
     pub next_dead_letter: u64,
 }
 
-/// All of them. A clone is O(1).
+/// All schemas and notification rules. Cloning is O(1).
 #[derive(Clone, Default)]
 pub(crate) struct Rules {
     schemas: Map<Bytes, SchemaRule>,
@@ -76,7 +77,7 @@ pub(crate) struct Rules {
     notifications: Map<String, Arc<NotificationRule>>,
 }
 
-/// The keys a pattern names, as etcd's `(key, range_end)`.
+/// Returns the keys that match a pattern, as etcd's `(key, range_end)`.
 pub fn pattern_range(pattern: &[u8]) -> (Bytes, Bytes) {
     match pattern.strip_suffix(b"*") {
         None => (Bytes::copy_from_slice(pattern), Bytes::new()),
@@ -117,7 +118,7 @@ impl Rules {
                     });
                 }
                 self.schema_bytes = bytes;
-                // Copied: a slice of a network buffer would keep all of it alive.
+                // Copy the schema, because a slice would keep the whole network buffer alive.
                 let rule = SchemaRule {
                     schema: Bytes::copy_from_slice(&rule.schema),
                     sealed: rule.sealed,

@@ -1,20 +1,19 @@
-//! Every record of a state in one sequence: what snapshots and checkpoints write.
+//! Iteration over all records of a state, for snapshots and checkpoints.
 
 use crate::log::LogIter;
 use crate::record::Record;
 use crate::state::State;
 
 impl State {
-    /// Every record kept, in order of seq. Together with the leases and the numbers of
-    /// [`StateHeader`](crate::StateHeader) it is the whole state: [`StateLoader`](crate::StateLoader) rebuilds it.
+    /// Returns all retained records in sequence order, as [`StateLoader`](crate::StateLoader) expects them.
     ///
-    /// Costs one pass over the live keys at once and a pointer for each record older than the log.
+    /// The call scans all live keys and allocates a pointer for each record older than the log.
     pub fn records_in_seq_order(&self) -> Records {
         self.records_since(1)
     }
 
-    /// The kept records with a number of `seq` or higher, in order. From [`State::first_log_seq`] on this is a walk of
-    /// the log.
+    /// Returns the retained records from `seq` onwards, in order. If `seq` is at least
+    /// [`State::first_log_seq`], only the log is read.
     pub fn records_since(&self, seq: u64) -> Records {
         let first_log_seq = self.log.first_seq();
         let mut old = Vec::new();
@@ -33,8 +32,8 @@ impl State {
         }
     }
 
-    /// Whether the record of `key` with the number `seq` is kept. A checkpoint uses it to find what compaction dropped:
-    /// only records below [`State::first_log_seq`] can be.
+    /// Returns whether record `seq` of `key` is retained. Checkpoints use this to find compacted records,
+    /// which are always below [`State::first_log_seq`].
     pub fn is_kept(&self, key: &[u8], seq: u64) -> bool {
         if seq >= self.log.first_seq() {
             return seq < self.log.next_seq();
@@ -43,7 +42,7 @@ impl State {
     }
 }
 
-/// Records in order of seq; holds its own version of the log, so it can go to another thread.
+/// An iterator over records in sequence order. It owns its data and can be sent to another thread.
 #[derive(Clone)]
 pub struct Records {
     old: std::vec::IntoIter<Record>,

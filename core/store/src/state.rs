@@ -1,4 +1,4 @@
-//! One immutable version of the whole store, and what can be read from it.
+//! An immutable version of the store.
 
 use std::fmt;
 
@@ -16,20 +16,20 @@ use crate::record::Record;
 use crate::rules::{NotificationRule, Rules, SchemaRule};
 use crate::written::Written;
 
-/// What a lease counts towards [`State::size_bytes`].
+/// The amount that each lease adds to [`State::size_bytes`].
 const LEASE_COST_BYTES: u64 = 128;
 
-/// One version of the whole store. A clone is O(1); readers keep one for as long as they like, on any thread, and
-/// neither block the writer nor see it.
+/// An immutable version of the store. Cloning is O(1). A reader may keep it for any time, on any thread,
+/// without blocking the writer or seeing later writes.
 ///
-/// Every record made is counted by `seq`. Kept are, with C the compact revision:
-/// * every live key's newest record, in `live`;
-/// * every record made at C or later, in `log`, in order: index = seq - first seq;
-/// * the newest record of a deleted key, a tombstone, in `tombstones`, if it is in the log;
-/// * records made before C, superseded since, that a read at C still sees, in `survivors` by seq. No tombstone is here.
+/// With C as the compact revision, records are kept as follows:
+/// - `live` has the newest record of each live key.
+/// - `log` has all records from revision C onwards, in sequence order.
+/// - `tombstones` has the newest record of each deleted key, while that record is in the log.
+/// - `survivors` has the superseded puts from before C that a read at C still sees.
 ///
-/// A key's older records are found from its newest one by following `prev_seq` through log and survivors; a link whose
-/// record is not kept means that the key did not exist at any readable revision before.
+/// Older records of a key are found by following `prev_seq` through `log` and `survivors`. A link to a
+/// discarded record means that the key did not exist at any earlier readable revision.
 #[derive(Clone)]
 pub struct State {
     pub(crate) revision: i64,
@@ -52,7 +52,7 @@ pub struct State {
 }
 
 impl State {
-    /// The empty store: revision 1, nothing compacted.
+    /// Returns the empty store: revision 1, nothing compacted.
     pub(crate) fn empty() -> State {
         State {
             revision: 1,
@@ -75,101 +75,101 @@ impl State {
         }
     }
 
-    /// The current revision; 1 in an empty store, so that the first write makes 2.
+    /// Returns the current revision. An empty store is at revision 1, so the first write creates 2.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The oldest revision that can be read and watched; -1 if the store was never compacted.
+    /// Returns the oldest revision that can be read and watched; -1 if the store was never compacted.
     pub fn compact_revision(&self) -> i64 {
         self.compact_revision
     }
 
-    /// The number that the next record will have.
+    /// Returns the sequence number of the next record.
     pub fn next_seq(&self) -> u64 {
         self.log.next_seq()
     }
 
-    /// The number of the first record in the log: every record from it on is kept. Older ones are kept only as far as
-    /// they are live or a read at the compact revision sees them.
+    /// Returns the first sequence number in the log. All later records are retained. Older ones are retained
+    /// only if they are live or visible at the compact revision.
     pub fn first_log_seq(&self) -> u64 {
         self.log.first_seq()
     }
 
-    /// How many keys are live.
+    /// Returns the number of live keys.
     pub fn key_count(&self) -> usize {
         self.live.len()
     }
 
-    /// How many records are kept: live ones, tombstones and old revisions.
+    /// Returns the number of retained records, including tombstones and old revisions.
     pub fn record_count(&self) -> u64 {
         self.record_count
     }
 
-    /// Approximately what the kept records and leases take in memory, in bytes. The same on every member that holds
-    /// the same state, so that a quota on it decides alike everywhere.
+    /// Returns the approximate memory use of records and leases. Equal states have equal sizes, so a quota
+    /// has the same effect on every member.
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
     }
 
-    /// The part of [`State::size_bytes`] that is history: old revisions and tombstones. A compaction to the current revision
-    /// leaves nothing of it but the tombstones made at that very revision.
+    /// Returns the part of [`State::size_bytes`] used by old revisions and tombstones. Compacting to the
+    /// current revision frees all of it except that revision's tombstones.
     pub fn history_bytes(&self) -> u64 {
         self.size_bytes - self.live_bytes
     }
 
-    /// Bytes of the keys of all old revisions and tombstones, each counted as often as it occurs. In memory they share the key's bytes,
-    /// so [`State::size_bytes`] has them once; what holds each record by itself, as a snapshot does, has them all.
+    /// Returns the sum of the key lengths of all old revisions and tombstones. [`State::size_bytes`] counts
+    /// each key once because records share it, but a snapshot repeats the key in every record.
     pub fn history_key_bytes(&self) -> u64 {
         self.history_key_bytes
     }
 
-    /// What time it is for the store: never later than the clocks of its leaders said.
+    /// Returns the store's time, which is never ahead of the latest timestamp from a leader.
     pub fn time(&self) -> StoreTime {
         self.change_log.time
     }
 
-    /// How much this process has written to it.
+    /// Returns this process's write counters.
     pub fn written(&self) -> Written {
         self.written
     }
 
-    /// A lease; `None` if it does not exist.
+    /// Returns a lease, if it exists.
     pub fn lease(&self, id: i64) -> Option<&Lease> {
         self.leases.get(&id)
     }
 
-    /// All leases, in order of their ids.
+    /// Returns all leases, in order of their ids.
     pub fn leases(&self) -> impl Iterator<Item = &Lease> {
         self.leases.iter().map(|(_, lease)| lease)
     }
 
-    /// The alarms that are raised, by kind, then by member.
+    /// Returns the active alarms, sorted by kind and then by member.
     pub fn alarms(&self) -> &[Alarm] {
         self.alarms.as_slice()
     }
 
-    /// Whether an alarm of the kind is raised, by whichever member.
+    /// Returns whether any member has an active alarm of this kind.
     pub fn has_alarm(&self, kind: AlarmKind) -> bool {
         self.alarms.contains(kind)
     }
 
-    /// A number that grows with each change of any schema; 0 as long as there has never been one.
+    /// Returns a counter of schema changes. It is 0 until the first schema is bound.
     pub fn schema_revision(&self) -> i64 {
         self.rules.schema_revision()
     }
 
-    /// The schemas, by pattern.
+    /// Returns the schemas, by pattern.
     pub fn schemas(&self) -> impl Iterator<Item = (&Bytes, &SchemaRule)> {
         self.rules.schemas()
     }
 
-    /// The schema bound to exactly this pattern.
+    /// Returns the schema bound to exactly this pattern.
     pub fn schema(&self, pattern: &[u8]) -> Option<&SchemaRule> {
         self.rules.schema(pattern)
     }
 
-    /// The notification rules, by name.
+    /// Returns the notification rules, by name.
     pub fn notifications(&self) -> impl Iterator<Item = (&str, &NotificationRule)> {
         self.rules.notifications()
     }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_on_any_thread_may_hold_what_they_read() {
+    fn read_results_are_send_and_sync() {
         fn is_send_and_sync<T: Send + Sync + 'static>() {}
         is_send_and_sync::<State>();
         is_send_and_sync::<Record>();

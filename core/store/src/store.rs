@@ -1,4 +1,4 @@
-//! The writer: applies commands, one after the other.
+//! Applies commands to the state.
 
 use crate::alarm::{AlarmKind, MAX_ALARMS};
 use crate::change_log::{MAX_RETENTION_RULES, Retention};
@@ -15,8 +15,8 @@ use crate::state::State;
 use crate::txn;
 use crate::write::{Origin, Writer};
 
-/// The store, as its single writer owns it. Deterministic: the same commands in the same order give the same outcomes
-/// and the same state on every machine. Reads no clock, starts no thread, does no I/O.
+/// The single writer of the state. The same commands in the same order produce the same outcomes and the same
+/// state on every machine.
 #[derive(Clone, Debug)]
 pub struct Store {
     pub(crate) state: State,
@@ -29,30 +29,28 @@ impl Default for Store {
 }
 
 impl Store {
-    /// The empty store, at revision 1.
+    /// Returns the empty store, at revision 1.
     pub fn new() -> Store {
         Store {
             state: State::empty(),
         }
     }
 
-    /// The present state: O(1), to be handed to readers.
+    /// Returns the current state for readers, in O(1).
     pub fn state(&self) -> State {
         self.state.clone()
     }
 
-    /// Lets time pass up to what the leader's clock says, though nothing is written. The leader sees to it that this happens at
-    /// least once a day, or a write: a step of more than a year is taken for a clock that is wrong.
+    /// Advances the store's time without a write. The leader ensures that this or a write happens at least
+    /// once a day, because a jump of more than a year is treated as a wrong clock.
     pub fn pass_time(&mut self, clock_unix_ms: i64) {
         self.state.change_log.time.pass(clock_unix_ms);
     }
 
-    /// Applies one command, wholly or, with an error, not at all.
+    /// Applies one command atomically. Keys and values are copied from `command`.
     ///
-    /// `time_unix_ms` (by the clock of the leader, believed only as far as [`StoreTime`](crate::StoreTime) allows) and `caller`
-    /// belong to the command in the replicated log and so reach every command here; no key-value semantics depend on them, only
-    /// the change log's. Keys and values are copied out of
-    /// `command`.
+    /// `time_unix_ms` (the leader's clock; see [`StoreTime`](crate::StoreTime)) and `caller` come from the
+    /// replicated log entry. They affect only the change log.
     ///
     /// # Errors
     /// Every [`CommandError`] that [`check`] gives without limits, and those that depend on the state.
@@ -66,9 +64,9 @@ impl Store {
         self.check_alarms(command)?;
         let by = Origin { time_unix_ms, caller };
         match command {
-            Command::Judged(judged) => {
-                self.check_schema_revision(judged.schema_revision)?;
-                self.write(by, &judged.command, &judged.violations)
+            Command::Judged(validated) => {
+                self.check_schema_revision(validated.schema_revision)?;
+                self.write(by, &validated.command, &validated.violations)
             }
             Command::Put(_) | Command::Txn(_) | Command::DeleteRange(_) | Command::Rollback(_) => {
                 if self.state.schema_revision() != 0 && command.has_puts() {
@@ -96,16 +94,16 @@ impl Store {
         }
     }
 
-    fn check_schema_revision(&self, judged_by: i64) -> Result<(), CommandError> {
+    fn check_schema_revision(&self, validated_at: i64) -> Result<(), CommandError> {
         let schema_revision = self.state.schema_revision();
-        if judged_by == schema_revision {
+        if validated_at == schema_revision {
             Ok(())
         } else {
             Err(CommandError::SchemasChanged { schema_revision })
         }
     }
 
-    /// Runs what passed its static checks, unless a put that would run is among the `violations`.
+    /// Runs a command that passed [`check`], unless one of the puts that would run is in `violations`.
     fn write(
         &mut self,
         by: Origin<'_>,
@@ -149,7 +147,7 @@ impl Store {
 
     fn set_schema(&mut self, set: &SetSchema) -> Result<Outcome, CommandError> {
         if set.schema.is_some() {
-            // Judged were the values at `checked_revision`: what came later must not concern the pattern.
+            // The values were validated at `checked_revision`, so no matching key may have been put since.
             let later = self.state.changes(set.checked_revision.saturating_add(1));
             let mut later = later.map_err(|_| CommandError::ValuesChanged)?;
             let (start, end) = pattern_range(&set.pattern);
@@ -187,7 +185,7 @@ impl Store {
         Ok(Outcome::Rules)
     }
 
-    /// While an alarm is raised, every member refuses the same commands: the alarm is part of the state.
+    /// Rejects the command if an active alarm forbids it.
     fn check_alarms(&self, command: &Command) -> Result<(), CommandError> {
         let alarms = &self.state.alarms;
         if alarms.contains(AlarmKind::Corrupt) && !matches!(command, Command::Alarm(_)) {
@@ -221,7 +219,7 @@ impl Store {
         Ok(Outcome::LeaseGrant { id, ttl_secs })
     }
 
-    /// Deletes the attached keys in key order, so that every member numbers them alike.
+    /// Deletes the attached keys in key order, so that all members assign the same sub-revisions.
     fn lease_revoke(&mut self, by: Origin<'_>, revoke: &LeaseRevoke) -> Result<Outcome, CommandError> {
         let id = revoke.id;
         let lease = self
@@ -240,23 +238,23 @@ impl Store {
 }
 
 impl State {
-    /// Answers a transaction that cannot write on any path; it sees this one state throughout.
+    /// Runs a read-only transaction against this state.
     ///
     /// # Errors
-    /// [`CommandError::NotReadOnly`] if some path writes, taken or not; else those of any transaction. The number of
-    /// operations is not checked.
+    /// [`CommandError::NotReadOnly`] if any branch writes, even one that is not taken, and the usual
+    /// transaction errors. The number of operations is not checked.
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnOutcome, CommandError> {
         if !txn.is_read_only() {
             return Err(CommandError::NotReadOnly);
         }
         check_txn(txn, &CheckLimits::NONE)?;
-        // Over a clone of this state: nothing will be written, so nothing is copied.
+        // The writer needs a mutable state. It writes nothing, so the clone copies no nodes.
         let mut state = self.clone();
         let path = txn::plan(&state, txn)?;
-        let nobody = Origin {
+        let anonymous = Origin {
             time_unix_ms: 0,
             caller: &Caller::default(),
         };
-        Ok(txn::execute(&mut Writer::new(&mut state, nobody), txn, &path))
+        Ok(txn::execute(&mut Writer::new(&mut state, anonymous), txn, &path))
     }
 }

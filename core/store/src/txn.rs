@@ -1,7 +1,8 @@
-//! Transactions: which path is taken, whether it can run, and running it.
+//! Plans and executes transactions.
 //!
-//! All three walk the transaction in the same order. The path is decided first, for nested transactions too, on the
-//! state before the transaction; then everything on the path that could fail is checked; then it runs and cannot fail.
+//! Planning evaluates the comparisons, including nested ones, against the state before the transaction. The
+//! chosen branches are the *path*. Planning also checks every operation on the path, so execution cannot
+//! fail. Both steps visit the transaction in the same order.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +14,7 @@ use crate::record::Record;
 use crate::state::State;
 use crate::write::Writer;
 
-/// For each transaction on the path, in the order they are met: whether its comparisons held.
+/// The comparison result of each transaction on the path, in depth-first order.
 pub(crate) type Path = Vec<bool>;
 
 fn ops(txn: &Txn, succeeded: bool) -> &[TxnOp] {
@@ -41,8 +42,9 @@ fn plan_into(state: &State, txn: &Txn, path: &mut Path) -> Result<(), CommandErr
     Ok(())
 }
 
-/// Whether the lease that a put names, and the key whose value or lease it keeps, exist. Inside a transaction too it is
-/// enough to look at the state before it: no other operation on the path may write the key, and none a lease.
+/// Checks that a put's lease exists, and that its key exists if the put keeps the value or lease. Checking
+/// the state before a transaction is enough, because no other operation on the path can change the key or a
+/// lease.
 pub(crate) fn check_put_can_run(state: &State, put: &Put) -> Result<(), CommandError> {
     if put.lease != 0 && !state.leases.contains_key(&put.lease) {
         return Err(CommandError::LeaseNotFound { id: put.lease });
@@ -53,7 +55,7 @@ pub(crate) fn check_put_can_run(state: &State, put: &Put) -> Result<(), CommandE
     Ok(())
 }
 
-/// The first of the violating puts that lies on the path.
+/// Returns the first violation whose put is on the path.
 pub(crate) fn first_violation<'a>(
     txn: &Txn,
     path: &Path,
@@ -66,8 +68,8 @@ pub(crate) fn first_violation<'a>(
         .find(|violation| on_path.binary_search(&violation.put).is_ok())
 }
 
-/// Numbers the puts as [`PutViolation::put`] says, and collects those that run: all those of the branches on the path,
-/// if the transaction itself runs.
+/// Numbers the puts as described at [`PutViolation::put`] and collects those on the path in `running`. `runs`
+/// is true if `txn` itself is on the path.
 fn number_puts(
     txn: &Txn,
     runs: bool,
@@ -125,7 +127,7 @@ fn execute_next(writer: &mut Writer<'_>, txn: &Txn, path: &mut impl Iterator<Ite
     }
 }
 
-/// Whether a comparison holds: for every key of its range; for a range without keys, as for one missing key.
+/// Returns whether a comparison holds for every key in its range. An empty range acts as one missing key.
 fn holds(state: &State, compare: &Compare) -> bool {
     let keys = KeyRange::new(&compare.key, &compare.range_end);
     let mut found = false;

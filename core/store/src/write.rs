@@ -1,4 +1,4 @@
-//! Writing: new records of one revision, and the indexes that go with them.
+//! Creates the records of a revision and updates the indexes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,31 +11,30 @@ use crate::queues;
 use crate::record::{Record, RecordMeta};
 use crate::state::State;
 
-/// What a kept record counts towards [`State::size_bytes`] beyond its value: its allocation, its places in log and index.
+/// Overhead per record in [`State::size_bytes`], for its allocation and its log and index entries.
 const RECORD_COST_BYTES: u64 = 100;
-/// What a key with kept records counts beyond its bytes.
+/// Overhead per key that has retained records.
 const KEY_COST_BYTES: u64 = 48;
 
-/// Records that are made and taken in together: so many that the indexes change in few steps, and so few that all stay in the processor's
-/// cache.
-const PORTION: usize = 1_024;
+/// Records per batch: large enough for bulk index updates, and small enough to stay in the CPU cache.
+const BATCH_SIZE: usize = 1_024;
 
-/// When and by whom a command was proposed.
+/// The time and author of a command.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin<'a> {
     pub time_unix_ms: i64,
     pub caller: &'a Caller,
 }
 
-/// The writes of one command: all at one revision, which begins with the first of them.
+/// Performs the writes of one command. They share one revision, which the first write creates.
 pub(crate) struct Writer<'a> {
     state: &'a mut State,
     origin: Origin<'a>,
-    /// Of the revision, once it has begun.
+    /// The revision's commit, once there has been a write.
     commit: Option<Arc<Commit>>,
-    /// How many records were written: the next sub-revision.
+    /// Number of records written, which is also the next sub-revision.
     written: u32,
-    /// The state as written so far, if it was asked for since the last write.
+    /// Cached result of `view`, cleared by each write.
     view: Option<Arc<State>>,
 }
 
@@ -50,18 +49,18 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The state as written so far.
+    /// Returns the state, including the writes so far.
     pub fn state(&self) -> &State {
         self.state
     }
 
-    /// The same, to be read later.
+    /// Returns a copy of the current state that later writes do not affect.
     pub fn view(&mut self) -> Arc<State> {
         let view = self.view.get_or_insert_with(|| Arc::new(self.state.clone()));
         view.clone()
     }
 
-    /// Puts a key. That it can was checked: a lease it names exists, and the key if it keeps something of it.
+    /// Puts a key. The put must have passed `check_put_can_run`.
     pub fn put(&mut self, put: &Put) -> PutOutcome {
         let before = self.state.newest(&put.key).cloned();
         let prev = before.clone().filter(|record| !record.is_tombstone());
@@ -112,7 +111,8 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// Takes in, a portion at a time, what `next` makes of each record. The records are of different keys, in key order.
+    /// Maps each record with `next` and installs the results in batches. The keys must be distinct and
+    /// sorted.
     fn install_all(
         &mut self,
         records: Vec<Record>,
@@ -120,11 +120,9 @@ impl<'a> Writer<'a> {
     ) {
         let mut records = records.into_iter();
         while records.len() > 0 {
-            let portion = (0..).zip(records.by_ref().take(PORTION));
-            let portion: Vec<NextRecord> = portion
-                .map(|(offset, record)| next(self, offset, record))
-                .collect();
-            self.install(&portion);
+            let batch = (0..).zip(records.by_ref().take(BATCH_SIZE));
+            let batch: Vec<NextRecord> = batch.map(|(offset, record)| next(self, offset, record)).collect();
+            self.install(&batch);
         }
     }
 
@@ -146,8 +144,8 @@ impl<'a> Writer<'a> {
         self.next(offset, key, value, before, meta)
     }
 
-    /// Makes the next record of a key; `meta` says its lease and whether it deletes. `offset` counts those that were made since the
-    /// last were installed.
+    /// Creates the next record of a key. `meta` supplies the lease and the tombstone flag. `offset` is the
+    /// record's index in the batch that has not been installed yet.
     fn next(
         &self,
         offset: u32,
@@ -165,20 +163,20 @@ impl<'a> Writer<'a> {
             let live = before.as_ref().filter(|record| !record.is_tombstone());
             meta.create_revision = live.map_or(meta.mod_revision, Record::create_revision);
             meta.version = live.map_or(1, |record| record.version() + 1);
-            meta.detached = meta.lease == 0 && live.is_some_and(queues::is_taken);
+            meta.detached = meta.lease == 0 && live.is_some_and(queues::is_entry);
         }
         let record = Record::new(key, value, &meta, self.state.skip_after(before.as_ref()));
         NextRecord { record, before }
     }
 
-    /// Takes in new records of different keys, in key order.
+    /// Adds records to the state. The keys must be distinct and sorted.
     fn install(&mut self, next: &[NextRecord]) {
         let Some(first) = next.first() else { return };
         self.view = None;
         self.state.revision = first.record.mod_revision();
         self.written += next.len() as u32;
         let Origin { time_unix_ms, caller } = self.origin;
-        // Before the change log, which looks there for the newest change of each key.
+        // Index first, because the change log finds each key's newest change through `live`.
         self.state.index(next);
         let change_log = &mut self.state.change_log;
         let commit = self
@@ -195,32 +193,32 @@ impl<'a> Writer<'a> {
 /// A record that is about to be the newest of its key.
 pub(crate) struct NextRecord {
     pub record: Record,
-    /// The newest of the key so far, live or a tombstone, if one is kept.
+    /// The key's previous record, live or a tombstone, if it is retained.
     pub before: Option<Record>,
 }
 
 impl NextRecord {
-    /// The live record that it replaces.
+    /// Returns the live record that it replaces.
     fn replaced(&self) -> Option<&Record> {
         self.before.as_ref().filter(|before| !before.is_tombstone())
     }
 }
 
 impl State {
-    /// The newest record of a key, live or a tombstone, if one is kept.
+    /// Returns the newest record of a key, live or a tombstone, if one is kept.
     pub(crate) fn newest(&self, key: &[u8]) -> Option<&Record> {
         self.live.get(key).or_else(|| self.tombstones.get(key))
     }
 
-    /// Makes records of different keys, in key order, the newest of their keys in every index but the log. A record that one replaces goes
-    /// to the survivors if the log does not hold it. Only in a store being loaded can a tombstone be the first record of its key.
+    /// Adds records with distinct, sorted keys to every index except the log. Replaced records that are older
+    /// than the log become survivors. A tombstone can be the first record of its key only during loading.
     pub(crate) fn index(&mut self, next: &[NextRecord]) {
         let mut survivors = Vec::new();
         let mut attached: BTreeMap<i64, Vec<(Key, Option<()>)>> = BTreeMap::new();
         for next in next {
             let (record, replaced) = (&next.record, next.replaced());
             self.count(next);
-            self.queues.note(record, replaced);
+            self.queues.update(record, replaced);
             if let Some(replaced) = replaced
                 && replaced.seq() < self.log.first_seq()
             {
@@ -242,7 +240,7 @@ impl State {
             (record.shared_key().clone(), live)
         });
         self.live.update(live);
-        // A key has none before this, unless its newest record is one.
+        // A put that replaces a live record has no tombstone to add or remove.
         let is_or_was_deleted = |next: &&NextRecord| next.record.is_tombstone() || next.replaced().is_none();
         let tombstones = next
             .iter()
@@ -255,7 +253,7 @@ impl State {
         survivors.sort_unstable_by_key(|(seq, _)| *seq);
         self.survivors.update(survivors);
         for (lease, keys) in attached {
-            // A lease that ends is gone before its keys.
+            // A revoked lease is removed before its keys are deleted.
             if let Some(lease) = self.leases.get_mut(&lease) {
                 lease.attached.update(keys);
             }

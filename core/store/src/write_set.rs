@@ -1,8 +1,9 @@
-//! Which keys a list of operations could write, to refuse transactions that could write one twice.
+//! Detects transactions that could write a key twice.
 //!
-//! Each key is written at most once per revision: history and watch rely on it (the record before a record of revision
-//! r is the key's state at r - 1). The rule is about what could run together: operations of one list, with either path
-//! of each nested transaction among them. The two paths of one transaction exclude each other and may repeat a key.
+//! History and watches rely on each key being written at most once per revision: the predecessor of a record
+//! at revision r is the key's state at r - 1. The check covers all operations that could run together,
+//! including either branch of each nested transaction. The two branches of one transaction are exclusive and
+//! may write the same key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -19,8 +20,8 @@ pub(crate) struct WriteSet<'a> {
 }
 
 impl<'a> WriteSet<'a> {
-    /// The writes of a list of operations that run together; [`CommandError::DuplicateKey`] if two of them, or two
-    /// inside one path of a nested transaction, could write one key. Two deletes may overlap: the second finds nothing.
+    /// Collects the writes of operations that run together. Returns [`CommandError::DuplicateKey`] if two of
+    /// them could write the same key. Deletes may overlap, because the second one finds nothing.
     pub fn of_ops(ops: &'a [TxnOp]) -> Result<WriteSet<'a>, CommandError> {
         let mut all = WriteSet::default();
         for op in ops {
@@ -48,12 +49,12 @@ impl<'a> WriteSet<'a> {
         Ok(all)
     }
 
-    /// Whether a put of `self` is also put or deleted by `other`.
+    /// Returns whether a put of `self` is also put or deleted by `other`.
     fn conflicts_with(&self, other: &WriteSet<'_>) -> bool {
         if other.puts.is_empty() && other.deletes.0.is_empty() {
             return false;
         }
-        // A list of single puts compares a growing set with one key: look the few up in the many.
+        // Iterate over the smaller set, or a long list of puts would take quadratic time.
         if self.puts.len() > other.puts.len() && other.deletes.0.is_empty() {
             return other.puts.iter().any(|key| self.puts.contains(key));
         }
@@ -75,7 +76,7 @@ impl<'a> WriteSet<'a> {
         if self.puts.len() < other.puts.len() {
             std::mem::swap(&mut self.puts, &mut other.puts);
         }
-        // Not `append`, which builds the whole set anew: a list of puts is added one by one.
+        // `append` would rebuild the whole set for each single put.
         self.puts.extend(other.puts);
         for (start, end) in other.deletes.0 {
             self.deletes.insert(start, end);
@@ -110,7 +111,7 @@ impl Intervals {
 
     fn insert(&mut self, mut start: Vec<u8>, mut end: Option<Vec<u8>>) {
         let reaches = |end: &Option<Vec<u8>>, key: &[u8]| end.as_deref().is_none_or(|end| end >= key);
-        // The interval that begins before may reach into this one; those that begin inside are swallowed.
+        // Merge with an earlier interval that reaches this one, and with all that start inside it.
         let before = self
             .0
             .range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start.as_slice())))
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn intervals_agree_with_a_bitmap() {
-        // Every sequence of three intervals over five points, against one flag per point.
+        // Compare every sequence of three intervals over five points with a bitmap.
         let ends = [Some(1), Some(2), Some(3), Some(4), Some(5), None];
         let all: Vec<(u8, Option<u8>)> = (0..5u8)
             .flat_map(|s| {

@@ -1,18 +1,18 @@
-//! How much was written, for metrics.
+//! Write counters for metrics.
 
 use crate::record::Record;
 
-/// What this process has applied to a state since it was made or loaded. No part of the state: members that hold the same
-/// state differ in it, and it begins anew with each start.
+/// Counts the writes that this process has applied since it created or loaded the state. The counters are not
+/// replicated and reset on restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
-    /// Puts.
+    /// Number of puts.
     pub puts: u64,
-    /// Bytes of the keys and values put.
+    /// Total size of the keys and values put.
     pub put_bytes: u64,
-    /// Keys deleted.
+    /// Number of deleted keys.
     pub deletes: u64,
-    /// Records that compactions dropped.
+    /// Number of records discarded by compaction.
     pub compacted_records: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Codecs: exact bytes, round trips, and input that is anything.
+//! Tests the exact encodings, round trips, and the decoding of arbitrary input.
 
 #[path = "properties/generate.rs"]
 #[allow(dead_code)]
@@ -23,7 +23,7 @@ fn hex(bytes: &[u8]) -> String {
         .join(" ")
 }
 
-/// A command with one of everything.
+/// Returns a transaction with every kind of operation.
 fn rich_txn() -> Txn {
     Txn {
         compare: vec![
@@ -72,9 +72,9 @@ fn rich_txn() -> Txn {
     }
 }
 
-/// These bytes are on disks: they change only together with the version byte.
+/// These bytes are persisted, so any change needs a new format version.
 #[test]
-fn the_bytes_are_these() {
+fn command_encoding_is_stable() {
     let named = Caller {
         user: Some("u".into()),
         client: Some("é".into()),
@@ -145,7 +145,7 @@ fn the_bytes_are_these() {
 }
 
 #[test]
-fn the_bytes_of_records_and_leases_are_these() {
+fn record_and_lease_encodings_are_stable() {
     let mut store = Store::new();
     let apply = |store: &mut Store, command| store.apply(0, &Caller::default(), &command).unwrap();
     apply(
@@ -197,7 +197,7 @@ fn the_bytes_of_records_and_leases_are_these() {
 }
 
 #[test]
-fn errors_say_what_and_where() {
+fn errors_report_reason_and_offset() {
     let whole = encoded(&Caller::default(), &Command::Txn(rich_txn()));
     for end in 0..whole.len() {
         let error = decode_command(&whole.slice(..end)).unwrap_err();
@@ -263,7 +263,7 @@ fn errors_say_what_and_where() {
 }
 
 #[test]
-fn nesting_is_bounded_in_every_place() {
+fn nesting_is_bounded_when_decoding_checking_and_applying() {
     let nested = |depth: usize| {
         (1..depth).fold(Txn::default(), |inner, _| Txn {
             success: vec![TxnOp::Txn(inner)],
@@ -313,11 +313,11 @@ fn caller() -> impl Strategy<Value = Caller> {
     })
 }
 
-/// The commands that are no etcd requests.
+/// Generates the commands that etcd does not have.
 fn rule_command() -> impl Strategy<Value = Command> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..9).prop_map(Bytes::from);
     let option = || proptest::option::of(bytes());
-    let judged = (
+    let validated = (
         any::<i64>(),
         proptest::collection::vec((any::<u32>(), bytes()), 0..3),
         generate::command(),
@@ -334,7 +334,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     );
     let letters = proptest::collection::vec(letter, 0..3);
     prop_oneof![
-        judged.prop_map(|(schema_revision, violations, command)| {
+        validated.prop_map(|(schema_revision, violations, command)| {
             let violation = |(put, report)| PutViolation { put, report };
             Command::Judged(Judged {
                 schema_revision,
@@ -399,7 +399,7 @@ proptest! {
         prop_assert_eq!(decode_command(&bytes), Ok((caller, command)));
     }
 
-    /// Whatever decodes is what its own encoding says: there is no second encoding of anything.
+    /// Any input that decodes must encode back to the same bytes.
     #[test]
     fn arbitrary_bytes_decode_or_fail(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
         decode_any(&bytes);
@@ -411,9 +411,9 @@ proptest! {
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut bytes = encoded(&Caller::default(), &command).to_vec();
-        for (place, byte) in damage {
-            let place = place.index(bytes.len());
-            bytes[place] = byte;
+        for (position, byte) in damage {
+            let position = position.index(bytes.len());
+            bytes[position] = byte;
         }
         decode_any(&bytes);
     }
@@ -422,15 +422,15 @@ proptest! {
     fn damaged_records_decode_or_fail(
         key in proptest::collection::vec(any::<u8>(), 0..20),
         value in proptest::collection::vec(any::<u8>(), 0..20),
-        place in any::<prop::sample::Index>(),
+        position in any::<prop::sample::Index>(),
         byte in any::<u8>(),
     ) {
         let length = |bytes: &[u8]| (bytes.len() as u32).to_le_bytes();
         let mut bytes = [&[1u8, 1, 3, 0, 0, 0][..], &[9; 48], &length(&key), &key, &length(&value), &value].concat();
         let view = decode_record(&bytes).unwrap();
         prop_assert_eq!((view.key, view.value), (key.as_slice(), value.as_slice()));
-        let place = place.index(bytes.len());
-        bytes[place] = byte;
+        let position = position.index(bytes.len());
+        bytes[position] = byte;
         decode_any(&bytes);
     }
 }
@@ -442,7 +442,7 @@ fn encoded_alarm(alarm: &Alarm) -> Vec<u8> {
 }
 
 #[test]
-fn the_bytes_of_alarms_are_these() {
+fn alarm_encoding_is_stable() {
     let alarm = Alarm {
         kind: AlarmKind::NoSpace,
         member_id: 0x0102,

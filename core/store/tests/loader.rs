@@ -1,4 +1,4 @@
-//! Loading what is damaged, incomplete or put together wrongly: refused with a reason, never a panic or a wrong store.
+//! Tests that the loader rejects corrupt, incomplete or misordered data with a reason and never panics.
 
 use cfgstore_store::codec::{LeaseView, RecordView};
 use cfgstore_store::*;
@@ -114,7 +114,7 @@ fn sample() -> Pieces {
 }
 
 #[test]
-fn what_was_saved_loads() {
+fn a_saved_state_loads_unchanged() {
     let saved = sample();
     assert_eq!(pieces(&load(&saved).unwrap().state()), saved);
     let empty = pieces(&Store::new().state());
@@ -139,7 +139,7 @@ fn a_lock_has_the_same_holder_after_loading() {
     // The holder's key is detached from its lease, and the record that attached it is compacted.
     apply(put("lock/1", 0));
     apply(put("lock/1", 0));
-    // This one is no place of a lock.
+    // This key never had a lease, so it is not a queue entry.
     apply(put("lock/3", 0));
     apply(Command::Compact(Compact { revision: 6 }));
     let state = store.state();
@@ -179,7 +179,7 @@ fn contradictions_are_refused() {
         |p| p.leases[0].ttl_secs = 0,
         "lease 7: the time to live is out of bounds",
     );
-    assert_refused(|p| p.leases.push(p.leases[0]), "lease 7: it is there twice");
+    assert_refused(|p| p.leases.push(p.leases[0]), "lease 7: the id is duplicated");
     assert_refused(|p| p.leases.clear(), "record 6: its lease is missing");
     assert_refused(|p| p.header.next_seq = 9, "record 9: the number is out of bounds");
     assert_refused(
@@ -316,7 +316,7 @@ fn impossible_records_are_refused() {
     );
 }
 
-/// As etcd before 3.5.16 compacts: tombstones of the compact revision are dropped too.
+/// etcd before 3.5.16 also drops the tombstones of the compact revision.
 #[test]
 fn records_of_the_compact_revision_may_be_missing() {
     let mut store = Store::new();
@@ -363,22 +363,25 @@ fn records_of_the_compact_revision_may_be_missing() {
     assert_eq!((loaded.state().revision(), loaded.state().key_count()), (4, 1));
 
     wholly.header.compact_revision = 2;
-    assert!(load(&wholly).is_err(), "only of the compact revision");
+    assert!(
+        load(&wholly).is_err(),
+        "only the compact revision may lack records"
+    );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever loads is kept exactly; nothing panics.
+    /// Data that loads is preserved exactly, and no input causes a panic.
     #[test]
-    fn anything_is_refused_or_kept(
-        place in 0..7usize,
+    fn damaged_input_is_refused_or_loaded_unchanged(
+        position in 0..7usize,
         field in 0..11,
         number in -1..12i64,
         header in prop::option::weighted(0.2, (0..10i64, -2..10i64, 0..12u64)),
     ) {
         let mut damaged = sample();
-        let Piece { key, value, meta } = &mut damaged.records[place];
+        let Piece { key, value, meta } = &mut damaged.records[position];
         match field {
             0 => *key = vec![number as u8],
             1 => *value = vec![number as u8],
@@ -390,7 +393,7 @@ proptest! {
             7 => meta.prev_seq = number as u64,
             8 => meta.sub = number as u32,
             9 => meta.tombstone = !meta.tombstone,
-            _ => drop(damaged.records.remove(place)),
+            _ => drop(damaged.records.remove(position)),
         }
         if let Some((revision, compact_revision, next_seq)) = header {
             damaged.header = StateHeader { revision, compact_revision, next_seq };

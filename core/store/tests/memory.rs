@@ -1,6 +1,6 @@
-//! What keys and old revisions cost in memory, measured by counting what the allocator hands out.
+//! Measures the memory use of keys and old revisions with a counting allocator.
 //!
-//! One test in a process of its own, since the counts are global.
+//! The counters are global, so this file must contain only one test.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -12,12 +12,12 @@ struct Counting;
 static BYTES: AtomicUsize = AtomicUsize::new(0);
 static ALLOCATIONS: AtomicUsize = AtomicUsize::new(0);
 
-// SAFETY: passes every call on to `System`, and only counts beside it.
+// SAFETY: every call is forwarded unchanged to `System`.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         BYTES.fetch_add(layout.size(), Relaxed);
         ALLOCATIONS.fetch_add(1, Relaxed);
-        // SAFETY: the caller keeps `alloc`'s contract, which is the same.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
@@ -35,20 +35,20 @@ const KEY_BYTES: usize = 20;
 const VALUE_BYTES: usize = 100;
 const COUNT: usize = 100_000;
 
-/// Fewer for the change log, which is bounded as a whole.
+/// Smaller than `COUNT`, to stay below the change log's size limit.
 const CHANGES: usize = 20_000;
 
-/// The most that a live key, or an old revision, may cost over its key and value, in bytes.
+/// Maximum overhead of a live key or an old revision, in bytes.
 const LIMIT_BYTES: usize = 155;
 
 fn apply(store: &mut Store, command: Command) {
     store.apply(0, &Caller::default(), &command).unwrap();
 }
 
-/// As if from a network buffer far larger than the key and value in it.
+/// Puts a key and value that are slices of a much larger buffer, as they are in a server.
 fn put(store: &mut Store, number: usize) {
     let mut buffer = vec![b'v'; 64 * 1024];
-    // A multiplication by an odd number permutes the numbers: every key once, in no order.
+    // Multiplying by an odd number is a permutation, so the keys are distinct and unordered.
     let scrambled = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     buffer[..KEY_BYTES].copy_from_slice(format!("{scrambled:020}").as_bytes());
     let buffer = bytes::Bytes::from(buffer);
@@ -64,7 +64,7 @@ fn put(store: &mut Store, number: usize) {
     );
 }
 
-/// What `f` left allocated, per item.
+/// Returns the bytes that `f` leaves allocated, per item.
 fn cost_per_item(f: impl FnOnce()) -> usize {
     left_allocated(f) / COUNT
 }
@@ -81,7 +81,7 @@ fn count_allocations(f: impl FnOnce()) -> usize {
     ALLOCATIONS.load(Relaxed) - before
 }
 
-/// Keys and old revisions alone. What the change log takes comes on top, and is bounded as a whole.
+/// Returns a store with the change log disabled. The change log is measured separately.
 fn without_change_log() -> Store {
     let mut store = Store::new();
     let retention = Some(Retention {
@@ -97,9 +97,8 @@ fn without_change_log() -> Store {
     store
 }
 
-/// What is counted of the change log is what it takes, when it shares its records with the rest of the state, and when it
-/// has them alone.
-fn change_log_takes_what_it_counts() {
+/// Checks that the change log's reported size covers its real size, with shared and with unshared records.
+fn change_log_size_is_an_upper_bound() {
     let mut store = Store::new();
     let with = left_allocated(|| (0..CHANGES).for_each(|number| put(&mut store, number)));
     let without = left_allocated(|| {
@@ -158,7 +157,7 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     );
     assert!(cost - KEY_BYTES - VALUE_BYTES <= LIMIT_BYTES, "{cost}");
 
-    // Compacted, none of it in the log.
+    // Measure live keys that compaction has removed from the log.
     apply(
         &mut live,
         Command::DeleteRange(DeleteRange {
@@ -183,7 +182,7 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     assert!(cost - KEY_BYTES - VALUE_BYTES <= LIMIT_BYTES, "{cost}");
     drop(compacted);
 
-    // Old revisions, while a reader holds the state of now and then, as it does in a server.
+    // Measure old revisions while a reader keeps a recent state, as in a server.
     let mut old = without_change_log();
     (0..1000).for_each(|number| put(&mut old, number));
     let mut held = old.state();
@@ -201,7 +200,7 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     );
     assert!(cost - VALUE_BYTES <= LIMIT_BYTES, "{cost}");
 
-    // Compaction gives it back. What is left is a thousand keys, in a tree that has not grown.
+    // Compaction frees the old revisions and leaves only the 1,000 keys.
     drop(held);
     let revision = old.state().revision();
     apply(&mut old, Command::Compact(Compact { revision }));
@@ -211,13 +210,13 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     assert!(cost - KEY_BYTES - VALUE_BYTES <= LIMIT_BYTES, "{cost}");
 
     reads_allocate_little(&live.state());
-    ranges_of_transactions_are_read_by_who_wants_them(&mut live);
+    ranges_of_transactions_are_read_lazily(&mut live);
     drop(live);
-    change_log_takes_what_it_counts();
+    change_log_size_is_an_upper_bound();
 }
 
-/// All members apply a transaction, and only one of them answers it.
-fn ranges_of_transactions_are_read_by_who_wants_them(store: &mut Store) {
+/// All members apply a transaction, but only one of them needs the results of its ranges.
+fn ranges_of_transactions_are_read_lazily(store: &mut Store) {
     let everything = Range {
         key: "0".into(),
         range_end: ":".into(),
@@ -271,7 +270,7 @@ fn reads_allocate_little(state: &State) {
     println!(
         "allocations: get {got}, count {counted}, count at an old revision {counted_old}, page of ten {paged}"
     );
-    // The tree's iterators keep their path on the heap; nothing may depend on the number of keys.
+    // The number of allocations must not depend on the number of keys.
     assert_eq!(got, 0);
     assert!(counted <= 8 && counted_old <= 16 && paged <= 16);
 }

@@ -1,4 +1,4 @@
-//! Schemas and notification rules, as far as the store knows of them.
+//! Tests the store's handling of schemas and notification rules.
 
 use bytes::Bytes;
 use cfgstore_store::*;
@@ -25,7 +25,7 @@ fn bind(pattern: &str, checked_revision: i64) -> Command {
     })
 }
 
-fn judged(schema_revision: i64, violations: &[u32], command: Command) -> Command {
+fn validated(schema_revision: i64, violations: &[u32], command: Command) -> Command {
     Command::Judged(Judged {
         schema_revision,
         violations: violations
@@ -40,7 +40,7 @@ fn judged(schema_revision: i64, violations: &[u32], command: Command) -> Command
 }
 
 #[test]
-fn puts_must_be_judged_by_the_schemas_that_are_bound() {
+fn puts_must_be_validated_by_the_schemas_that_are_bound() {
     let mut store = Store::new();
     apply(&mut store, Command::Put(put("a"))).unwrap();
     apply(&mut store, bind("a*", 2)).unwrap();
@@ -48,31 +48,27 @@ fn puts_must_be_judged_by_the_schemas_that_are_bound() {
     assert_eq!(
         apply(&mut store, Command::Put(put("z"))),
         changed(1),
-        "not judged at all"
+        "not validated at all"
     );
-    assert!(apply(&mut store, judged(1, &[], Command::Put(put("a")))).is_ok());
+    assert!(apply(&mut store, validated(1, &[], Command::Put(put("a")))).is_ok());
     assert_eq!(store.state().schema_revision(), 1);
     apply(&mut store, bind("b", 3)).unwrap();
     assert_eq!(
-        apply(&mut store, judged(1, &[], Command::Put(put("a")))),
+        apply(&mut store, validated(1, &[], Command::Put(put("a")))),
         changed(2)
     );
-    // What puts nothing needs no judgement.
+    // A command without puts needs no validation.
     let delete = DeleteRange {
         key: "a".into(),
         ..DeleteRange::default()
     };
     assert!(apply(&mut store, Command::DeleteRange(delete)).is_ok());
     assert_eq!(
-        apply(&mut store, judged(2, &[0], Command::Put(put("a")))),
+        apply(&mut store, validated(2, &[0], Command::Put(put("a")))),
         Err(CommandError::SchemaViolation { report: "0".into() })
     );
-    assert_eq!(
-        store.state().revision(),
-        4,
-        "nothing that was refused has changed anything"
-    );
-    let nothing = judged(2, &[], Command::Compact(Compact { revision: 2 }));
+    assert_eq!(store.state().revision(), 4, "refused commands create no revision");
+    let nothing = validated(2, &[], Command::Compact(Compact { revision: 2 }));
     assert_eq!(apply(&mut store, nothing), Err(CommandError::NotJudgeable));
 }
 
@@ -87,7 +83,7 @@ fn only_puts_that_run_are_refused() {
         result: CompareResult::Greater,
         target: CompareTarget::Version(0),
     };
-    // Puts by number: 0 and, in the nested one, 1 (runs) and 2 (does not), then 3, and 4 in the branch not taken.
+    // Puts 0, 1 (nested) and 3 run. Puts 2 (nested) and 4 are in branches that are not taken.
     let nested = Txn {
         compare: vec![exists("there")],
         success: vec![TxnOp::Put(put("n1"))],
@@ -99,17 +95,17 @@ fn only_puts_that_run_are_refused() {
         failure: vec![TxnOp::Put(put("p4"))],
     };
     for bad in [0, 1, 3] {
-        let violation = apply(&mut store, judged(1, &[2, bad], Command::Txn(txn.clone())));
+        let violation = apply(&mut store, validated(1, &[2, bad], Command::Txn(txn.clone())));
         let report = Bytes::from(bad.to_string());
         assert_eq!(violation, Err(CommandError::SchemaViolation { report }), "{bad}");
     }
     assert_eq!(store.state().revision(), 2);
-    assert!(apply(&mut store, judged(1, &[2, 4], Command::Txn(txn))).is_ok());
+    assert!(apply(&mut store, validated(1, &[2, 4], Command::Txn(txn))).is_ok());
     assert!(store.state().get(b"p3").is_some());
 }
 
 #[test]
-fn a_schema_is_not_bound_over_values_that_nobody_judged() {
+fn a_schema_is_not_bound_over_unvalidated_values() {
     let mut store = Store::new();
     apply(&mut store, Command::Put(put("a/1"))).unwrap();
     apply(&mut store, Command::Put(put("b"))).unwrap();
@@ -120,13 +116,13 @@ fn a_schema_is_not_bound_over_values_that_nobody_judged() {
     assert_eq!(apply(&mut store, bind("b", 2)), Err(CommandError::ValuesChanged));
     assert!(
         apply(&mut store, bind("a/*", 2)).is_ok(),
-        "what came later is none of its keys"
+        "the later put does not match the pattern"
     );
     apply(&mut store, Command::Compact(Compact { revision: 3 })).unwrap();
     assert_eq!(
         apply(&mut store, bind("c", 1)),
         Err(CommandError::ValuesChanged),
-        "nobody knows any more"
+        "the changes since the validation are compacted"
     );
     let unbind = |pattern: &'static str| {
         Command::SetSchema(SetSchema {
@@ -159,7 +155,7 @@ fn schemas_are_limited() {
     }
     assert!(
         apply(&mut store, large("0".to_owned())).is_ok(),
-        "one in place of another"
+        "replacing a schema frees its size"
     );
     assert!(matches!(
         apply(&mut store, large("4".to_owned())),
@@ -209,7 +205,7 @@ fn notifications_go_forward_and_keep_the_newest_dead_letters() {
     assert_eq!(
         rule(&store).done_through_revision,
         2,
-        "no further than there are revisions"
+        "progress is capped at the current revision"
     );
     apply(&mut store, Command::Put(put("k"))).unwrap();
     apply(&mut store, progress(3, MAX_DEAD_LETTERS + 2, vec![])).unwrap();
@@ -306,7 +302,7 @@ fn rules_survive_their_encoding() {
 }
 
 #[test]
-fn a_rollback_holds_only_as_it_was_planned_and_judged() {
+fn a_rollback_holds_only_as_it_was_planned_and_validated() {
     let mut store = Store::new();
     for (key, value) in [("a", "old"), ("b", "old"), ("a", "new")] {
         let value = value.into();
@@ -327,12 +323,12 @@ fn a_rollback_holds_only_as_it_was_planned_and_judged() {
         Err(CommandError::SchemasChanged { .. })
     ));
     assert!(matches!(
-        apply(&mut store, judged(1, &[0], rollback(4))),
+        apply(&mut store, validated(1, &[0], rollback(4))),
         Err(CommandError::SchemaViolation { .. })
     ));
     assert_eq!(store.state().revision(), 4);
     assert_eq!(
-        apply(&mut store, judged(1, &[], rollback(4))),
+        apply(&mut store, validated(1, &[], rollback(4))),
         Ok(Outcome::Rollback)
     );
     let state = store.state();

@@ -1,8 +1,8 @@
-//! Readable scripts: commands in `tests/transcripts/*.txt`, each followed by the output it must have.
+//! Runs the scripts in `tests/transcripts/*.txt`, in which each command is followed by its expected output.
 //!
-//! A command starts with `> `; lines starting with `>` and more spaces continue it. What follows, up to an empty line,
-//! a comment (`#`) or the next command, is its output. `UPDATE_TRANSCRIPTS=1` rewrites the output in the files. Words
-//! may be quoted, with Rust's escapes for bytes (`"a\0"`); `{`, `}` and `;` stand alone.
+//! A command starts with `> `; lines starting with `>` and more spaces continue it. What follows, up to an
+//! empty line, a comment (`#`) or the next command, is its output. `UPDATE_TRANSCRIPTS=1` rewrites the output
+//! in the files. Words may be quoted, with Rust's escapes for bytes (`"a\0"`); `{`, `}` and `;` stand alone.
 //!
 //! ```text
 //! put KEY VALUE [lease=ID] [prev] [ignore_value] [ignore_lease]
@@ -26,8 +26,8 @@ use cfgstore_store::*;
 
 #[test]
 fn transcripts() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
-    let mut paths: Vec<_> = std::fs::read_dir(&folder)
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
+    let mut paths: Vec<_> = std::fs::read_dir(&directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
@@ -52,7 +52,7 @@ fn transcripts() {
     );
 }
 
-/// The script with the output it really has.
+/// Runs a script and returns it with the actual output.
 fn rerun(script: &str) -> String {
     let mut session = Session {
         store: Store::new(),
@@ -62,7 +62,7 @@ fn rerun(script: &str) -> String {
     let mut lines = script.lines().peekable();
     while let Some(line) = lines.next() {
         let Some(command) = line.strip_prefix('>') else {
-            // Output: only what separates commands is kept.
+            // Drop the expected output, but keep blank lines and comments.
             if line.is_empty() || line.starts_with('#') {
                 writeln!(out, "{line}").unwrap();
             }
@@ -81,7 +81,7 @@ fn rerun(script: &str) -> String {
     out
 }
 
-/// A line diff: the longest common start and end, and between them what differs.
+/// Returns a simple diff of the lines between the common prefix and the common suffix.
 fn diff(expected: &str, actual: &str) -> String {
     let (a, b): (Vec<_>, Vec<_>) = (expected.lines().collect(), actual.lines().collect());
     let start = a.iter().zip(&b).take_while(|(a, b)| a == b).count();
@@ -312,7 +312,7 @@ impl Words {
             "del" => TxnOp::DeleteRange(self.delete_range()),
             "get" => TxnOp::Range(self.range()),
             "txn" => TxnOp::Txn(self.txn()),
-            other => panic!("{other} is no operation"),
+            other => panic!("{other} is not a valid operation"),
         }
     }
 
@@ -324,7 +324,7 @@ impl Words {
             ">" => CompareResult::Greater,
             "<" => CompareResult::Less,
             "!=" => CompareResult::NotEqual,
-            other => panic!("{other} is no comparison"),
+            other => panic!("{other} is not a valid comparison"),
         };
         let target = match target.as_str() {
             "version" => CompareTarget::Version(self.number()),
@@ -332,7 +332,7 @@ impl Words {
             "mod" => CompareTarget::Mod(self.number()),
             "lease" => CompareTarget::Lease(self.number()),
             "value" => CompareTarget::Value(self.bytes()),
-            other => panic!("{other} is no target"),
+            other => panic!("{other} is not a valid target"),
         };
         Compare {
             key,
@@ -439,7 +439,7 @@ impl Session {
                 self.limits.max_txn_ops = words.number() as usize;
                 return String::new();
             }
-            other => panic!("{other} is no command"),
+            other => panic!("{other} is not a valid command"),
         };
         if let Err(error) = check(&command, &self.limits) {
             return format!("refused before it is proposed: {error}\n");

@@ -1,10 +1,16 @@
-//! The change log: who changed what, when and why. It outlives compaction, and is bounded by retention rules.
+//! The change log, which records the author, time and reason of each change.
 //!
-//! It differs from the watch history (`log`) in what it forgets: that one everything before a revision, this one the
-//! oldest changes of each key. A change shares its [`Record`] with the rest of the state for as long as that keeps it.
+//! The change log is separate from the watch history (`log`). Compaction discards all watch history before a
+//! revision and leaves the change log alone. The change log prunes the oldest changes of each key according
+//! to retention rules, and the oldest changes overall beyond [`MAX_CHANGE_LOG_BYTES`]. Both share the same
+//! [`Record`]s.
 //!
-//! Keys that were made with a lease (locks, registrations) have no history: they are not configuration, and there can
-//! be very many changes of them. A lease that is attached later changes nothing.
+//! Pruning depends only on the commands, so all members prune the same changes. Reads never guess: if a key
+//! may have existed at a revision and its changes are pruned, reading that revision fails (see
+//! [`Retention::floor_revision`]).
+//!
+//! Keys created with a lease (locks, registrations) are not logged, because they are not configuration and
+//! can change very often. A key that gets a lease later is still logged.
 
 mod read;
 mod retention;
@@ -24,43 +30,42 @@ pub(crate) use retention::RetentionRules;
 pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention};
 pub use time::StoreTime;
 
-/// The most that all kept changes together may take, in bytes, by [`State::change_log_bytes`](crate::State::change_log_bytes):
-/// beyond it the oldest are forgotten, whatever the retention rules say.
+/// Maximum of [`State::change_log_bytes`](crate::State::change_log_bytes). Beyond it, the oldest changes are
+/// pruned regardless of the retention rules.
 pub const MAX_CHANGE_LOG_BYTES: u64 = 32 << 20;
 
-/// For so many of the changes that are taken in together, others are looked at: a command that changes very many keys leaves it to later
-/// ones to find what need not be kept.
+/// Maximum number of changes per batch that advance the sweep. A command that changes many keys leaves the
+/// remaining pruning to later commands.
 const SWEPT_AT_ONCE_MAX: usize = 32;
 
-/// What a change counts beyond its key and value: two map entries, its commit, its record's numbers.
+/// Size of a change without its key and value: two map entries, the commit and the record's metadata.
 const CHANGE_COST_BYTES: u64 = 280;
 
-/// When, by whom and why a revision was made.
+/// The time, author and reason of a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
-    /// Milliseconds since 1970 by the leader's clock, as far as it was believed ([`StoreTime`]); never less than that of an earlier
-    /// revision.
+    /// The [`StoreTime`] of the revision, in milliseconds since 1970. It never decreases between revisions.
     pub time_unix_ms: i64,
-    /// Whose it was.
+    /// The author and the reason.
     pub caller: Arc<Caller>,
 }
 
 /// One change of one key, as the change log keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedChange {
-    /// The put or tombstone. In a store restored from a backup its number may be another than the one it had.
+    /// The put or tombstone. Restoring a backup may change its sequence number.
     pub record: Record,
-    /// When, by whom and why.
+    /// The time, author and reason.
     pub commit: Arc<Commit>,
-    /// The place of the key's change before this one, kept or not; zeros if there was none.
-    pub(crate) previous: Place,
-    /// Numbers the changes of a key, modulo 2^32; without gaps among those that are kept.
+    /// Position of the key's previous change, which may be pruned. Zeros if there was no such change.
+    pub(crate) previous: Position,
+    /// Per-key counter, modulo 2^32. The retained changes of a key have consecutive ordinals.
     pub(crate) ordinal: u32,
 }
 
 impl LoggedChange {
-    /// The revision of the key's change before this one, kept or not; 0 if the key had not been there before, or only
-    /// with a lease.
+    /// Returns the revision of the key's previous change, which may be pruned. Returns 0 if the key did not
+    /// exist before, or existed only with a lease.
     pub fn previous_revision(&self) -> i64 {
         self.previous.0
     }
@@ -70,21 +75,21 @@ impl LoggedChange {
     }
 }
 
-/// What the change log has to know to go on as it would have: so every member forgets the same.
+/// The pruning progress. Snapshots include it so that all members prune the same changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeLogNumbers {
-    /// What time it is.
+    /// The store's current time.
     pub time: StoreTime,
-    /// Where the search for changes that need not be kept has got to: revision and sub-revision.
+    /// Revision and sub-revision of the last change that the pruning sweep checked.
     pub swept: (i64, u32),
-    /// About how many changes there are beyond what the rules count.
+    /// Approximate number of changes in excess of the retention counts.
     pub surplus: u64,
 }
 
 /// Revision and sub-revision.
-pub(crate) type Place = (i64, u32);
+pub(crate) type Position = (i64, u32);
 
-pub(crate) fn place_of(record: &Record) -> Place {
+pub(crate) fn position_of(record: &Record) -> Position {
     (record.mod_revision(), record.sub())
 }
 
@@ -94,34 +99,34 @@ fn cost_bytes(record: &Record, caller: &Caller) -> u64 {
     CHANGE_COST_BYTES + (record.key().len() + record.value().len() + texts) as u64
 }
 
-/// See the module.
+/// The retained changes and their retention rules.
 ///
-/// The changes of a key are a chain: its newest one is found by the key's live record, or, when it is gone, in `deleted`;
-/// each names the place of the one before. What is kept of a chain is its end. So a put costs an entry at the end of
-/// one map, and nothing in the middle of any.
+/// The changes of a key form a chain in which each change has the position of the previous one. The newest
+/// change is found through the key's live record, or in `deleted`. Pruning removes the old end of a chain. A
+/// put therefore only appends to one map and never inserts into the middle of one.
 #[derive(Clone)]
 pub(crate) struct ChangeLog {
-    changes: Map<Place, LoggedChange>,
-    /// The newest change, a tombstone, of each key that is not there but has changes.
-    deleted: Map<Key, Place>,
+    changes: Map<Position, LoggedChange>,
+    /// Position of the tombstone of each deleted key that still has changes.
+    deleted: Map<Key, Position>,
     pub retention: RetentionRules,
     size_bytes: u64,
     pub time: StoreTime,
-    /// Up to where the search for changes that need not be kept has got.
-    swept: Place,
-    /// About how many changes there are beyond what the rules count.
+    /// See [`ChangeLogNumbers::swept`].
+    swept: Position,
+    /// See [`ChangeLogNumbers::surplus`].
     surplus: u64,
-    /// No change after this revision was kept and then forgotten. Not a part of snapshots: each member has its own.
+    /// No change after this revision has been pruned. This is local to a member and not in snapshots.
     pub forgotten_upto: i64,
-    /// The last caller: most commits have the same one as the commit before.
+    /// The most recent caller, cached because consecutive commits usually have the same one.
     caller: Arc<Caller>,
 }
 
-/// The live keys of the state whose log it is: what leads to the newest change of a key.
+/// The state's live keys, which are used to find the newest change of a key.
 type Live = Map<Key, Record>;
 
 impl ChangeLog {
-    /// An empty one; what was before `floor_revision` is not known.
+    /// Creates an empty log for which the history before `floor_revision` is unknown.
     pub fn new(floor_revision: i64) -> ChangeLog {
         ChangeLog {
             changes: Map::default(),
@@ -144,13 +149,13 @@ impl ChangeLog {
         self.size_bytes
     }
 
-    /// The commit of a revision that is about to be made.
+    /// Advances the store's time and creates the commit for a new revision.
     pub fn commit(&mut self, clock_unix_ms: i64, caller: &Caller) -> Arc<Commit> {
         self.time.follow(clock_unix_ms);
         self.past_commit(self.time.unix_ms, caller)
     }
 
-    /// A commit made before, as it was.
+    /// Creates a commit with the given time, without advancing the store's time.
     pub fn past_commit(&mut self, time_unix_ms: i64, caller: &Caller) -> Arc<Commit> {
         if *self.caller != *caller {
             self.caller = Arc::new(caller.clone());
@@ -161,7 +166,7 @@ impl ChangeLog {
         })
     }
 
-    /// Takes in new records of different keys, in key order. The puts among them are in `live` already.
+    /// Logs new records, which must have distinct, sorted keys. The puts must already be in `live`.
     pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Arc<Commit>) {
         let newest = self.newest_before(next);
         let changes = next.iter().zip(newest);
@@ -174,30 +179,30 @@ impl ChangeLog {
         let count = changes.len();
         self.insert(changes);
         if self.surplus > 0 || self.retention.has_ages() {
-            // Two for each new change: so the search gets to the end, though new ones come.
+            // Checking two changes per new one ensures that the sweep reaches the end of a growing log.
             self.sweep(live, 2 * count.min(SWEPT_AT_ONCE_MAX));
         }
     }
 
-    /// Place and ordinal of the newest change of each key so far.
-    fn newest_before(&self, next: &[NextRecord]) -> Vec<Option<(Place, u32)>> {
+    /// Returns the position and ordinal of each key's newest change before `next`.
+    fn newest_before(&self, next: &[NextRecord]) -> Vec<Option<(Position, u32)>> {
         let (mut changes, mut deleted) = (self.changes.finder(), self.deleted.finder());
         let newest = next.iter().map(|NextRecord { record, before }| {
-            let place = before.as_ref().map(place_of);
-            let change = place.and_then(|place| changes.get(&place)).or_else(|| {
-                let place = deleted.get(record.shared_key())?;
-                self.changes.get(place)
+            let position = before.as_ref().map(position_of);
+            let change = position.and_then(|position| changes.get(&position)).or_else(|| {
+                let position = deleted.get(record.shared_key())?;
+                self.changes.get(position)
             });
-            change.map(|newest| (place_of(&newest.record), newest.ordinal))
+            change.map(|newest| (position_of(&newest.record), newest.ordinal))
         });
         newest.collect()
     }
 
-    /// The change that a new record is, if the history of its key is kept.
+    /// Returns the change for a new record, or `None` if its key is not logged.
     fn next_change(
         &mut self,
         next: &NextRecord,
-        newest: Option<(Place, u32)>,
+        newest: Option<(Position, u32)>,
         commit: &Arc<Commit>,
     ) -> Option<LoggedChange> {
         let NextRecord { record, before } = next;
@@ -211,76 +216,76 @@ impl ChangeLog {
             self.retention.raise_floor(key.as_bytes(), record.mod_revision());
             return None;
         }
-        let missing = || before.filter(|before| is_known_to_be_there(before)).map(place_of);
+        let missing = || before.filter(|before| is_unleased_put(before)).map(position_of);
         let ordinal = newest.map_or(0, |(_, ordinal)| ordinal.wrapping_add(1));
         self.surplus += u64::from(ordinal >= count);
         Some(LoggedChange {
             record: record.clone(),
             commit: commit.clone(),
             previous: newest
-                .map(|(place, _)| place)
+                .map(|(position, _)| position)
                 .or_else(missing)
                 .unwrap_or_default(),
             ordinal,
         })
     }
 
-    /// Adds changes of different keys at the end, in key order. Beyond [`MAX_CHANGE_LOG_BYTES`] the oldest are forgotten.
+    /// Appends changes with distinct, sorted keys, then enforces [`MAX_CHANGE_LOG_BYTES`].
     pub fn insert(&mut self, new: Vec<LoggedChange>) {
         if self.deleted.len() > 0 || new.iter().any(|change| change.record.is_tombstone()) {
             self.deleted.update(new.iter().map(|change| {
-                let place = change.record.is_tombstone().then(|| place_of(&change.record));
-                (change.record.shared_key().clone(), place)
+                let position = change.record.is_tombstone().then(|| position_of(&change.record));
+                (change.record.shared_key().clone(), position)
             }));
         }
         self.size_bytes += new.iter().map(LoggedChange::cost_bytes).sum::<u64>();
-        let places = new
+        let positions = new
             .into_iter()
-            .map(|change| (place_of(&change.record), Some(change)));
-        self.changes.update(places);
+            .map(|change| (position_of(&change.record), Some(change)));
+        self.changes.update(positions);
         if self.size_bytes > MAX_CHANGE_LOG_BYTES {
-            self.forget_oldest();
+            self.prune_oldest();
         }
     }
 
-    /// Forgets the oldest changes until the others are within [`MAX_CHANGE_LOG_BYTES`].
-    fn forget_oldest(&mut self) {
+    /// Prunes the oldest changes until the log fits in [`MAX_CHANGE_LOG_BYTES`].
+    fn prune_oldest(&mut self) {
         let (changes, deleted) = (self.changes.clone(), self.deleted.clone());
         let mut deleted = deleted.finder();
-        let mut forgotten = Vec::new();
-        let mut gone: Vec<(Key, Option<Place>)> = Vec::new();
-        for (place, change) in changes.iter() {
+        let mut pruned = Vec::new();
+        let mut gone: Vec<(Key, Option<Position>)> = Vec::new();
+        for (position, change) in changes.iter() {
             if self.size_bytes <= MAX_CHANGE_LOG_BYTES {
                 break;
             }
             let key = change.record.shared_key();
-            let is_last = change.record.is_tombstone() && deleted.get(key) == Some(place);
+            let is_last = change.record.is_tombstone() && deleted.get(key) == Some(position);
             if is_last {
                 gone.push((key.clone(), None));
             }
-            self.account_for_forgotten(change, is_last);
-            forgotten.push((*place, None));
+            self.account_for_pruned(change, is_last);
+            pruned.push((*position, None));
         }
         drop(changes);
         gone.sort_unstable();
         self.deleted.update(gone);
-        self.changes.update(forgotten);
+        self.changes.update(pruned);
     }
 
-    /// Sets or removes the rule of a prefix, and forgets at once what the rules do not keep.
+    /// Sets or removes the rule for a prefix, and immediately prunes the whole log.
     pub fn set_retention(&mut self, live: &Live, prefix: &[u8], rule: Option<Retention>) {
         self.retention.set(prefix, rule);
-        let places: Vec<Place> = self.changes.iter().map(|(place, _)| *place).collect();
-        places
+        let positions: Vec<Position> = self.changes.iter().map(|(position, _)| *position).collect();
+        positions
             .into_iter()
-            .for_each(|place| self.forget_unless_kept(live, place));
+            .for_each(|position| self.prune_unless_kept(live, position));
         self.surplus = 0;
     }
 
-    /// The newest kept change of a key.
+    /// Returns the newest retained change of a key.
     pub fn newest(&self, live: &Live, key: &[u8]) -> Option<&LoggedChange> {
         match live.get(key) {
-            Some(record) => self.changes.get(&place_of(record)),
+            Some(record) => self.changes.get(&position_of(record)),
             None => self.newest_of_deleted(key),
         }
     }
@@ -292,30 +297,30 @@ impl ChangeLog {
         self.changes.get(self.deleted.get(key)?)
     }
 
-    /// The kept changes of a key, newest first.
+    /// Returns the retained changes of a key, newest first.
     pub fn of_key<'a>(&'a self, live: &Live, key: &[u8]) -> impl Iterator<Item = &'a LoggedChange> + use<'a> {
         std::iter::successors(self.newest(live, key), |change| {
             self.changes.get(&change.previous)
         })
     }
 
-    /// Looks at so many changes more, whether they need to be kept.
+    /// Checks the next `count` changes and prunes those that the rules no longer retain.
     fn sweep(&mut self, live: &Live, count: usize) {
         for _ in 0..count {
             let rest = (Bound::Excluded(self.swept), Bound::Unbounded);
-            let next = self.changes.range(rest).next().map(|(place, _)| *place);
-            let Some(place) = next else {
+            let next = self.changes.range(rest).next().map(|(position, _)| *position);
+            let Some(position) = next else {
                 self.swept = (0, 0);
                 self.surplus = 0;
                 return;
             };
-            self.swept = place;
-            self.forget_unless_kept(live, place);
+            self.swept = position;
+            self.prune_unless_kept(live, position);
         }
     }
 
-    fn forget_unless_kept(&mut self, live: &Live, place: Place) {
-        let Some(change) = self.changes.get(&place) else {
+    fn prune_unless_kept(&mut self, live: &Live, position: Position) {
+        let Some(change) = self.changes.get(&position) else {
             return;
         };
         let key = change.record.key();
@@ -328,39 +333,40 @@ impl ChangeLog {
             ordinal.wrapping_sub(change.ordinal) >= rule.count
         };
         if is_old || is_surplus() {
-            // A search that began in the middle meets the end of a chain first: what is before goes along.
-            let mut next = Some(place);
-            while let Some(previous) = next.and_then(|place| self.forget(place)) {
+            // The sweep may have passed older changes of this key already. Prune them too, to leave no gap.
+            let mut next = Some(position);
+            while let Some(previous) = next.and_then(|position| self.prune(position)) {
                 next = Some(previous);
                 self.surplus = self.surplus.saturating_sub(u64::from(!is_old));
             }
         }
     }
 
-    /// Returns the place of the change before it of the same key.
-    fn forget(&mut self, place: Place) -> Option<Place> {
-        let change = self.changes.remove(&place)?;
+    /// Removes a change and returns the position of its key's previous change.
+    fn prune(&mut self, position: Position) -> Option<Position> {
+        let change = self.changes.remove(&position)?;
         let key = change.record.shared_key();
-        let is_last = change.record.is_tombstone() && self.deleted.get(key) == Some(&place);
+        let is_last = change.record.is_tombstone() && self.deleted.get(key) == Some(&position);
         if is_last {
             self.deleted.remove(key);
         }
-        self.account_for_forgotten(&change, is_last);
+        self.account_for_pruned(&change, is_last);
         Some(change.previous)
     }
 
-    /// Accounts for a change that is forgotten. `is_last` says that no other change of its key, which is deleted, is kept.
-    fn account_for_forgotten(&mut self, change: &LoggedChange, is_last: bool) {
+    /// Updates the size and the floors for a pruned change. `is_last` is true for the last retained change of
+    /// a deleted key.
+    fn account_for_pruned(&mut self, change: &LoggedChange, is_last: bool) {
         self.size_bytes -= change.cost_bytes();
         let revision = change.record.mod_revision();
         self.forgotten_upto = self.forgotten_upto.max(revision);
-        // Nothing else says that a key was ever there which is gone altogether, or which a lease holds now.
+        // For a deleted or leased key, only the floor will show that some history is missing.
         if is_last || change.record.lease() != 0 {
             self.retention.raise_floor(change.record.key(), revision);
         }
     }
 
-    /// What a snapshot keeps beside changes and rules.
+    /// Returns the pruning progress, for a snapshot.
     pub fn numbers(&self) -> ChangeLogNumbers {
         ChangeLogNumbers {
             time: self.time,
@@ -376,16 +382,16 @@ impl ChangeLog {
     }
 }
 
-/// Whether what a key's first kept change replaced is history that is missing. A lease's key is none; and of a key that
-/// was gone altogether, the floor tells where it is not known.
-fn is_known_to_be_there(replaced: &Record) -> bool {
+/// Returns whether a replaced record that is not in the log counts as missing history. Leased keys have no
+/// history, and the floor covers deleted keys.
+fn is_unleased_put(replaced: &Record) -> bool {
     !replaced.is_tombstone() && replaced.lease() == 0
 }
 
-/// Whether a change is of a key that a lease brought into being.
+/// Returns whether the change belongs to a key that was created with a lease.
 fn is_ephemeral(record: &Record, replaced: Option<&Record>) -> bool {
     if record.is_tombstone() {
         return replaced.is_some_and(|replaced| replaced.lease() != 0);
     }
-    record.lease() != 0 && !replaced.is_some_and(is_known_to_be_there)
+    record.lease() != 0 && !replaced.is_some_and(is_unleased_put)
 }

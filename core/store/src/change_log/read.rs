@@ -1,4 +1,4 @@
-//! Reading the change log: queries, and the keys as they were.
+//! Queries on the change log, and reconstruction of old revisions from it.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -9,25 +9,25 @@ use crate::key::{Key, KeyRange};
 use crate::record::Record;
 use crate::state::State;
 
-/// Which changes a query is about. Bounds are inclusive; 0 is no bound.
+/// Selects changes. Bounds are inclusive, and 0 means unbounded.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeFilter<'a> {
-    /// Of which keys.
+    /// The keys to include.
     pub keys: KeyRange<'a>,
-    /// Made at this revision or later.
+    /// The lowest revision.
     pub from_revision: i64,
-    /// Made at this revision or earlier.
+    /// The highest revision.
     pub to_revision: i64,
-    /// Made at this time or later, in milliseconds since 1970.
+    /// The earliest time, in milliseconds since 1970.
     pub from_time_unix_ms: i64,
-    /// Made at this time or earlier.
+    /// The latest time, in milliseconds since 1970.
     pub to_time_unix_ms: i64,
-    /// By this user, or by a client of this name that has not authenticated; empty is anybody.
+    /// The name of the user, or of an unauthenticated client. An empty name matches all authors.
     pub author: &'a str,
 }
 
 impl<'a> ChangeFilter<'a> {
-    /// All changes of some keys.
+    /// Creates a filter that selects all changes of `keys`.
     pub fn of(keys: KeyRange<'a>) -> ChangeFilter<'a> {
         ChangeFilter {
             keys,
@@ -48,7 +48,7 @@ impl<'a> ChangeFilter<'a> {
         (self.from_revision.max(0), to)
     }
 
-    /// Whether the query selects it.
+    /// Returns whether `change` matches the filter.
     pub fn selects(&self, change: &LoggedChange) -> bool {
         let within = |number: i64, from: i64, to: i64| number >= from && (to <= 0 || number <= to);
         let commit = &change.commit;
@@ -60,12 +60,12 @@ impl<'a> ChangeFilter<'a> {
 }
 
 impl ChangeLog {
-    /// The keys of a range that are gone but have changes, in order.
+    /// Returns the deleted keys in a range that still have changes, in key order.
     fn deleted_keys(&self, keys: KeyRange<'_>) -> impl Iterator<Item = &Key> {
         self.deleted.range::<[u8], _>(keys.bounds()).map(|(key, _)| key)
     }
 
-    /// The value of a key at a revision, if the log tells.
+    /// Looks up the change that was in effect for `key` at `revision`.
     fn find(&self, live: &Live, key: &[u8], revision: i64) -> Found<'_> {
         let mut kept_from = None;
         for change in self.of_key(live, key) {
@@ -84,7 +84,7 @@ impl ChangeLog {
 
 enum Found<'a> {
     Change(&'a LoggedChange),
-    /// The key had never been there.
+    /// The key had not been created yet.
     NotYet,
     Unknown {
         kept_from: Option<i64>,
@@ -92,39 +92,40 @@ enum Found<'a> {
 }
 
 impl State {
-    /// How many changes are kept.
+    /// Returns the number of retained changes.
     pub fn change_count(&self) -> usize {
         self.change_log.len()
     }
 
-    /// Approximately what the kept changes take in memory when they share nothing with the rest of the state, in bytes.
-    /// Not part of [`State::size_bytes`]; at most [`MAX_CHANGE_LOG_BYTES`](crate::MAX_CHANGE_LOG_BYTES).
+    /// Returns the approximate memory use of the change log, as if it shared no records with the rest of the
+    /// state. It is at most [`MAX_CHANGE_LOG_BYTES`](crate::MAX_CHANGE_LOG_BYTES) and is not included in
+    /// [`State::size_bytes`].
     pub fn change_log_bytes(&self) -> u64 {
         self.change_log.size_bytes()
     }
 
-    /// The retention rules, by prefix.
+    /// Returns the retention rules, sorted by prefix.
     pub fn retention(&self) -> impl Iterator<Item = (&[u8], &Retention)> {
         self.change_log.retention.iter()
     }
 
-    /// Every kept change, in order: what snapshots and checkpoints write beside records and rules.
+    /// Returns all retained changes in order, for snapshots and checkpoints.
     pub fn all_logged_changes(&self) -> impl Iterator<Item = &LoggedChange> {
         self.change_log.changes.iter().map(|(_, change)| change)
     }
 
-    /// The kept changes after a place, revision and sub-revision, in order.
-    pub fn logged_changes_after(&self, place: (i64, u32)) -> impl Iterator<Item = &LoggedChange> {
-        let after = (Bound::Excluded(place), Bound::Unbounded);
+    /// Returns the retained changes after a `(revision, sub-revision)` position, in order.
+    pub fn logged_changes_after(&self, position: (i64, u32)) -> impl Iterator<Item = &LoggedChange> {
+        let after = (Bound::Excluded(position), Bound::Unbounded);
         self.change_log.changes.range(after).map(|(_, change)| change)
     }
 
-    /// The change made at a place, if it is kept.
-    pub fn logged_change(&self, place: (i64, u32)) -> Option<&LoggedChange> {
-        self.change_log.changes.get(&place)
+    /// Returns the change at a position, if it is retained.
+    pub fn logged_change(&self, position: (i64, u32)) -> Option<&LoggedChange> {
+        self.change_log.changes.get(&position)
     }
 
-    /// The kept changes that a query selects, in order of revision and sub-revision, or against it.
+    /// Returns the retained changes that match `filter`, sorted by revision and sub-revision.
     pub fn logged_changes<'a>(
         &'a self,
         filter: ChangeFilter<'a>,
@@ -154,28 +155,29 @@ impl State {
         }
     }
 
-    /// The change before this one of the same key, if it is kept.
+    /// Returns the previous change of the same key, if it is retained.
     pub fn change_before(&self, change: &LoggedChange) -> Option<&LoggedChange> {
         self.change_log.changes.get(&change.previous)
     }
 
-    /// The change that made a key's present value, if it is kept.
+    /// Returns the newest change of a key, if it is retained.
     pub fn last_change(&self, key: &[u8]) -> Option<&LoggedChange> {
         self.change_log.newest(&self.live, key)
     }
 
-    /// The oldest revision that [`State::keys_at`] may know of, going by what was forgotten of whole keys.
+    /// Returns the highest [`Retention::floor_revision`] of a range. [`State::keys_at`] cannot reconstruct
+    /// older revisions from the change log.
     pub fn kept_from(&self, keys: KeyRange<'_>) -> i64 {
         self.change_log.retention.floor_of(keys)
     }
 
-    /// The log has forgotten no change after this revision that it has ever held. Up to there, any number may be kept.
+    /// Returns a revision after which no change has been pruned. Earlier changes may or may not be retained.
     pub fn forgotten_upto(&self) -> i64 {
         self.change_log.forgotten_upto
     }
 
-    /// The revisions after `after` that made present values of keys, and whose changes are not in the log: it keeps so many bytes, and
-    /// changes for so long. Keys attached to a lease are left out: they have no history.
+    /// Returns the mod revisions above `after` of live keys whose newest change is not in the log, for
+    /// example because of its size or age limit. Leased keys are skipped because they have no history.
     pub fn unlogged_revisions(&self, keys: KeyRange<'_>, after: i64) -> Vec<i64> {
         let mut unlogged = Vec::new();
         self.for_each_live(keys, 0, false, |record| {
@@ -188,11 +190,11 @@ impl State {
         unlogged
     }
 
-    /// The keys of a range as they were at a revision, in order, from the change log where compaction has been. Keys
-    /// attached to a lease are left out: they have no history.
+    /// Returns the records of a range at `revision`, in key order. Compacted revisions are reconstructed from
+    /// the change log. Leased keys are skipped because they have no history.
     ///
     /// # Errors
-    /// [`CommandError::FutureRevision`]; [`CommandError::NotKept`] if what was there is no longer known.
+    /// [`CommandError::FutureRevision`], or [`CommandError::NotKept`] if the required changes are pruned.
     pub fn keys_at(&self, keys: KeyRange<'_>, revision: i64) -> Result<Vec<Record>, CommandError> {
         if revision > self.revision {
             return Err(CommandError::FutureRevision {

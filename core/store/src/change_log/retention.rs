@@ -1,30 +1,30 @@
-//! How much history prefixes keep.
+//! Retention rules, which limit the history that is kept for each key prefix.
 
 use std::ops::Bound;
 
 use crate::key::KeyRange;
 use crate::map::Map;
 
-/// How many changes of a key are kept where no rule says otherwise.
+/// Number of changes retained per key by default.
 pub const DEFAULT_RETENTION_COUNT: u32 = 100;
 
-/// The most retention rules.
+/// Maximum number of retention rules.
 pub const MAX_RETENTION_RULES: usize = 1_000;
 
-/// How much history the keys of a prefix keep.
+/// History limits for the keys with a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// The most changes kept of one key; 0 keeps no history.
+    /// Maximum number of changes per key. 0 disables the history.
     pub count: u32,
-    /// The longest time a change is kept, in seconds; 0 is no bound. A change that is older may be kept until more
-    /// changes come.
+    /// Maximum age of a change in seconds, or 0 for no limit. Pruning happens during writes, so an older
+    /// change may remain for a while.
     pub max_age_secs: u64,
-    /// At revisions before this one, keys of the prefix may have been there of which nothing is known any more.
+    /// The history is incomplete before this revision: keys may have existed whose changes are all pruned.
     pub floor_revision: i64,
 }
 
 impl Retention {
-    /// What holds where nobody has said otherwise.
+    /// Returns the default rule with the given floor.
     pub fn default_from(floor_revision: i64) -> Retention {
         Retention {
             count: DEFAULT_RETENTION_COUNT,
@@ -39,7 +39,7 @@ impl Retention {
     }
 }
 
-/// The rules by prefix; there is always one of the empty prefix. The longest prefix of a key counts.
+/// The rules by prefix. The longest matching prefix applies, and the empty prefix always has a rule.
 #[derive(Clone)]
 pub(crate) struct RetentionRules {
     rules: Map<Vec<u8>, Retention>,
@@ -67,18 +67,20 @@ impl RetentionRules {
         self.rules.contains_key(prefix)
     }
 
-    /// Whether any rule bounds the age of changes.
+    /// Returns whether any rule limits the age of changes.
     pub fn has_ages(&self) -> bool {
         self.has_ages
     }
 
-    /// The rule that counts for a key.
+    /// Returns the rule that applies to `key`.
     pub fn of(&self, key: &[u8]) -> Retention {
         self.find(key).1
     }
 
-    /// The longest prefix of `key` with a rule. A rule between that prefix and the key in order would begin with a
-    /// longer common part, so each step back leaves a shorter part of the key to look for.
+    /// Returns the longest prefix of `key` that has a rule.
+    ///
+    /// If the closest rule at or before the key does not match, any match must be a prefix of the part that
+    /// the two have in common. Each iteration therefore searches for a shorter part of the key.
     fn find(&self, key: &[u8]) -> (&[u8], Retention) {
         let mut rest = key;
         loop {
@@ -96,8 +98,8 @@ impl RetentionRules {
         }
     }
 
-    /// Sets a rule, or removes it; that of the empty prefix then becomes the default. Floors never go back: what was
-    /// forgotten stays so.
+    /// Sets or removes a rule. Removing the rule for the empty prefix resets it to the default. Floors never
+    /// decrease, because pruned changes cannot be recovered.
     pub fn set(&mut self, prefix: &[u8], rule: Option<Retention>) {
         let (_, before) = self.find(prefix);
         let floor_revision = before.floor_revision;
@@ -125,13 +127,13 @@ impl RetentionRules {
         self.has_ages = self.rules.iter().any(|(_, rule)| rule.max_age_secs > 0);
     }
 
-    /// Sets a rule with its floor, as it was.
+    /// Inserts a rule from a snapshot without adjusting its floor.
     pub fn load(&mut self, prefix: &[u8], rule: Retention) {
         self.rules.insert(prefix.to_vec(), rule);
         self.has_ages |= rule.max_age_secs > 0;
     }
 
-    /// Nothing is known of what was before a revision.
+    /// Marks the history of all prefixes as unknown before `revision`.
     pub fn raise_floors(&mut self, revision: i64) {
         let prefixes: Vec<Vec<u8>> = self.rules.iter().map(|(prefix, _)| prefix.clone()).collect();
         prefixes
@@ -149,7 +151,7 @@ impl RetentionRules {
         }
     }
 
-    /// The highest floor of the rules that count for some key of the range.
+    /// Returns the highest floor among the rules that apply to any key in the range.
     pub fn floor_of(&self, keys: KeyRange<'_>) -> i64 {
         let (covering, rule) = self.find(common_prefix(&keys));
         let inside = self
@@ -162,13 +164,13 @@ impl RetentionRules {
     }
 }
 
-/// What every key of a range begins with. It need not be the longest such.
+/// Returns a prefix shared by all keys in the range, though not necessarily the longest one.
 fn common_prefix<'a>(keys: &KeyRange<'a>) -> &'a [u8] {
     match *keys {
         KeyRange::Single(key) => key,
         KeyRange::From(_) => b"",
         KeyRange::Between(start, end) => {
-            // The last key is before `end`: of a prefix's range, it shares all but the last byte counted up.
+            // `end` is exclusive, so all keys in a range such as `a/`..`a0` also share the `/`.
             let common = start.iter().zip(end).take_while(|(a, b)| a == b).count();
             let is_next = end.len() == common + 1
                 && start
@@ -179,7 +181,7 @@ fn common_prefix<'a>(keys: &KeyRange<'a>) -> &'a [u8] {
     }
 }
 
-/// Whether a key of the range may begin with the prefix.
+/// Returns whether a key of the range may begin with the prefix.
 fn overlaps(keys: &KeyRange<'_>, prefix: &[u8]) -> bool {
     match *keys {
         KeyRange::Single(key) => key.starts_with(prefix),
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_prefix_counts() {
+    fn the_longest_prefix_applies() {
         let mut rules = RetentionRules::new(0);
         let prefixes: [&[u8]; 6] = [b"a", b"a/b", b"a/b/c", b"a/bb", b"b", b"a/b/cc"];
         for (number, prefix) in prefixes.iter().enumerate() {
@@ -223,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn floors_only_rise_and_count_where_their_rule_does() {
+    fn floors_only_rise_and_apply_to_the_keys_of_their_rule() {
         let mut rules = RetentionRules::new(2);
         rules.set(b"a/", Some(rule(1)));
         rules.raise_floor(b"a/x", 9);
@@ -241,7 +243,7 @@ mod tests {
         assert_eq!(
             floor(&rules, b"a/s", b"a/t"),
             9,
-            "the shorter rule does not count there"
+            "the shorter rule does not apply there"
         );
         rules.raise_floor(b"b", 12);
         assert_eq!(floor(&rules, b"a/s", b"a/t"), 9);
@@ -251,7 +253,7 @@ mod tests {
         assert_eq!(
             floor(&rules, b"a/s", b"a/t"),
             12,
-            "nothing that was forgotten comes back"
+            "a new rule must not lower the floor"
         );
         rules.set(b"", None);
         assert_eq!(floor(&rules, b"z", b""), 12);

@@ -1,31 +1,33 @@
-//! What time it is for the store.
+//! The store's time, which is protected against wrong clocks.
 //!
-//! Entries are dated by the clock of their leader, which may be wrong by years; dates decide what history is old enough to be
-//! forgotten, and never go back. So the store follows a clock only as far as it can be right: what it believes depends on
-//! nothing but the entries, and every member believes the same.
+//! The leader timestamps each entry, and its clock may be wrong by years. Timestamps decide which history is
+//! pruned, so the store only follows a plausible clock: time never goes back, a clock more than a year ahead
+//! is ignored, and one jump ages the history by at most two days. The result depends only on the entries, so
+//! it is the same on all members. Deadlines do not use this time; they use the monotonic clock.
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// A clock that is further ahead of the store is not believed. While a member leads, the store's time passes at least once a day
-/// ([`Store::pass_time`](crate::Store::pass_time)), so this is how long a store may be switched off.
+/// A clock further ahead than this is ignored. A leader advances the time at least once a day
+/// ([`Store::pass_time`](crate::Store::pass_time)), so this is the longest expected downtime.
 const LONGEST_PAUSE_MS: i64 = 366 * DAY_MS;
 
-/// 2026-01-01. No store is older, so one whose time is before this has only seen clocks that were not set yet, and believes any
-/// other.
+/// 2026-01-01. No store is older, so an earlier time must come from a clock that was not set yet. A store
+/// with such a time accepts any later clock.
 const FIRST_RELEASE_UNIX_MS: i64 = 1_767_225_600_000;
 
-/// The store's time, and by what the age of history is measured.
+/// The store's time, and the basis for the age of history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreTime {
-    /// Time of the last entry that was believed, in milliseconds since 1970; 0 before the first. It never goes back.
+    /// The latest accepted timestamp in milliseconds since 1970, initially 0. It never decreases.
     pub unix_ms: i64,
-    /// How far the age of history lags behind, in milliseconds. Time that passes at once makes history older by two days at most,
-    /// and the rest is made up for while the store runs: a wrong clock can't make all of it old.
+    /// Milliseconds by which the age of history lags behind `unix_ms`. A clock jump ages the history by at
+    /// most two days, so a wrong clock cannot expire all of it. The rest of the jump is added to the lag,
+    /// which shrinks while the store runs.
     pub lag_ms: i64,
 }
 
 impl StoreTime {
-    /// An entry was written when its leader's clock said `clock_unix_ms`. Answers whether the store is up to that now.
+    /// Advances to the timestamp of an entry. Returns `false` if it was ignored as too far ahead.
     pub(crate) fn follow(&mut self, clock_unix_ms: i64) -> bool {
         let ahead_ms = clock_unix_ms.saturating_sub(self.unix_ms);
         if ahead_ms <= 0 {
@@ -43,8 +45,8 @@ impl StoreTime {
         true
     }
 
-    /// The same for an entry that is there only to let time pass. A clock that is not believed moves the store by a day: so one that
-    /// was switched off for longer gets to the right time, though not at once.
+    /// Like `follow`, for an entry whose only purpose is to advance the time. An implausible clock advances
+    /// the store by one day, so that it gradually catches up after years of downtime.
     pub(crate) fn pass(&mut self, clock_unix_ms: i64) {
         if !self.follow(clock_unix_ms) {
             self.unix_ms += DAY_MS;
@@ -52,7 +54,7 @@ impl StoreTime {
         }
     }
 
-    /// How old something is by now, in milliseconds.
+    /// Returns the age of a timestamp, reduced by the lag.
     pub(crate) fn age_ms(&self, unix_ms: i64) -> i64 {
         self.unix_ms.saturating_sub(self.lag_ms).saturating_sub(unix_ms)
     }
@@ -81,14 +83,14 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_was_made_before_the_clock_was_set_believes_the_clock_that_is() {
+    fn a_store_created_with_an_unset_clock_accepts_the_correct_time() {
         let mut time = at(60_000);
         time.follow(NOW);
         assert_eq!(time.unix_ms, NOW);
     }
 
     #[test]
-    fn a_clock_that_is_years_ahead_changes_nothing_and_the_right_one_goes_on() {
+    fn a_clock_that_is_years_ahead_is_ignored() {
         let mut time = at(NOW);
         for second in 0..100_000 {
             time.follow(NOW + 10 * YEAR_MS + second * 1000);
@@ -99,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn history_gets_older_by_two_days_at_most_for_time_that_passes_at_once() {
+    fn a_clock_jump_ages_history_by_at_most_two_days() {
         let mut time = at(NOW);
         time.follow(NOW + 100 * DAY_MS);
         assert_eq!(time.unix_ms, NOW + 100 * DAY_MS);
         assert_eq!(time.age_ms(NOW), 2 * DAY_MS);
-        // What was missed is made up for in as long a time.
+        // Catching up takes about as long as the jump.
         for day in 101..=200 {
             time.pass(NOW + day * DAY_MS);
         }
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_was_switched_off_for_years_gets_to_the_right_time_a_day_at_a_time() {
+    fn a_store_that_was_switched_off_for_years_catches_up_one_day_at_a_time() {
         let mut time = at(NOW);
         let now = NOW + 3 * YEAR_MS;
         let passes = (0..).take_while(|_| {

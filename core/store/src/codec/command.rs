@@ -1,4 +1,4 @@
-//! The format of commands; tables in the parent module.
+//! Encodes and decodes commands. The parent module documents the format.
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ const KIND_LEASE_GRANT: u8 = 5;
 const KIND_LEASE_REVOKE: u8 = 6;
 const KIND_RANGE: u8 = 7;
 const KIND_ALARM: u8 = 8;
-const KIND_JUDGED: u8 = 9;
+const KIND_VALIDATED: u8 = 9;
 const KIND_SET_SCHEMA: u8 = 10;
 const KIND_SET_RETENTION: u8 = 11;
 const KIND_SET_NOTIFICATION: u8 = 12;
@@ -36,7 +36,7 @@ const TARGET_MOD: u8 = 2;
 const TARGET_VALUE: u8 = 3;
 const TARGET_LEASE: u8 = 4;
 
-/// The numbers of these enums are their places here.
+/// Each variant is encoded as its index in these arrays.
 const SORT_ORDERS: [SortOrder; 3] = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend];
 const SORT_TARGETS: [SortTarget; 5] = [
     SortTarget::Key,
@@ -83,15 +83,15 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             out.push(change.alarm.kind as u8);
             out.extend_from_slice(&change.alarm.member_id.to_le_bytes());
         }
-        Command::Judged(judged) => {
-            out.push(KIND_JUDGED);
-            put_i64(out, judged.schema_revision);
-            put_count(out, judged.violations.len());
-            for violation in &judged.violations {
+        Command::Judged(validated) => {
+            out.push(KIND_VALIDATED);
+            put_i64(out, validated.schema_revision);
+            put_count(out, validated.violations.len());
+            for violation in &validated.violations {
                 out.extend_from_slice(&violation.put.to_le_bytes());
                 put_bytes(out, &violation.report);
             }
-            encode_body(&judged.command, out);
+            encode_body(&validated.command, out);
         }
         Command::SetSchema(set) => {
             out.push(KIND_SET_SCHEMA);
@@ -217,7 +217,7 @@ fn encode_compare(compare: &Compare, out: &mut Vec<u8>) {
 /// Decodes exactly one command and its caller. Keys and values share `input`'s memory; nothing is copied.
 ///
 /// # Errors
-/// [`DecodeError`] if `input` is anything else.
+/// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_command(input: &Bytes) -> Result<(Caller, Command), DecodeError> {
     let mut decoder = Decoder {
         shared: input,
@@ -229,7 +229,7 @@ pub fn decode_command(input: &Bytes) -> Result<(Caller, Command), DecodeError> {
 }
 
 struct Decoder<'a> {
-    /// The same bytes as `input`, to be shared by the slices given out.
+    /// The buffer behind `input`. Decoded keys and values are slices of it.
     shared: &'a Bytes,
     input: Input<'a>,
 }
@@ -241,7 +241,7 @@ impl Decoder<'_> {
         Ok((caller, self.body(false)?))
     }
 
-    fn body(&mut self, judged: bool) -> Result<Command, DecodeError> {
+    fn body(&mut self, validated: bool) -> Result<Command, DecodeError> {
         Ok(match self.input.u8()? {
             KIND_PUT => Command::Put(self.put()?),
             KIND_DELETE_RANGE => Command::DeleteRange(self.delete_range()?),
@@ -257,14 +257,14 @@ impl Decoder<'_> {
                 id: self.input.i64()?,
             }),
             KIND_ALARM => Command::Alarm(self.alarm()?),
-            // Nothing is judged twice: so the recursion ends.
-            KIND_JUDGED if !judged => Command::Judged(self.judged()?),
+            // Validated commands cannot be nested, which bounds the recursion.
+            KIND_VALIDATED if !validated => Command::Judged(self.validated()?),
             KIND_SET_SCHEMA => Command::SetSchema(self.set_schema()?),
             KIND_SET_RETENTION => Command::SetRetention(self.set_retention()?),
             KIND_SET_NOTIFICATION => {
                 let [is_set] = self.input.flags()?;
                 let name = self.input.string()?;
-                let rule = self.given(is_set)?;
+                let rule = self.optional_bytes(is_set)?;
                 Command::SetNotification(SetNotification { name, rule })
             }
             KIND_ROLLBACK => Command::Rollback(Rollback {
@@ -283,7 +283,7 @@ impl Decoder<'_> {
         })
     }
 
-    fn judged(&mut self) -> Result<Judged, DecodeError> {
+    fn validated(&mut self) -> Result<Judged, DecodeError> {
         Ok(Judged {
             schema_revision: self.input.i64()?,
             violations: self.list(|decoder| {
@@ -306,7 +306,7 @@ impl Decoder<'_> {
         }
         let checked_revision = self.input.i64()?;
         let pattern = self.bytes()?;
-        let schema = self.given(is_set)?;
+        let schema = self.optional_bytes(is_set)?;
         Ok(SetSchema {
             pattern,
             schema: schema.map(|schema| SchemaRule { schema, sealed }),
@@ -331,10 +331,10 @@ impl Decoder<'_> {
         })
     }
 
-    /// Bytes that must be empty if nothing is given.
-    fn given(&mut self, is_given: bool) -> Result<Option<Bytes>, DecodeError> {
+    /// Reads an optional byte string. An absent one must be encoded as empty.
+    fn optional_bytes(&mut self, is_set: bool) -> Result<Option<Bytes>, DecodeError> {
         let bytes = self.bytes()?;
-        if is_given {
+        if is_set {
             Ok(Some(bytes))
         } else if bytes.is_empty() {
             Ok(None)
@@ -411,7 +411,7 @@ impl Decoder<'_> {
         })
     }
 
-    /// The count is not believed beforehand: the list grows with the elements that are really there.
+    /// Reads a list. The count is untrusted, so it is not used to preallocate.
     fn list<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,

@@ -1,27 +1,27 @@
-//! Bounds-checked reading, and what can be wrong with bytes.
+//! Bounds-checked reading and decoding errors.
 
 use thiserror::Error;
 
 use super::FORMAT_VERSION;
 
-/// Why bytes could not be decoded, and where. The bytes are damaged, foreign, or of a newer version.
+/// A decoding failure. The input is corrupt, in another format, or from a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("at byte {offset}: {reason}")]
 pub struct DecodeError {
     /// Where decoding failed, in bytes from the start of the input.
     pub offset: usize,
-    /// What was wrong there.
+    /// The cause.
     pub reason: DecodeReason,
 }
 
-/// What was wrong with bytes that could not be decoded.
+/// The cause of a [`DecodeError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeReason {
     /// The input ends before the value does.
     #[error("the input ends too early")]
     Truncated,
-    /// The input goes on after the value.
+    /// Extra bytes follow the value.
     #[error("there is more input after the end")]
     TrailingBytes,
     /// Written by another version of the format.
@@ -30,16 +30,16 @@ pub enum DecodeReason {
         /// The version byte found.
         found: u8,
     },
-    /// A number that stands for nothing.
-    #[error("{found} is no {of}")]
+    /// An unknown enum discriminant.
+    #[error("{found} is not a valid {of}")]
     UnknownNumber {
-        /// What the number should have stood for.
+        /// The name of the enum.
         of: &'static str,
         /// The number found.
         found: u8,
     },
-    /// Flag bits that have no meaning.
-    #[error("flag bits {found:#04x} have no meaning")]
+    /// Unknown flag bits are set.
+    #[error("unknown flag bits in {found:#04x}")]
     UnknownFlags {
         /// The byte found.
         found: u8,
@@ -118,7 +118,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// A byte of which the low `N` bits are flags.
+    /// Reads a byte whose low `N` bits are flags.
     pub fn flags<const N: usize>(&mut self) -> Result<[bool; N], DecodeError> {
         let found = self.u8()?;
         if u32::from(found) >> N != 0 {
@@ -127,7 +127,7 @@ impl<'a> Input<'a> {
         Ok(std::array::from_fn(|bit| found & (1 << bit) != 0))
     }
 
-    /// A byte that stands for one of `values`, numbered from 0.
+    /// Reads a byte as an index into `values`.
     pub fn one_of<T: Copy>(&mut self, of: &'static str, values: &[T]) -> Result<T, DecodeError> {
         let found = self.u8()?;
         match values.get(usize::from(found)) {

@@ -1,12 +1,13 @@
-//! The byte formats of commands (in the replicated log), records, leases and alarms (in checkpoints and snapshots).
+//! The byte formats of commands (in the replicated log), records, leases and alarms (in checkpoints and
+//! snapshots).
 //!
-//! Integers are little-endian and of fixed width. `bytes` is a `u32` length, then as many bytes; `string` is `bytes` in
-//! UTF-8. Each value has exactly one encoding, so equal bytes mean equal values. Every format starts with a byte that
-//! is its version; all are 1 today, and a decoder refuses what it does not know. Unknown flag bits and bytes after the
-//! end are errors. Decoding is total: any input gives a value or a [`DecodeError`] with the offset, allocates no more
-//! than in proportion to the input, and recurses no deeper than [`MAX_TXN_DEPTH`](crate::MAX_TXN_DEPTH).
+//! Integers are little-endian and have a fixed width. `bytes` is a `u32` length followed by the data, and
+//! `string` is `bytes` in UTF-8. Each value has exactly one encoding. Every format starts with a version
+//! byte, currently 1. Unknown versions, unknown flag bits and trailing bytes are errors.
 //!
-//! The formats know nothing of checksums or framing; files and log have their own.
+//! Decoding is safe for any input: it returns a value or a [`DecodeError`], allocates in proportion to the
+//! input, and recurses no deeper than [`MAX_TXN_DEPTH`](crate::MAX_TXN_DEPTH). Checksums and framing are left
+//! to the log and file formats.
 //!
 //! # Command
 //!
@@ -14,13 +15,14 @@
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 judged, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback |
 //! | body         |          | by kind, see below                                                    |
 //!
-//! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name, bit 2
-//! address, bit 3 comment.
+//! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
+//! bit 2 address, bit 3 comment.
 //!
-//! Put: `u8` flags (bit 0 prev_kv, bit 1 ignore_value, bit 2 ignore_lease), `i64` lease, `bytes` key, `bytes` value.
+//! Put: `u8` flags (bit 0 prev_kv, bit 1 ignore_value, bit 2 ignore_lease), `i64` lease, `bytes` key, `bytes`
+//! value.
 //!
 //! Delete range: `u8` flags (bit 0 prev_kv), `bytes` key, `bytes` range_end.
 //!
@@ -29,22 +31,25 @@
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!
-//! Alarm: `u8` flags (bit 0 raised, else lowered), `u8` kind (1 no space, 2 corrupt, 3 disk full), `u64` member id.
+//! Alarm: `u8` flags (bit 0 raised, else lowered), `u8` kind (1 no space, 2 corrupt, 3 disk full), `u64`
+//! member id.
 //!
-//! Judged: `i64` schema revision, a `u32` count of violations, each a `u32` put and `bytes` report; then kind and body of
-//! the command judged, which is no judged one.
+//! Validated: `i64` schema revision, a `u32` count of violations, each a `u32` put and `bytes` report; then
+//! the kind and body of the wrapped command, which must not be of kind 9.
 //!
-//! Set schema: `u8` flags (bit 0 bind, else unbind; bit 1 sealed), `i64` checked revision, `bytes` pattern, `bytes` schema
-//! (empty to unbind). Set retention: `u8` flags (bit 0 set, else remove), when set `u32` count and `u64` longest age in
-//! seconds, `bytes` prefix. Set notification: `u8` flags (bit 0 set, else remove), `string` name, `bytes` rule (empty to
-//! remove). Notification progress: `string` name, `i64` done through revision, a `u32` count of dead letters and as many,
-//! a `u32` count of ids to forget and as many `u64`.
+//! Set schema: `u8` flags (bit 0 bind, else unbind; bit 1 sealed), `i64` checked revision, `bytes` pattern,
+//! `bytes` schema (empty to unbind). Set retention: `u8` flags (bit 0 set, else remove), when set `u32` count
+//! and `u64` longest age in seconds, `bytes` prefix. Set notification: `u8` flags (bit 0 set, else remove),
+//! `string` name, `bytes` rule (empty to remove). Notification progress: `string` name, `i64` done through
+//! revision, a `u32` count of dead letters and the letters, a `u32` count of ids to remove and as many `u64`.
 //!
 //! Rollback: `i64` 2 revision, planned at, `bytes` 2 key, range_end.
 //!
-//! Dead letter: `u64` id, `i64` 3 from revision, to revision and time in milliseconds since 1970, `string` reason.
+//! Dead letter: `u64` id, `i64` 3 from revision, to revision and time in milliseconds since 1970, `string`
+//! reason.
 //!
-//! An operation is a `u8` kind (1 put, 2 delete range, 3 transaction, 7 range) and its body; the body of a range is:
+//! An operation is a `u8` kind (1 put, 2 delete range, 3 transaction, 7 range) and its body; the body of a
+//! range is:
 //!
 //! | field               | type    | meaning                                             |
 //! |---------------------|---------|-----------------------------------------------------|
@@ -69,42 +74,42 @@
 //! | field           | type    | meaning                                                    |
 //! |-----------------|---------|------------------------------------------------------------|
 //! | version         | `u8`    | 1                                                          |
-//! | flags           | `u8`    | bit 0: tombstone, bit 1: detached place of a lock          |
+//! | flags           | `u8`    | bit 0: tombstone, bit 1: detached queue entry              |
 //! | sub             | `u32`   | sub-revision, below 2^30                                   |
 //! | create_revision | `i64`   |                                                            |
 //! | mod_revision    | `i64`   |                                                            |
 //! | key version     | `i64`   |                                                            |
-//! | lease           | `i64`   | 0 is none                                                  |
+//! | lease           | `i64`   | 0 if no lease                                              |
 //! | seq             | `u64`   | number of the record                                       |
-//! | prev_seq        | `u64`   | number of the previous record of the key, 0 is none        |
+//! | prev_seq        | `u64`   | number of the previous record of the key, or 0             |
 //! | key, value      | `bytes` 2 |                                                          |
 //!
 //! # Lease
 //!
-//! `u8` version (1), `i64` id, `i64` ttl_secs. The keys attached to a lease are those whose live record names it.
+//! `u8` version (1), `i64` id, `i64` ttl_secs. The keys attached to a lease are those whose live record names
+//! it.
 //!
 //! # Alarm
 //!
 //! `u8` version (1), `u8` kind (1 no space, 2 corrupt, 3 disk full), `u64` member id.
 //!
-//! # Change of the change log
+//! # Logged change
 //!
-//! `u8` version (1), `i64` time in milliseconds since 1970, `i64` and `u32` revision and
-//! sub-revision of the key's change before (zeros: none), `u32` ordinal, the caller
-//! as in a command, then the record in its own format up to the end.
+//! `u8` version (1), `i64` time in milliseconds since 1970, `i64` revision and `u32` sub-revision of the
+//! key's previous change (or zeros), `u32` ordinal, the caller as in a command, then the record.
 //!
 //! # Rule
 //!
 //! `u8` version (1), `u8` kind, then by kind:
 //!
-//! | kind | is             | fields                                                                          |
+//! | kind | content        | fields                                                                          |
 //! |------|----------------|---------------------------------------------------------------------------------|
-//! | 1    | the numbers    | `i64` time of the store in milliseconds since 1970, `i64` and `u32` where the search for changes to forget has got to, `u64` about how many are to be forgotten, `i64` schema revision |
+//! | 1    | the counters   | `i64` time of the store in milliseconds since 1970, `i64` and `u32` position of the pruning sweep, `u64` approximate number of surplus changes, `i64` schema revision |
 //! | 2    | a retention rule | `u32` count, `u64` longest age in seconds, `i64` floor revision, `bytes` prefix |
 //! | 3    | a schema       | `u8` flags (bit 0 sealed), `bytes` pattern, `bytes` schema                       |
-//! | 4    | a notification rule | `string` name, `bytes` rule, `i64` done through revision, `u64` id of the next dead letter, a `u32` count of dead letters and as many |
+//! | 4    | a notification rule | `string` name, `bytes` rule, `i64` done through revision, `u64` id of the next dead letter, a `u32` count of dead letters and the letters |
 //! | 5    | the lag of history's age, unless it is 0 | `i64` milliseconds |
-//! | 6    | an ancestor    | `u64` store id (0: not known), `i64` revision. Only a store that was restored from a backup has any |
+//! | 6    | an ancestor    | `u64` cluster id (0 if unknown), `i64` revision, `u64` backup digest. Only restored stores have ancestors |
 
 mod command;
 mod input;

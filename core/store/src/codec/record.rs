@@ -1,4 +1,4 @@
-//! The formats of records, leases and alarms; tables in the parent module.
+//! Encodes and decodes records, leases and alarms. The parent module documents the formats.
 
 use super::input::{DecodeError, DecodeReason, Input};
 use super::{FORMAT_VERSION, flags, put_bytes, put_i64};
@@ -13,12 +13,12 @@ pub struct RecordView<'a> {
     pub key: &'a [u8],
     /// The value.
     pub value: &'a [u8],
-    /// The numbers.
+    /// The metadata.
     pub meta: RecordMeta,
 }
 
 impl<'a> RecordView<'a> {
-    /// A record as its own encoding would be decoded.
+    /// Returns a view of `record`, as encoding and decoding it would.
     pub fn of(record: &'a Record) -> RecordView<'a> {
         RecordView {
             key: record.key(),
@@ -28,7 +28,7 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// A decoded lease. Which keys are attached is not part of it: the live records say so.
+/// A decoded lease. Its attached keys are derived from the live records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseView {
     /// The id.
@@ -38,7 +38,7 @@ pub struct LeaseView {
 }
 
 impl LeaseView {
-    /// A lease as its own encoding would be decoded.
+    /// Returns a view of `lease`, as encoding and decoding it would.
     pub fn of(lease: &Lease) -> LeaseView {
         LeaseView {
             id: lease.id,
@@ -64,10 +64,10 @@ pub fn encode_record(record: &Record, out: &mut Vec<u8>) {
     put_bytes(out, record.value());
 }
 
-/// Decodes exactly one record. Whether its numbers make sense is checked when it is loaded.
+/// Decodes exactly one record. The loader checks the metadata for consistency.
 ///
 /// # Errors
-/// [`DecodeError`] if `input` is anything else.
+/// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_record(input: &[u8]) -> Result<RecordView<'_>, DecodeError> {
     let mut input = Input::new(input);
     input.version()?;
@@ -107,7 +107,7 @@ pub fn encode_lease(lease: &Lease, out: &mut Vec<u8>) {
 /// Decodes exactly one lease.
 ///
 /// # Errors
-/// [`DecodeError`] if `input` is anything else.
+/// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_lease(input: &[u8]) -> Result<LeaseView, DecodeError> {
     let mut input = Input::new(input);
     input.version()?;
@@ -129,7 +129,7 @@ pub fn encode_alarm(alarm: &Alarm, out: &mut Vec<u8>) {
 /// Decodes exactly one alarm.
 ///
 /// # Errors
-/// [`DecodeError`] if `input` is anything else.
+/// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_alarm(input: &[u8]) -> Result<Alarm, DecodeError> {
     let mut input = Input::new(input);
     input.version()?;

@@ -1,5 +1,4 @@
-//! The formats of callers, logged changes, and of everything else that is state but neither record, lease nor alarm;
-//! tables in the parent module.
+//! Encodes and decodes callers, logged changes and [`RuleItem`]s. The parent module documents the formats.
 
 use bytes::Bytes;
 
@@ -69,13 +68,13 @@ impl Input<'_> {
 pub struct ChangeView<'a> {
     /// The record.
     pub record: RecordView<'a>,
-    /// When it was made, in milliseconds since 1970.
+    /// The time of the change, in milliseconds since 1970.
     pub time_unix_ms: i64,
-    /// By whom and why.
+    /// The author and the reason.
     pub caller: Caller,
-    /// Revision and sub-revision of its key's change before; zeros if there was none.
+    /// Revision and sub-revision of the key's previous change, or zeros.
     pub previous: (i64, u32),
-    /// Numbers the changes of its key.
+    /// Per-key change counter.
     pub ordinal: u32,
 }
 
@@ -93,7 +92,7 @@ pub fn encode_change(change: &LoggedChange, out: &mut Vec<u8>) {
 /// Decodes exactly one change of the change log.
 ///
 /// # Errors
-/// [`DecodeError`] if `input` is anything else.
+/// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_change(input: &[u8]) -> Result<ChangeView<'_>, DecodeError> {
     let mut fields = Input::new(input);
     fields.version()?;
@@ -115,12 +114,12 @@ pub fn decode_change(input: &[u8]) -> Result<ChangeView<'_>, DecodeError> {
     })
 }
 
-/// One item of what a state holds beside keys, leases, alarms and changes.
+/// A part of the state other than a record, lease, alarm or change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleItem {
-    /// The numbers of change log and schemas. A state without them knows nothing of what was before it.
+    /// Counters of the change log and the schemas. A state loaded without them has no known history.
     Numbers {
-        /// Those of the change log, but for the lag.
+        /// The pruning progress, without the lag.
         change_log: ChangeLogNumbers,
         /// [`State::schema_revision`].
         schema_revision: i64,
@@ -131,31 +130,31 @@ pub enum RuleItem {
     Retention {
         /// Its prefix.
         prefix: Bytes,
-        /// What it says.
+        /// The rule.
         rule: Retention,
     },
     /// A schema.
     Schema {
         /// Its pattern.
         pattern: Bytes,
-        /// What it says.
+        /// The rule.
         rule: SchemaRule,
     },
     /// A notification rule.
     Notification {
         /// Its name.
         name: String,
-        /// What it says, and how far it has got.
+        /// The rule and its delivery progress.
         rule: NotificationRule,
     },
-    /// A store that this one continues, after those before it.
+    /// A store from which this one descends. Ancestors are listed oldest first.
     Ancestor(Ancestor),
 }
 
-/// Calls `each` with every item's encoding: the numbers first, then the rules by kind and name, then the ancestors.
+/// Calls `each` with every encoded item: the counters, the rules by kind and name, then the ancestors.
 ///
 /// # Errors
-/// Those of `each`, with the first of which it ends.
+/// Stops at the first error from `each` and returns it.
 pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
     let mut out = Vec::new();
     let mut item = |kind: u8, fill: &dyn Fn(&mut Vec<u8>)| {
@@ -216,7 +215,7 @@ pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), 
 /// Decodes exactly one item.
 ///
 /// # Errors
-/// [`DecodeError`] if `input` is anything else.
+/// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
     let mut input = Input::new(input);
     input.version()?;

@@ -5,7 +5,8 @@ use std::borrow::Borrow;
 use super::Map;
 use super::node::{Leaf, find};
 
-/// Looks first where it found something last. Keys in order are found in a fraction of the time so, others in hardly more.
+/// A cursor that tries the most recently used leaf first. This makes lookups in key order much faster and
+/// costs little otherwise.
 pub(crate) struct Finder<'a, K, V> {
     map: &'a Map<K, V>,
     last: Option<&'a Leaf<K, V>>,

@@ -1,16 +1,17 @@
-//! Entries of a range, from both ends.
+//! Double-ended iteration over a range.
 
 use super::node::Node;
 
-/// Entries in key order. They are numbered, and found by number each time a leaf ends: a few steps for some ten entries.
+/// An iterator in key order. It has no stack: at the end of a leaf, it finds the next one from the root by
+/// entry index, which takes a few steps per ten or so entries.
 #[derive(Clone)]
 pub(crate) struct Iter<'a, K, V> {
     root: Option<&'a Node<K, V>>,
-    /// The numbers of those that are left.
+    /// Indexes of the remaining entries.
     left: std::ops::Range<usize>,
-    /// From the first that is left on, what its leaf has; empty before the leaf is looked up.
+    /// The rest of the leaf at the front. It is empty until that leaf is looked up.
     front: &'a [(K, V)],
-    /// Up to the last that is left, likewise.
+    /// The rest of the leaf at the back, likewise.
     back: &'a [(K, V)],
 }
 
@@ -24,7 +25,7 @@ impl<'a, K, V> Iter<'a, K, V> {
         }
     }
 
-    /// The leaf of an entry, and the entry's place there.
+    /// Returns the leaf that contains an entry, and the entry's offset in it.
     fn leaf_of(&self, number: usize) -> Option<(&'a [(K, V)], usize)> {
         let mut node = self.root?;
         let mut at = number;

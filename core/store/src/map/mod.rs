@@ -1,12 +1,12 @@
-//! The persistent ordered map everything is built on: a B+ tree whose nodes are shared between its versions.
+//! A persistent ordered map: a B+ tree whose versions share their nodes.
 //!
-//! A clone is O(1). A change copies the nodes on the path to one leaf, and only those that another version shares. Each branch counts the
-//! entries below it, so that a range knows its length without a walk. Many changes in key order, as one command may cause, are applied
-//! in one pass ([`Map::update`]), which costs a fraction of as many searches.
+//! Cloning is O(1). A change copies only the shared nodes on the path to one leaf. Each branch counts the
+//! entries below it, so the length of a range is known without iterating. [`Map::update`] applies many sorted
+//! changes in one pass, which is much faster than a search per change.
 //!
 //! Invariants:
 //! * All leaves are equally deep, no node is empty, and a root that is a branch has at least two children.
-//! * `least` of a child is not above any key below the child, and above all keys of the children before it.
+//! * A child's `least` is at most its smallest key, and greater than all keys of earlier children.
 
 mod finder;
 mod iter;
@@ -22,7 +22,7 @@ use node::Node;
 /// A persistent ordered map.
 #[derive(Clone)]
 pub(crate) struct Map<K, V> {
-    /// `None`: the map is empty.
+    /// `None` if the map is empty.
     root: Option<Node<K, V>>,
     len: usize,
 }
@@ -59,7 +59,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.get(key).is_some()
     }
 
-    /// Returns the value that was there.
+    /// Inserts an entry and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let replaced = match &mut self.root {
             Some(root) => root.insert_into_root(key, value),
@@ -72,12 +72,12 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         replaced
     }
 
-    /// Returns the value that was there.
+    /// Removes an entry and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
-        // Without the key, nothing shall be copied.
+        // Avoid copying shared nodes if the key is absent.
         self.get(key)?;
         let removed = self.root.as_mut()?.remove(key);
         self.len -= 1;
@@ -85,12 +85,12 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         Some(removed)
     }
 
-    /// In key order.
+    /// Iterates in key order.
     pub fn iter(&self) -> Iter<'_, K, V> {
         Iter::new(self.root.as_ref(), 0..self.len)
     }
 
-    /// In key order. Its length is known at once. Inverted bounds name no entry.
+    /// Iterates over a range in key order. Inverted bounds give an empty range.
     pub fn range<Q, R>(&self, bounds: R) -> Iter<'_, K, V>
     where
         Q: Ord + ?Sized,

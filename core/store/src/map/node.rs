@@ -1,4 +1,4 @@
-//! Nodes, and how one entry is found, inserted and removed.
+//! Tree nodes, and the lookup, insertion and removal of single entries.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -6,10 +6,10 @@ use std::cmp::Ordering;
 use arrayvec::ArrayVec;
 use triomphe::Arc;
 
-/// The most entries of a leaf, and children of a branch.
+/// Maximum number of entries in a leaf and of children in a branch.
 pub(super) const WIDTH: usize = 16;
-/// A node with fewer is joined with a neighbour, if both together have at most [`JOINED_MAX`]. The distance to [`WIDTH`] keeps changes
-/// at a boundary from splitting and joining again and again.
+/// A node with fewer items is merged with a neighbour if they have at most [`JOINED_MAX`] together. The
+/// margin to [`WIDTH`] prevents repeated splitting and merging.
 const FEW: usize = WIDTH / 4;
 const JOINED_MAX: usize = WIDTH - FEW;
 
@@ -23,9 +23,9 @@ pub(super) enum Node<K, V> {
 
 /// A child of a branch.
 pub(super) struct Child<K, V> {
-    /// See the invariants of the map.
+    /// A lower bound for the keys in the subtree; see the invariants of the map.
     pub least: K,
-    /// How many entries are below it.
+    /// Number of entries in the subtree.
     pub len: usize,
     pub node: Node<K, V>,
 }
@@ -73,7 +73,7 @@ impl<K: Clone, V> Child<K, V> {
         Child::new(Node::Branch(Arc::new(branch)))
     }
 
-    /// How many entries or children the node itself has.
+    /// Returns the number of direct entries or children.
     fn width(&self) -> usize {
         match &self.node {
             Node::Leaf(_) => self.len,
@@ -81,14 +81,14 @@ impl<K: Clone, V> Child<K, V> {
         }
     }
 
-    /// Whether the child and the one after it shall be one.
+    /// Returns whether this child should be merged with `next`.
     pub fn joins(&self, next: &Child<K, V>) -> bool {
         let (width, next) = (self.width(), next.width());
         width.min(next) < FEW && width + next <= JOINED_MAX
     }
 }
 
-/// The child below which a key is, if it is anywhere.
+/// Returns the index of the child that would contain `key`.
 fn child_of<K: Borrow<Q>, V, Q: Ord + ?Sized>(branch: &Branch<K, V>, key: &Q) -> usize {
     search(&branch[1..], |child| child.least.borrow().cmp(key)).map_or_else(|at| at, |at| at + 1)
 }
@@ -97,8 +97,8 @@ pub(super) fn find<K: Borrow<Q>, V, Q: Ord + ?Sized>(leaf: &Leaf<K, V>, key: &Q)
     search(leaf, |(other, _)| other.borrow().cmp(key))
 }
 
-/// A binary search that ends where it finds an equal item. The library's makes the same number of comparisons always, without branches,
-/// which is slower when each has to wait for memory.
+/// Binary search that stops at the first equal item. The standard library's search is branchless and never
+/// stops early, which is slower when each comparison is a cache miss.
 fn search<T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize> {
     let (mut low, mut high) = (0, items.len());
     while low < high {
@@ -112,8 +112,8 @@ fn search<T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize
     Err(low)
 }
 
-/// Inserts an item. If there is no room, the end of the list is returned as another one. Behind the last item, that is the new one alone:
-/// so a map that grows at its end has full nodes.
+/// Inserts an item. If the list is full, splits it and returns the second part. When appending, the second
+/// part is only the new item, so a map that grows at its end has full nodes.
 fn insert_or_split<T>(list: &mut ArrayVec<T, WIDTH>, at: usize, item: T) -> Option<ArrayVec<T, WIDTH>> {
     let item = list.try_insert(at, item).err()?.element();
     let middle = if at == WIDTH { WIDTH } else { WIDTH / 2 };
@@ -139,7 +139,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         find(leaf, key).ok().map(|at| &leaf[at].1)
     }
 
-    /// The leaf that a key is in, if it is anywhere.
+    /// Returns the leaf that would contain `key`.
     pub fn leaf_of<Q: Ord + ?Sized>(&self, key: &Q) -> &Leaf<K, V>
     where
         K: Borrow<Q>,
@@ -172,7 +172,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// How many entries have keys for which `is_before` holds. It must hold for the first keys only.
+    /// Counts the keys for which `is_before` is true. These keys must precede all others.
     pub fn count_before<Q: ?Sized>(&self, is_before: impl Fn(&Q) -> bool) -> usize
     where
         K: Borrow<Q>,
@@ -203,7 +203,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         replaced
     }
 
-    /// Returns the value that was there, and the end of the node if it had to be split.
+    /// Returns the previous value, and the new right sibling if the node was split.
     fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Child<K, V>>) {
         match self {
             Node::Leaf(leaf) => {
@@ -231,14 +231,15 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// Removes a key that is there. The node may be left empty.
+    /// Removes a key, which must exist. The node may become empty.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> V
     where
         K: Borrow<Q>,
     {
         match self {
             Node::Leaf(leaf) => {
-                let at = find(leaf, key).unwrap_or_else(|_| unreachable!("the key is there"));
+                let at = find(leaf, key)
+                    .unwrap_or_else(|_| unreachable!("the caller checked that the key exists"));
                 Arc::make_mut(leaf).remove(at).1
             }
             Node::Branch(branch) => {
@@ -256,7 +257,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// What is left as the root after removals.
+    /// Collapses a root with a single child. Returns `None` if the tree is empty.
     pub fn into_root(self) -> Option<Node<K, V>> {
         let mut root = self;
         loop {
@@ -269,7 +270,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// Takes in the node that comes after it. Both have room for that, and are equally deep.
+    /// Merges the right sibling into this node. Both must have the same depth and fit in one node.
     pub fn append(&mut self, next: Node<K, V>) {
         match (self, next) {
             (Node::Leaf(leaf), Node::Leaf(next)) => {
@@ -283,7 +284,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 }
 
-/// Joins a child that has few entries with one of its neighbours, if one has room.
+/// Merges an underfull child with a neighbour, if they fit in one node.
 fn join<K: Ord + Clone, V: Clone>(branch: &mut Branch<K, V>, at: usize) {
     let neighbours = [at.checked_sub(1), Some(at)].into_iter().flatten();
     for first in neighbours {

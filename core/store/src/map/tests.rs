@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::node::{Node, WIDTH};
 use super::*;
 
-/// Small enough that changes meet, wide enough for three levels.
+/// Small enough for changes to collide, and large enough for a tree of three levels.
 const KEYS: u16 = 4_000;
 
 #[derive(Clone, Debug)]
@@ -109,7 +109,7 @@ fn check(node: &Node<u16, u32>, least: u16, end: u16) -> (usize, usize) {
     }
 }
 
-fn assert_is(map: &Map<u16, u32>, model: &BTreeMap<u16, u32>) {
+fn assert_matches_model(map: &Map<u16, u32>, model: &BTreeMap<u16, u32>) {
     assert_eq!(map.len(), model.len());
     if let Some(root) = &map.root {
         let (_, len) = check(root, 0, u16::MAX);
@@ -126,7 +126,7 @@ fn assert_is(map: &Map<u16, u32>, model: &BTreeMap<u16, u32>) {
 
 proptest! {
     #[test]
-    fn it_is_an_ordered_map_in_every_version(
+    fn every_version_matches_a_btree_map(
         steps in vec(step(), 0..40),
         ranges in vec((0..KEYS, 0..KEYS, any::<[bool; 2]>(), 0..100usize), 5),
     ) {
@@ -140,7 +140,7 @@ proptest! {
         }
         versions.push((map, model));
         for (map, model) in &versions {
-            assert_is(map, model);
+            assert_matches_model(map, model);
             for (one, other, [after, with], from_back) in &ranges {
                 let start = if *after { Bound::Excluded(one.min(other)) } else { Bound::Included(one.min(other)) };
                 // An excluded start at an excluded end is an error in the model.
@@ -170,7 +170,7 @@ fn growth_at_the_end_fills_the_nodes() {
 }
 
 #[test]
-fn inverted_bounds_name_nothing() {
+fn inverted_bounds_give_an_empty_range() {
     let map: Map<u16, u32> = (0..100).map(|key| (key, 0)).collect();
     let (start, end) = (70, 30);
     assert_eq!(map.range(start..end).count(), 0);

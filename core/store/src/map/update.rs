@@ -1,4 +1,4 @@
-//! Many changes at once.
+//! Bulk updates.
 
 use std::iter::Peekable;
 
@@ -7,13 +7,13 @@ use arrayvec::ArrayVec;
 use super::Map;
 use super::node::{Child, Node, WIDTH};
 
-/// Up to so many changes are made one at a time.
+/// Batches up to this size are applied one change at a time.
 const FEW: usize = 8;
 
 impl<K: Ord + Clone, V: Clone> Map<K, V> {
-    /// Makes changes that are in key order, each key once: `Some` inserts or replaces, `None` removes what may be there.
+    /// Applies changes with distinct, sorted keys. `Some` inserts or replaces, and `None` removes.
     ///
-    /// If there are many, each node is made anew only once, however many of its entries change.
+    /// A large batch rebuilds each affected node only once.
     pub fn update(&mut self, changes: impl IntoIterator<Item = (K, Option<V>)>) {
         let mut changes = changes.into_iter();
         if changes.size_hint().1.is_some_and(|most| most <= FEW) {
@@ -40,7 +40,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Node<K, V> {
-    /// What takes the place of a node after the changes to keys before `end`.
+    /// Applies the changes to keys before `end` and returns the nodes that replace this one.
     fn update<I>(&self, changes: &mut Peekable<I>, end: Option<&K>) -> Vec<Child<K, V>>
     where
         I: Iterator<Item = (K, Option<V>)>,
@@ -81,7 +81,7 @@ fn update_leaf<K: Ord + Clone, V: Clone>(
     let mut entries = Vec::with_capacity(WIDTH);
     let mut rest = leaf;
     while let Some((entry, after)) = rest.split_first() {
-        // What is not after an entry of the leaf is before `end`.
+        // A key at or before an existing entry is also before `end`.
         match changes.next_if(|(key, _)| *key <= entry.0) {
             Some((key, value)) => {
                 if key == entry.0 {

@@ -1,4 +1,4 @@
-//! The change log against a naive one: the whole store at each revision ever made.
+//! Compares the change log with a naive model that keeps the whole store at every revision.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use crate::{config, generate, reload};
 
-/// A key's value and whether a lease held it.
+/// The value and lease of each key.
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
 
 fn everything() -> Range {
@@ -97,8 +97,8 @@ fn run(steps: Vec<Step>, mut check: impl FnMut(&State, &[Keys])) {
     }
 }
 
-/// What `keys_at` should say of every key, and of those from the middle of them on.
-fn compare_keys_at(state: &State, at: &[Keys], may_be_forgotten: bool) {
+/// Checks `keys_at` at every revision, for all keys and for a partial range.
+fn compare_keys_at(state: &State, at: &[Keys], may_be_pruned: bool) {
     let starts = [
         b"\0".to_vec(),
         at.last().unwrap().keys().nth(1).cloned().unwrap_or(b"b".to_vec()),
@@ -120,7 +120,7 @@ fn compare_keys_at(state: &State, at: &[Keys], may_be_forgotten: bool) {
                     assert_eq!(found, expected, "at revision {revision} of {}", at.len());
                 }
                 Err(CommandError::NotKept { requested, kept_from }) => {
-                    assert!(may_be_forgotten, "revision {revision} of {}", at.len());
+                    assert!(may_be_pruned, "revision {revision} of {}", at.len());
                     assert_eq!(requested, revision);
                     assert!(kept_from > revision && kept_from <= state.revision());
                 }
@@ -132,7 +132,7 @@ fn compare_keys_at(state: &State, at: &[Keys], may_be_forgotten: bool) {
     assert!(matches!(future, Err(CommandError::FutureRevision { .. })));
 }
 
-/// Right after a rule has been set, no key has more changes than its rule counts.
+/// Checks that no key exceeds its retention count. This holds right after a rule is set.
 fn compare_counts(state: &State) {
     let mut counts: BTreeMap<&[u8], u32> = BTreeMap::new();
     for change in state.logged_changes(ChangeFilter::of(KeyRange::From(b"\0")), false) {
@@ -145,17 +145,17 @@ fn compare_counts(state: &State) {
     }
 }
 
-/// The changes that made the `at` from each other, of keys that no lease brought into being: all of them, in order.
+/// Checks that each key's logged changes are ordered, have no gaps, and match the states in `at`.
 fn compare_changes(state: &State, at: &[Keys]) {
     let mut logged: BTreeMap<&[u8], Vec<&LoggedChange>> = BTreeMap::new();
     let mut last = (0, 0);
     for change in state.logged_changes(ChangeFilter::of(KeyRange::From(b"\0")), false) {
         let record = &change.record;
-        let place = (record.mod_revision(), record.sub());
-        assert!(place > last, "changes are in order");
-        last = place;
+        let position = (record.mod_revision(), record.sub());
+        assert!(position > last, "changes are in order");
+        last = position;
         logged.entry(record.key()).or_default().push(change);
-        // What it wrote is what was there then.
+        // The logged value must match the model at that revision.
         let now = at[record.mod_revision() as usize - 1].get(record.key());
         assert_eq!(
             now.map(|(value, _)| value.as_slice()),
@@ -177,7 +177,7 @@ fn compare_changes(state: &State, at: &[Keys]) {
         assert_eq!(
             now,
             (!newest.record.is_tombstone()).then(|| newest.record.value()),
-            "the newest is there"
+            "the newest change is retained"
         );
         let single = state.logged_changes(ChangeFilter::of(KeyRange::Single(key)), true);
         assert!(single.eq(changes.iter().rev().copied()));
@@ -188,7 +188,7 @@ proptest! {
     #![proptest_config(config(60))]
 
     #[test]
-    fn with_nothing_forgotten_every_revision_can_be_read(steps in vec(step(false), 1..60)) {
+    fn with_nothing_pruned_every_revision_can_be_read(steps in vec(step(false), 1..60)) {
         run(steps, |state, at| {
             compare_keys_at(state, at, false);
             compare_changes(state, at);
@@ -196,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_forgotten_is_never_made_up(steps in vec(step(true), 1..60)) {
+    fn pruned_history_never_gives_wrong_values(steps in vec(step(true), 1..60)) {
         run(steps, |state, at| {
             compare_keys_at(state, at, true);
             compare_changes(state, at);
@@ -223,8 +223,8 @@ fn all_changes_together_are_bounded() {
         assert!(store.state().change_log_bytes() <= MAX_CHANGE_LOG_BYTES);
     }
     let state = store.state();
-    assert_eq!(state.change_count(), 31, "those of the last 32 MiB");
-    // The newest are kept; of the others the value is known, but not how it came to be.
+    assert_eq!(state.change_count(), 31, "only the last 32 MiB are retained");
+    // The newest changes are retained. Older keys keep their values but lose their changes.
     assert!(state.last_change(b"k99").is_some());
     assert_eq!(state.last_change(b"k0"), None);
     let at = state.keys_at(KeyRange::Single(b"k0"), 2).unwrap();
@@ -232,7 +232,7 @@ fn all_changes_together_are_bounded() {
 }
 
 #[test]
-fn what_the_rule_does_not_count_is_forgotten_on_the_way() {
+fn writes_prune_changes_beyond_the_retention_limits() {
     let mut store = Store::new();
     let retention = Some(Retention {
         count: 5,
@@ -289,11 +289,11 @@ fn what_the_rule_does_not_count_is_forgotten_on_the_way() {
             .unwrap()
             .len(),
         1,
-        "its value is known still"
+        "its value is still known"
     );
 }
 
-/// The leader's clock is wrong, once by ten years, and once by half a year, which could be a store that was switched off.
+/// The leader's clock jumps by ten years, and later by half a year, which could also be real downtime.
 #[test]
 fn no_clock_erases_history_that_is_bounded_by_age() {
     const DAY_MS: i64 = 24 * 3600 * 1000;
@@ -339,7 +339,7 @@ fn no_clock_erases_history_that_is_bounded_by_age() {
         write(&mut store, a_year_later);
     }
     let (kept, _) = write(&mut store, a_year_later);
-    assert_eq!(kept, 120, "what is really old goes, little by little");
+    assert_eq!(kept, 120, "expired changes are pruned gradually");
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn queries_select_by_time_author_and_revision() {
     assert_eq!(
         revisions(ChangeFilter { author: "a", ..all }),
         [2],
-        "the user counts before the client's name"
+        "the user takes precedence over the client's name"
     );
     assert_eq!(
         revisions(ChangeFilter {
@@ -415,7 +415,7 @@ fn queries_select_by_time_author_and_revision() {
 }
 
 #[test]
-fn of_a_single_key_the_newest_changes_that_its_rule_counts_are_kept() {
+fn the_newest_changes_of_a_key_are_retained() {
     let mut store = Store::new();
     let caller = Caller::default();
     let retention = Retention {

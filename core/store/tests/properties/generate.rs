@@ -1,4 +1,4 @@
-//! Random commands and reads. Few keys and few leases, so that histories meet themselves.
+//! Generates random commands and reads. They use few keys and leases so that they often collide.
 
 use bytes::Bytes;
 use cfgstore_store::*;
@@ -10,7 +10,7 @@ const KEYS: [&[u8]; 8] = [b"\0", b"a", b"a\0", b"ab", b"b", b"b\xff", b"c", b"\x
 const ENDS: [&[u8]; 9] = [b"", b"", b"\0", b"a", b"a\0", b"b", b"c", b"\xff", b"\xff\xff"];
 const VALUES: [&[u8]; 4] = [b"", b"x", b"y", b"longer"];
 
-/// Revisions are generated as any `u16` and brought into the neighbourhood of what exists when they are used.
+/// Maps a generated revision (any `u16`) into `0..=current + 1`.
 pub fn resolve(raw: i64, current: i64) -> i64 {
     if raw == 0 { 0 } else { raw % (current + 2) }
 }
@@ -42,7 +42,7 @@ fn lease() -> impl Strategy<Value = i64> {
 fn put() -> impl Strategy<Value = Put> {
     (key(), value(), lease(), any::<bool>(), rarely(), rarely()).prop_map(
         |(key, value, lease, prev_kv, ignore_value, ignore_lease)| {
-            // Mostly valid: the flags exclude what they ignore, but for the value "longer" and lease 3.
+            // Most puts are valid. Only the value "longer" and lease 3 may conflict with the ignore flags.
             let value = if ignore_value && value != "longer" {
                 Bytes::new()
             } else {
@@ -148,7 +148,7 @@ pub fn txn() -> impl Strategy<Value = Txn> {
     txn_of(deeper)
 }
 
-/// So many keys at once that a later command changes more of them than the store changes one at a time.
+/// Puts enough keys for a later command to use the map's bulk update.
 fn many_puts() -> impl Strategy<Value = Txn> {
     let put = |number, value: &Bytes, lease| {
         TxnOp::Put(Put {
@@ -178,7 +178,7 @@ pub fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Few members, and more ends than beginnings: while an alarm is raised, little else happens.
+/// Lowers alarms more often than it raises them, because an active alarm blocks most commands.
 fn alarm() -> impl Strategy<Value = Command> {
     let kind = prop_oneof![
         2 => Just(AlarmKind::NoSpace),
@@ -194,7 +194,7 @@ fn alarm() -> impl Strategy<Value = Command> {
     })
 }
 
-/// Brings every revision in a command near to what exists.
+/// Applies [`resolve`] to every revision in a command.
 pub fn resolve_command(command: &mut Command, current: i64) {
     match command {
         Command::Txn(txn) => resolve_txn(txn, current),

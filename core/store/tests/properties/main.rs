@@ -1,5 +1,5 @@
-//! Random histories, on the store and on a naive model of it, compared after every command. `PROPTEST_CASES` sets the
-//! number of histories.
+//! Runs random histories on the store and on a naive model, and compares them after every command.
+//! `PROPTEST_CASES` sets the number of histories.
 
 mod change_log;
 mod generate;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_store::*;
-use model::{Answer, Change, Kv, Model};
+use model::{Change, Kv, Model, Response};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -33,7 +33,7 @@ struct Step {
     read_txn: Txn,
     events_from: i64,
     watched: (Bytes, Bytes),
-    /// Whether to go on with a store rebuilt from its encoding.
+    /// Whether to continue with a store rebuilt from its encoding.
     reload: bool,
 }
 
@@ -60,14 +60,14 @@ fn kvs(records: &[Record]) -> Vec<Kv> {
     records.iter().map(Kv::from).collect()
 }
 
-fn range_answer(outcome: &RangeOutcome) -> Answer {
+fn range_response(outcome: &RangeOutcome) -> Response {
     let RangeOutcome {
         revision,
         ref records,
         count,
         more,
     } = *outcome;
-    Answer::Range {
+    Response::Range {
         revision,
         kvs: kvs(records),
         count,
@@ -75,54 +75,54 @@ fn range_answer(outcome: &RangeOutcome) -> Answer {
     }
 }
 
-fn put_answer(outcome: &PutOutcome) -> Answer {
-    Answer::Put {
+fn put_response(outcome: &PutOutcome) -> Response {
+    Response::Put {
         revision: outcome.revision,
         prev: outcome.prev.as_ref().map(Kv::from),
     }
 }
 
-fn delete_answer(outcome: &DeleteRangeOutcome) -> Answer {
+fn delete_response(outcome: &DeleteRangeOutcome) -> Response {
     let DeleteRangeOutcome {
         revision,
         deleted,
         ref prev,
     } = *outcome;
-    Answer::DeleteRange {
+    Response::DeleteRange {
         revision,
         deleted,
         prev: kvs(prev),
     }
 }
 
-fn txn_answer(outcome: &TxnOutcome) -> Answer {
-    let answer = |op: &TxnOpOutcome| match op {
-        TxnOpOutcome::Range(range) => range_answer(&range.read()),
-        TxnOpOutcome::Put(put) => put_answer(put),
-        TxnOpOutcome::DeleteRange(delete) => delete_answer(delete),
-        TxnOpOutcome::Txn(txn) => txn_answer(txn),
+fn txn_response(outcome: &TxnOutcome) -> Response {
+    let response = |op: &TxnOpOutcome| match op {
+        TxnOpOutcome::Range(range) => range_response(&range.read()),
+        TxnOpOutcome::Put(put) => put_response(put),
+        TxnOpOutcome::DeleteRange(delete) => delete_response(delete),
+        TxnOpOutcome::Txn(txn) => txn_response(txn),
     };
-    Answer::Txn {
+    Response::Txn {
         revision: outcome.revision,
         succeeded: outcome.succeeded,
-        answers: outcome.responses.iter().map(answer).collect(),
+        responses: outcome.responses.iter().map(response).collect(),
     }
 }
 
-fn answer(outcome: &Outcome) -> Answer {
+fn response(outcome: &Outcome) -> Response {
     match outcome {
-        Outcome::Put(put) => put_answer(put),
-        Outcome::DeleteRange(delete) => delete_answer(delete),
-        Outcome::Txn(txn) => txn_answer(txn),
-        Outcome::Compact => Answer::Compact,
-        &Outcome::LeaseGrant { id, ttl_secs } => Answer::LeaseGrant { id, ttl_secs },
-        Outcome::LeaseRevoke => Answer::LeaseRevoke,
-        &Outcome::Alarm(alarm) => Answer::Alarm(alarm),
+        Outcome::Put(put) => put_response(put),
+        Outcome::DeleteRange(delete) => delete_response(delete),
+        Outcome::Txn(txn) => txn_response(txn),
+        Outcome::Compact => Response::Compact,
+        &Outcome::LeaseGrant { id, ttl_secs } => Response::LeaseGrant { id, ttl_secs },
+        Outcome::LeaseRevoke => Response::LeaseRevoke,
+        &Outcome::Alarm(alarm) => Response::Alarm(alarm),
         Outcome::Rules | Outcome::Rollback => unreachable!("neither is generated"),
     }
 }
 
-/// Everything that can be seen of a state without asking for something in particular.
+/// Compares the keys, leases, alarms, retained records and sizes with the model.
 fn compare_state(state: &State, model: &Model) {
     assert_eq!(state.revision(), model.revision());
     assert_eq!(state.compact_revision(), model.compact_revision);
@@ -132,7 +132,7 @@ fn compare_state(state: &State, model: &Model) {
         ..Range::default()
     };
     assert_eq!(
-        range_answer(&state.range(&all).unwrap()),
+        range_response(&state.range(&all).unwrap()),
         model.range(&all).unwrap()
     );
 
@@ -149,11 +149,11 @@ fn compare_state(state: &State, model: &Model) {
 
     // Exactly the records that some read or watch can still see are kept, and counted.
     let kept: Vec<Record> = state.records_in_seq_order().collect();
-    let places: BTreeSet<_> = kept
+    let positions: BTreeSet<_> = kept
         .iter()
         .map(|record| (record.mod_revision(), record.sub()))
         .collect();
-    assert_eq!(places, model.kept());
+    assert_eq!(positions, model.kept());
     assert!(kept.is_sorted_by(|a, b| a.seq() < b.seq()));
     assert_eq!(state.record_count(), kept.len() as u64);
     let keys: BTreeSet<&[u8]> = kept.iter().map(Record::key).collect();
@@ -184,9 +184,9 @@ fn compare_state(state: &State, model: &Model) {
         kept.iter()
             .all(|record| state.is_kept(record.key(), record.seq()))
     );
-    let forgotten = (1..state.next_seq()).filter(|seq| kept.iter().all(|record| record.seq() != *seq));
+    let discarded = (1..state.next_seq()).filter(|seq| kept.iter().all(|record| record.seq() != *seq));
     assert!(
-        forgotten
+        discarded
             .into_iter()
             .all(|seq| keys.iter().all(|key| !state.is_kept(key, seq)))
     );
@@ -245,27 +245,30 @@ fn compare_events(state: &State, model: &Model, from: i64, watched: &(Bytes, Byt
         .unwrap()
         .within(KeyRange::new(key, end))
         .collect();
-    let places = |place: fn(&Change) -> (i64, u32)| expected.iter().map(place).collect::<Vec<_>>();
+    let positions = |position: fn(&Change) -> (i64, u32)| expected.iter().map(position).collect::<Vec<_>>();
     assert_eq!(
         records
             .iter()
             .map(|record| (record.mod_revision(), record.sub()))
             .collect::<Vec<_>>(),
-        places(|change| (change.revision, change.sub))
+        positions(|change| (change.revision, change.sub))
     );
 }
 
-/// Runs reads only, on both.
+/// Runs a read-only transaction on the store and on the model.
 fn compare_read_txn(state: &State, model: &mut Model, txn: &Txn) {
     if !txn.is_read_only() {
         assert_eq!(state.read_txn(txn), Err(CommandError::NotReadOnly));
         return;
     }
-    // Alarms forbid no read.
+    // Alarms do not block reads.
     let alarms = std::mem::take(&mut model.alarms);
     let expected = model.apply(&Command::Txn(txn.clone()));
     model.alarms = alarms;
-    assert_eq!(state.read_txn(txn).map(|outcome| txn_answer(&outcome)), expected);
+    assert_eq!(
+        state.read_txn(txn).map(|outcome| txn_response(&outcome)),
+        expected
+    );
 }
 
 fn without_writes(txn: &mut Txn) {
@@ -298,10 +301,12 @@ fn run(steps: Vec<Step>) {
         generate::resolve_range(&mut range, current);
         generate::resolve_txn(&mut read_txn, current);
 
-        // A reader that holds the state of before keeps seeing just that.
+        // A write must not affect a state that a reader already has.
         let before = store.state();
         let seen_before = before.range(&range);
-        let outcome = store.apply(0, &caller, &command).map(|outcome| answer(&outcome));
+        let outcome = store
+            .apply(0, &caller, &command)
+            .map(|outcome| response(&outcome));
         assert_eq!(outcome, model.apply(&command), "{command:?}");
         assert_eq!(before.range(&range), seen_before);
         if outcome.is_err() {
@@ -316,7 +321,7 @@ fn run(steps: Vec<Step>) {
         let state = store.state();
         compare_state(&state, &model);
         assert_eq!(
-            state.range(&range).map(|outcome| range_answer(&outcome)),
+            state.range(&range).map(|outcome| range_response(&outcome)),
             model.range(&range),
             "{range:?}"
         );
@@ -335,7 +340,7 @@ fn run(steps: Vec<Step>) {
             compare_state(&store.state(), &model);
         }
     }
-    // At the end, every key at every readable revision.
+    // Finally, compare every key at every readable revision.
     let state = store.state();
     for revision in model.compact_revision.max(1)..=model.revision() {
         let all = Range {
@@ -345,7 +350,7 @@ fn run(steps: Vec<Step>) {
             ..Range::default()
         };
         assert_eq!(
-            range_answer(&state.range(&all).unwrap()),
+            range_response(&state.range(&all).unwrap()),
             model.range(&all).unwrap()
         );
         for (key, kv) in &model.at[revision as usize] {

@@ -1,5 +1,5 @@
-//! The store as naively as it can be said: one full map per revision, and code that follows the words of the semantics
-//! with no thought of cost. Written without a look at the implementation's ways.
+//! A naive model of the store, with one full map per revision. It follows the specification literally,
+//! ignores performance, and was written independently of the implementation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ impl From<&Record> for Kv {
 
 /// An outcome without records, so that both sides can be compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     Put {
         revision: i64,
         prev: Option<Kv>,
@@ -51,7 +51,7 @@ pub enum Answer {
     Txn {
         revision: i64,
         succeeded: bool,
-        answers: Vec<Answer>,
+        responses: Vec<Response>,
     },
     Compact,
     LeaseGrant {
@@ -75,7 +75,7 @@ pub struct Change {
 type Map = BTreeMap<Bytes, Kv>;
 
 pub struct Model {
-    /// By revision. Revision 0 never was, and is as empty as revision 1.
+    /// The keys at each revision. Index 0 is an empty placeholder.
     pub at: Vec<Map>,
     pub changes: Vec<Change>,
     pub compact_revision: i64,
@@ -153,24 +153,24 @@ impl Model {
         }
     }
 
-    pub fn apply(&mut self, command: &Command) -> Result<Answer, CommandError> {
+    pub fn apply(&mut self, command: &Command) -> Result<Response, CommandError> {
         match command {
             Command::Put(put) => {
                 static_put(put)?;
                 self.alarm_forbids(true)?;
                 self.dynamic_put(put)?;
                 let mut work = self.begin();
-                let answer = work.put(put);
+                let response = work.put(put);
                 self.end(work);
-                Ok(answer)
+                Ok(response)
             }
             Command::DeleteRange(delete) => {
                 not_empty(&delete.key)?;
                 self.alarm_forbids(false)?;
                 let mut work = self.begin();
-                let answer = work.delete_range(delete);
+                let response = work.delete_range(delete);
                 self.end(work);
-                Ok(answer)
+                Ok(response)
             }
             Command::Txn(txn) => {
                 static_txn(txn)?;
@@ -180,9 +180,9 @@ impl Model {
                 self.alarm_forbids(txn_puts(txn))?;
                 self.dynamic_txn(txn)?;
                 let mut work = self.begin();
-                let answer = self.run_txn(&mut work, txn);
+                let response = self.run_txn(&mut work, txn);
                 self.end(work);
-                Ok(answer)
+                Ok(response)
             }
             Command::Compact(compact) => {
                 self.alarm_forbids(false)?;
@@ -201,7 +201,7 @@ impl Model {
                     });
                 }
                 self.compact_revision = requested;
-                Ok(Answer::Compact)
+                Ok(Response::Compact)
             }
             Command::LeaseGrant(grant) => {
                 let LeaseGrant { id, ttl_secs } = *grant;
@@ -220,7 +220,7 @@ impl Model {
                 }
                 let ttl_secs = ttl_secs.max(1);
                 self.leases.insert(id, ttl_secs);
-                Ok(Answer::LeaseGrant { id, ttl_secs })
+                Ok(Response::LeaseGrant { id, ttl_secs })
             }
             Command::LeaseRevoke(revoke) => {
                 self.alarm_forbids(false)?;
@@ -234,14 +234,14 @@ impl Model {
                 }
                 self.end(work);
                 self.leases.remove(&id);
-                Ok(Answer::LeaseRevoke)
+                Ok(Response::LeaseRevoke)
             }
             Command::Alarm(AlarmChange { alarm, raised: true }) => {
                 self.alarms.insert(*alarm);
-                Ok(Answer::Alarm(Some(*alarm)))
+                Ok(Response::Alarm(Some(*alarm)))
             }
             Command::Alarm(AlarmChange { alarm, raised: false }) => {
-                Ok(Answer::Alarm(self.alarms.remove(alarm).then_some(*alarm)))
+                Ok(Response::Alarm(self.alarms.remove(alarm).then_some(*alarm)))
             }
             _ => unreachable!("no rules are generated"),
         }
@@ -277,21 +277,21 @@ impl Model {
         Ok(())
     }
 
-    fn run_txn(&self, work: &mut Work, txn: &Txn) -> Answer {
+    fn run_txn(&self, work: &mut Work, txn: &Txn) -> Response {
         let (succeeded, ops) = self.branch(txn);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for op in ops {
-            answers.push(match op {
+            responses.push(match op {
                 TxnOp::Range(range) => self.range_of(&work.map, work.now(), range),
                 TxnOp::Put(put) => work.put(put),
                 TxnOp::DeleteRange(delete) => work.delete_range(delete),
                 TxnOp::Txn(nested) => self.run_txn(work, nested),
             });
         }
-        Answer::Txn {
+        Response::Txn {
             revision: work.now(),
             succeeded,
-            answers,
+            responses,
         }
     }
 
@@ -328,14 +328,14 @@ impl Model {
         Ok(())
     }
 
-    pub fn range(&self, range: &Range) -> Result<Answer, CommandError> {
+    pub fn range(&self, range: &Range) -> Result<Response, CommandError> {
         not_empty(&range.key)?;
         self.readable(range.revision)?;
         Ok(self.range_of(self.now(), self.revision(), range))
     }
 
-    /// A range on `map`, which is what stands at `revision`, the newest there is.
-    fn range_of(&self, map: &Map, revision: i64, range: &Range) -> Answer {
+    /// Reads a range, given the newest `revision` and its `map`.
+    fn range_of(&self, map: &Map, revision: i64, range: &Range) -> Response {
         let old = range.revision > 0 && range.revision < revision;
         let map = if old {
             &self.at[range.revision as usize]
@@ -346,7 +346,7 @@ impl Model {
         kvs.retain(|kv| in_range(&kv.key, &range.key, &range.range_end));
         let count = kvs.len() as i64;
         if range.count_only {
-            return Answer::Range {
+            return Response::Range {
                 revision,
                 kvs: vec![],
                 count,
@@ -384,7 +384,7 @@ impl Model {
             SortTarget::Value => kvs.sort_by_key(|kv| kv.value.clone()),
         }
         if range.sort_order == SortOrder::Descend {
-            // Equal ones stay in key order.
+            // Ties stay in key order.
             let mut by_key = kvs.clone();
             by_key.sort_by(|a, b| a.key.cmp(&b.key));
             by_key.sort_by(|a, b| match range.sort_target {
@@ -400,7 +400,7 @@ impl Model {
         if more {
             kvs.truncate(range.limit as usize);
         }
-        Answer::Range {
+        Response::Range {
             revision,
             kvs,
             count,
@@ -432,8 +432,8 @@ impl Model {
         Ok(changes)
     }
 
-    /// (revision, sub) of every record that must be kept: those that a watch from the compact revision sees, and those
-    /// that a read at it or later sees.
+    /// (revision, sub) of every record that must be kept: those that a watch from the compact revision sees,
+    /// and those that a read at it or later sees.
     pub fn kept(&self) -> BTreeSet<(i64, u32)> {
         let from = self.compact_revision.max(1);
         let watched = self
@@ -468,7 +468,7 @@ fn kv_holds(compare: &Compare, kv: &Kv) -> bool {
 }
 
 impl Work {
-    /// The revision as it is now: the next one from the first change on.
+    /// Returns the current revision, which the first change increments.
     fn now(&self) -> i64 {
         if self.changes.is_empty() {
             self.revision
@@ -489,7 +489,7 @@ impl Work {
         self.changes.push(change);
     }
 
-    fn put(&mut self, put: &Put) -> Answer {
+    fn put(&mut self, put: &Put) -> Response {
         let prev = self.map.get(put.key.as_ref()).cloned();
         let next = self.revision + 1;
         let kv = Kv {
@@ -510,7 +510,7 @@ impl Work {
         };
         self.map.insert(put.key.to_vec(), kv.clone());
         self.change(&put.key, Some(kv));
-        Answer::Put {
+        Response::Put {
             revision: self.now(),
             prev: if put.prev_kv { prev } else { None },
         }
@@ -521,7 +521,7 @@ impl Work {
         self.change(key, None);
     }
 
-    fn delete_range(&mut self, delete: &DeleteRange) -> Answer {
+    fn delete_range(&mut self, delete: &DeleteRange) -> Response {
         let in_it = |kv: &&Kv| in_range(&kv.key, &delete.key, &delete.range_end);
         let doomed: Vec<Kv> = self.map.values().filter(in_it).cloned().collect();
         for kv in &doomed {
@@ -529,7 +529,7 @@ impl Work {
         }
         let deleted = doomed.len() as i64;
         let prev = if delete.prev_kv { doomed } else { vec![] };
-        Answer::DeleteRange {
+        Response::DeleteRange {
             revision: self.now(),
             deleted,
             prev,
@@ -577,7 +577,7 @@ fn static_txn(txn: &Txn) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// The flat lists of writes that some choice of branches runs.
+/// Returns the list of writes for each possible choice of branches.
 fn paths(ops: &[TxnOp]) -> Vec<Vec<&TxnOp>> {
     let mut all: Vec<Vec<&TxnOp>> = vec![vec![]];
     for op in ops {
