@@ -1,9 +1,9 @@
 <?php
-// One of `workers` requests that use the store for the first time at one moment: each says in a file of `folder` that it has come,
-// and goes on when all have.
-$folder = $_GET['folder'];
-touch("$folder/" . getmypid());
-while (count(glob("$folder/*")) < (int) $_GET['workers']) {
+// One of `workers` requests that use the store for the first time simultaneously. Each creates a file in
+// `directory` and waits until all others have done so.
+$directory = $_GET['directory'];
+touch("$directory/" . getmypid());
+while (count(glob("$directory/*")) < (int) $_GET['workers']) {
     usleep(500);
 }
 $config = new Cfgstore\Client();

@@ -1,6 +1,6 @@
 <?php
-// Forks, as pcntl_fork() does, which Debian's php-fpm lacks, with a lock held and a watch open. Both sides go on reading and writing, and the
-// child ends as C programs do (`how`: exit, with what is registered for that, or _exit).
+// Forks through FFI (Debian's php-fpm has no pcntl_fork()) with a lock held and a watch open. Both processes
+// then read and write. The child calls the C function named by `how`: exit (runs exit handlers) or _exit.
 $c = FFI::cdef('int fork(void); int waitpid(int pid, int *status, int options); void exit(int status); void _exit(int status);', 'libc.so.6');
 $how = $_GET['how'];
 $config = new Cfgstore\Client();

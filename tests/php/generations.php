@@ -1,5 +1,5 @@
 <?php
-// Reads keys that always change together, each time at one revision, until it has seen so many values of them.
+// Reads keys that always change together and checks that they match, until it has seen $argv[1] revisions.
 $config = new Cfgstore\Client();
 $seen = $values = 0;
 $pins = $config->status()->consistency === 'latest';

@@ -1,5 +1,6 @@
 <?php
-// Reads, and for some requests takes a lock, while agents die. A read must not fail; a lock may not be had, or be lost.
+// Reads, and sometimes takes a lock, while the test kills agents. Reads must succeed. Locks may fail or be
+// lost.
 $n = (int) $_GET['n'];
 $config = new Cfgstore\Client(timeout: 20);
 $value = $config->get('counter');

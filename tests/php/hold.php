@@ -1,11 +1,12 @@
 <?php
-// Reads, says in a file of `folder` that it has come, and goes on when the file `go` is there: reads once more, writes, and reads that.
-$folder = $_GET['folder'];
+// Reads, creates a file in `directory` and waits for the file `go`. Then it reads again, writes, and reads
+// its own write.
+$directory = $_GET['directory'];
 $config = new Cfgstore\Client();
 $at = hrtime(true);
 $a = $config->get('pair/a');
-touch("$folder/" . getmypid());
-while (!file_exists("$folder/go")) {
+touch("$directory/" . getmypid());
+while (!file_exists("$directory/go")) {
     usleep(500);
 }
 $b = $config->get('pair/b');

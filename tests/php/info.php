@@ -1,4 +1,4 @@
 <?php
-// What "auto" comes to in this kind of PHP.
+// Prints the values that the "auto" settings resolve to in this SAPI.
 $status = (new Cfgstore\Client())->status();
 echo PHP_SAPI, ": $status->valueMode values, reads see $status->consistency";

@@ -1,17 +1,17 @@
 <?php
-// Takes a lock that outlives everybody but its holder, and ends as it is told to.
+// Takes a lock with a long TTL, then ends the request in the way that the `end` parameter selects.
 $lock = (new Cfgstore\Client(timeout: 20))->lock('job', ttl: 60.0, wait: 20.0);
 class Kept
 {
     public static $lock;
 }
-Kept::$lock = $lock;                            // no end of a function frees it
+Kept::$lock = $lock;                            // keeps the lock until the request shuts down
 if (!$lock->isHeld()) {
     http_response_code(500);
 }
 echo $lock->token, "\n";
 while (ob_get_level() > 0) {
-    ob_end_flush();                             // what is buffered when memory runs out is lost
+    ob_end_flush();                             // buffered output is lost when memory runs out
 }
 switch ($_GET['end']) {
     case 'release':

@@ -1,5 +1,5 @@
 <?php
-// Two keys that one transaction always changes together, read by one request; `at` is the clock just before the first read.
+// Reads two keys that always change together. `at` is the monotonic time just before the first read.
 $config = new Cfgstore\Client();
 $at = hrtime(true);
 $a = $config->get('pair/a');

@@ -1,5 +1,5 @@
 <?php
-// What php-fpm preloads: reads, writes, and says in a file beside cfgstored what came of it. No value outlives it.
+// The preload script. It writes and reads a value, and records the result in a file next to cfgstored.
 try {
     $config = new Cfgstore\Client();
     $config->put('preload', ['list' => [1, 2, 3], 'text' => 'some longer text']);
@@ -17,9 +17,9 @@ try {
             return [$times, (new Cfgstore\Client())->get('preload')];
         }
     }
-    $said = [posix_getuid(), Preloaded::VALUE, Preloaded::$static, (new Preloaded())->property, Preloaded::read()];
-    $said = 'read ' . json_encode($said);
+    $output = [posix_getuid(), Preloaded::VALUE, Preloaded::$static, (new Preloaded())->property, Preloaded::read()];
+    $output = 'read ' . json_encode($output);
 } catch (Cfgstore\Exception\ExceptionInterface $e) {
-    $said = get_class($e) . ': ' . $e->getMessage();
+    $output = get_class($e) . ': ' . $e->getMessage();
 }
-file_put_contents(dirname(ini_get('cfgstore.cfgstored')) . '/preload.said', $said);
+file_put_contents(dirname(ini_get('cfgstore.cfgstored')) . '/preload.output', $output);

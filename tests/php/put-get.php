@@ -1,5 +1,5 @@
 <?php
-// Writes a value of this worker's own, and reads it in the same request.
+// Writes a key that only this worker uses, and reads it back in the same request.
 $config = new Cfgstore\Client();
 $key = 'own/' . getmypid();
 $value = ['n' => random_int(0, PHP_INT_MAX)];

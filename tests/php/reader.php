@@ -1,5 +1,6 @@
 <?php
-// Reads one counter without end, and prints each new value it sees. A failed read, or a value that goes back, ends it with a message.
+// Reads a counter in a loop and prints each new value. Exits with a message if a read fails or the value
+// decreases.
 $config = new Cfgstore\Client();
 echo "ready\n";
 $seen = -1;

@@ -1,5 +1,6 @@
 <?php
-// One request of an application: it reads, misses, asks and lists; one in so many writes, locks, watches, or fails on purpose.
+// A typical request: it reads existing and missing keys and lists a prefix. Some requests also write, lock,
+// watch, or fail on purpose.
 $n = (int) $_GET['n'];
 $config = new Cfgstore\Client(prefix: '/soak/');
 $document = 'document/' . $n % 20;

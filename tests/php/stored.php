@@ -1,5 +1,5 @@
 <?php
-// What is read, and whether it is a stored copy.
+// Prints a value, whether it comes from a stored copy, and whether the agent is alive.
 $config = new Cfgstore\Client(timeout: 20);
 $a = $config->get('a');
 $status = $config->status();

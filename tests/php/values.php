@@ -1,5 +1,6 @@
 <?php
-// Reads a document again and again, in code hot enough to be compiled, and changes what it got. Wrong values are an error.
+// Reads a document often enough to trigger the JIT compiler, and modifies the returned arrays. Responds with
+// status 500 if a value is wrong.
 function total(Cfgstore\Client $config): int
 {
     $total = 0;

@@ -1,7 +1,7 @@
 <?php
-// Writes a counter as fast as it can, below two keys: `written/N` once for each N, and `counter` again and again. Says what became of
-// each put, one line each:
-//   acknowledged KEY | refused KEY CLASS (certainly not written) | unknown KEY CLASS (may have been written)
+// Writes a counter as fast as possible to two keys: `written/N` once for each N, and `counter` every time.
+// Prints one line with the outcome of each put:
+// acknowledged KEY | refused KEY CLASS (certainly not written) | unknown KEY CLASS (may have been written)
 $config = new Cfgstore\Client();
 $put = function (string $key, int $value) use ($config): void {
     try {

@@ -1,4 +1,4 @@
-//! Apache with PHP inside its processes (mpm_prefork, mod_php): workers that are not root, one port.
+//! Runs Apache with mod_php (mpm_prefork) and unprivileged workers.
 
 use crate::fpm::{copy_scripts, own_by_www_data};
 use crate::free_port::free_port;
@@ -8,10 +8,10 @@ use crate::process::{Process, children, wait_until};
 use std::fmt::Write as _;
 use std::process::Command;
 
-/// Where Debian keeps Apache's modules.
+/// Directory of Apache's modules on Debian.
 const MODULES: &str = "/usr/lib/apache2/modules";
 
-/// A running Apache, serving the scripts of `tests/php`. It is to be started by root.
+/// A running Apache that serves the scripts in `tests/php`. Starting it requires root.
 #[derive(Debug)]
 pub struct Apache {
     parent: Process,
@@ -20,22 +20,22 @@ pub struct Apache {
 }
 
 impl Apache {
-    /// Starts it with a fixed number of workers, and returns when a request is answered.
+    /// Starts Apache with a fixed number of workers and waits until it serves requests.
     ///
     /// # Panics
-    /// When it cannot be started.
+    /// Panics if it cannot be started.
     pub fn start(host: &Host, workers: usize) -> Apache {
         let port = free_port();
-        let folder = host.path("apache");
-        let scripts = copy_scripts(&folder);
+        let directory = host.path("apache");
+        let scripts = copy_scripts(&directory);
         own_by_www_data(host);
         // Apache takes no settings for PHP on its command line.
         let mut ini = String::new();
         for setting in host.php_settings().iter().filter(|word| *word != "-d") {
             let _ = writeln!(ini, "{setting}");
         }
-        std::fs::write(folder.join("php.ini"), ini).expect("php.ini");
-        let (f, scripts) = (folder.display(), scripts.display());
+        std::fs::write(directory.join("php.ini"), ini).expect("php.ini");
+        let (f, scripts) = (directory.display(), scripts.display());
         let config = format!(
             "ServerRoot {f}\nServerName localhost\nPidFile {f}/pid\nErrorLog {f}/error.log\nListen 127.0.0.1:{port}\n\
              User www-data\nGroup www-data\nDefaultRuntimeDir {f}\n\
@@ -46,58 +46,58 @@ impl Apache {
              StartServers {workers}\nMinSpareServers {workers}\nMaxSpareServers {workers}\nMaxRequestWorkers {workers}\n\
              MaxKeepAliveRequests 0\nGracefulShutdownTimeout 20\n"
         );
-        std::fs::write(folder.join("apache.conf"), config).expect("Apache's file");
+        std::fs::write(directory.join("apache.conf"), config).expect("Apache's file");
         let mut command = Command::new("/usr/sbin/apache2");
         command
             .args(["-D", "FOREGROUND", "-f"])
-            .arg(folder.join("apache.conf"));
+            .arg(directory.join("apache.conf"));
         let apache = Apache {
             parent: Process::spawn(&mut command),
             port,
             workers,
         };
-        wait_until("Apache to answer", || {
+        wait_until("Apache to respond", || {
             HttpConnection::get_once(port, "/ping.php").is_ok_and(|r| r.status == 200)
         });
         apache.wait_for_workers();
         apache
     }
 
-    /// Returns when all workers are there.
+    /// Waits until all workers are running.
     ///
     /// # Panics
-    /// When they do not come.
+    /// Panics on timeout.
     pub fn wait_for_workers(&self) {
         wait_until("all workers to be there", || self.workers().len() == self.workers);
     }
 
-    /// The port on 127.0.0.1.
+    /// Returns the port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// One request on a connection of its own.
+    /// Sends one request on a new connection.
     ///
     /// # Panics
-    /// When it is not answered.
+    /// Panics if the request fails.
     pub fn get(&self, path: &str) -> HttpResponse {
         HttpConnection::get_once(self.port, path).expect("a request")
     }
 
-    /// The process that forks the workers.
+    /// Returns the process that forks the workers.
     pub fn parent(&self) -> &Process {
         &self.parent
     }
 
-    /// Waits for its end, of which the caller has told it.
+    /// Waits for Apache to exit. The caller must have sent the signal.
     ///
     /// # Panics
-    /// When it does not end.
+    /// Panics on timeout.
     pub fn wait(self) -> std::process::ExitStatus {
         self.parent.wait()
     }
 
-    /// Its worker processes now.
+    /// Returns the process ids of the current workers.
     pub fn workers(&self) -> Vec<i32> {
         children(self.parent.pid())
     }

@@ -1,4 +1,4 @@
-//! php-fpm behind nginx, as an application runs: workers that are not root, one pool, one port.
+//! Runs one php-fpm pool with unprivileged workers behind nginx.
 
 use crate::free_port::free_port;
 use crate::host::Host;
@@ -12,10 +12,10 @@ use std::process::{Command, ExitStatus};
 /// Debian's user and group of web servers.
 const WWW_DATA: u32 = 33;
 
-/// How the pool is set up.
+/// Settings of the pool.
 #[derive(Debug, Clone)]
 pub struct FpmOptions {
-    /// Worker processes, a fixed number.
+    /// Fixed number of worker processes.
     pub workers: usize,
     /// Requests after which a worker is replaced; 0 for never.
     pub max_requests: usize,
@@ -23,7 +23,7 @@ pub struct FpmOptions {
     pub settings: Vec<String>,
     /// Variables of the master's environment.
     pub environment: Vec<(String, String)>,
-    /// The master is of the workers' user, not root's.
+    /// Runs the master as the workers' user instead of root.
     pub unprivileged_master: bool,
 }
 
@@ -48,25 +48,25 @@ pub struct Fpm {
 }
 
 impl Fpm {
-    /// Starts the pool and nginx, and returns when a request is answered.
+    /// Starts the pool and nginx and waits until a request is answered.
     ///
     /// # Panics
-    /// When they cannot be started.
+    /// Panics if they cannot be started.
     pub fn start(host: &Host, options: &FpmOptions) -> Fpm {
         let port = free_port();
-        let folder = host.path("fpm");
-        copy_scripts(&folder);
+        let directory = host.path("fpm");
+        copy_scripts(&directory);
         let root = is_root();
         if root {
             own_by_www_data(host);
         }
 
         let mut pool = String::from("[global]\ndaemonize = no\nprocess_control_timeout = 20s\n");
-        let _ = writeln!(pool, "error_log = {}", folder.join("fpm.log").display());
+        let _ = writeln!(pool, "error_log = {}", directory.join("fpm.log").display());
         let _ = writeln!(
             pool,
             "[app]\nlisten = {}\nlisten.backlog = 511",
-            folder.join("fpm.sock").display()
+            directory.join("fpm.sock").display()
         );
         if root && !options.unprivileged_master {
             pool.push_str(
@@ -79,12 +79,12 @@ impl Fpm {
             "pm.max_requests = {}\ncatch_workers_output = yes",
             options.max_requests
         );
-        std::fs::write(folder.join("fpm.conf"), pool).expect("pool file");
+        std::fs::write(directory.join("fpm.conf"), pool).expect("pool file");
         let mut command = Command::new("php-fpm8.2");
         command
             .env("PATH", path_with_sbin())
             .arg("--fpm-config")
-            .arg(folder.join("fpm.conf"));
+            .arg(directory.join("fpm.conf"));
         command
             .args(host.php_settings())
             .envs(options.environment.clone());
@@ -93,12 +93,12 @@ impl Fpm {
         }
         if root && options.unprivileged_master {
             command.uid(WWW_DATA).gid(WWW_DATA);
-            std::os::unix::fs::chown(&folder, Some(WWW_DATA), Some(WWW_DATA)).expect("chown");
+            std::os::unix::fs::chown(&directory, Some(WWW_DATA), Some(WWW_DATA)).expect("chown");
         }
         let master = Process::spawn(&mut command);
 
-        std::fs::create_dir_all(folder.join("nginx")).expect("folder");
-        let f = folder.display();
+        std::fs::create_dir_all(directory.join("nginx")).expect("directory");
+        let f = directory.display();
         let mut site =
             format!("daemon off;\nworker_processes 1;\npid {f}/nginx.pid;\nerror_log {f}/nginx.log;\n");
         if root {
@@ -114,19 +114,19 @@ impl Fpm {
              fastcgi_param REQUEST_METHOD $request_method; fastcgi_param REQUEST_URI $request_uri;\n\
              fastcgi_param SERVER_PROTOCOL $server_protocol; }} }} }}\n"
         );
-        std::fs::write(folder.join("nginx.conf"), site).expect("nginx file");
+        std::fs::write(directory.join("nginx.conf"), site).expect("nginx file");
         let mut command = Command::new("nginx");
         command
             .env("PATH", path_with_sbin())
             .arg("-c")
-            .arg(folder.join("nginx.conf"));
-        command.arg("-e").arg(folder.join("nginx.log"));
+            .arg(directory.join("nginx.conf"));
+        command.arg("-e").arg(directory.join("nginx.log"));
         let fpm = Fpm {
             master,
             _nginx: Process::spawn(&mut command),
             port,
         };
-        wait_until("the pool to answer", || {
+        wait_until("the pool to respond", || {
             HttpConnection::get_once(port, "/ping.php").is_ok_and(|r| r.status == 200)
         });
         // The first worker answers before the last is forked.
@@ -136,52 +136,52 @@ impl Fpm {
         fpm
     }
 
-    /// The port of nginx on 127.0.0.1.
+    /// Returns the port of nginx on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// One request on a connection of its own.
+    /// Sends one request on a new connection.
     ///
     /// # Panics
-    /// When it is not answered.
+    /// Panics if the request fails.
     pub fn get(&self, path: &str) -> HttpResponse {
         HttpConnection::get_once(self.port, path).expect("a request")
     }
 
-    /// The master process.
+    /// Returns the master process.
     pub fn master(&self) -> &Process {
         &self.master
     }
 
-    /// Ends the pool with SIGKILL, master and workers at once, and nginx.
+    /// Kills the master, the workers and nginx with SIGKILL.
     pub fn kill(self) {
         self.master.kill();
     }
 
-    /// The pool's worker processes now.
+    /// Returns the process ids of the current workers.
     pub fn workers(&self) -> Vec<i32> {
         children(self.master.pid())
     }
 
-    /// Tells the master to end when the requests in flight are answered (SIGQUIT).
+    /// Sends SIGQUIT, which makes the master exit after the requests in flight have completed.
     pub fn quit(&self) {
         self.master.signal(libc::SIGQUIT);
     }
 
-    /// Waits for the master's end, of which the caller has told it.
+    /// Waits for the master to exit. The caller must have sent the signal.
     ///
     /// # Panics
-    /// When it does not end.
+    /// Panics on timeout.
     pub fn wait(self) -> ExitStatus {
         self.master.wait()
     }
 }
 
-/// The scripts of `tests/php`, in a folder of the host's.
-pub(crate) fn copy_scripts(folder: &Path) -> PathBuf {
-    let scripts = folder.join("scripts");
-    std::fs::create_dir_all(&scripts).expect("folder");
+/// Copies `tests/php` into a subdirectory of `directory` and returns its path.
+pub(crate) fn copy_scripts(directory: &Path) -> PathBuf {
+    let scripts = directory.join("scripts");
+    std::fs::create_dir_all(&scripts).expect("directory");
     for script in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("php"))
         .expect("scripts")
         .flatten()
@@ -191,9 +191,9 @@ pub(crate) fn copy_scripts(folder: &Path) -> PathBuf {
     scripts
 }
 
-/// Makes the data folder, as the workers' own.
+/// Creates the data directory and makes the workers' user its owner.
 pub(crate) fn own_by_www_data(host: &Host) {
-    std::fs::create_dir_all(host.data_dir()).expect("data folder");
+    std::fs::create_dir_all(host.data_dir()).expect("data directory");
     let owned = Command::new("chown")
         .args(["-R", "www-data:www-data"])
         .arg(host.data_dir())

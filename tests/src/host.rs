@@ -1,77 +1,87 @@
-//! One host: a fresh folder with its data folder, the built programs, and the settings PHP needs for both.
+//! A simulated host: a temporary directory with a data directory, the built programs and PHP settings.
 
-use crate::process::{Process, processes_matching};
+use crate::process::{Process, TIMEOUT, processes_matching};
 use cfgstore_client::blocking::{Client, Mode};
+use cfgstore_client::{Address, Options};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// A fresh host. Whatever `cfgstored` serves its data folder is killed when it is dropped.
+/// A simulated host. Dropping it kills every `cfgstored` that uses its data directory.
 #[derive(Debug)]
 pub struct Host {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     build: PathBuf,
 }
 
 impl Host {
-    /// A fresh folder, readable by every local user, as php-fpm's workers are not root.
+    /// Creates the host's directory. It is world-readable because php-fpm's workers are not root.
     ///
     /// # Panics
-    /// When the programs were not built, or the folder cannot be made.
+    /// Panics if the programs were not built, or the directory cannot be created.
     #[allow(clippy::new_without_default)]
     pub fn new() -> Host {
-        use std::os::unix::fs::PermissionsExt;
-        let build = build_folder();
-        let folder = tempfile::Builder::new()
+        let build = build_dir();
+        let directory = tempfile::Builder::new()
             .prefix("cfgstore-test-")
             .tempdir()
-            .expect("temporary folder");
-        std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755)).expect("chmod");
-        let host = Host { folder, build };
-        // The workers of a pool may not reach the checkout (under /root, say): they run copies.
+            .expect("temporary directory");
+        std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755)).expect("chmod");
+        let host = Host { directory, build };
+        // Workers may have no access to the checkout, so they run copies of the programs.
         for program in ["cfgstored", "cfgctl"] {
             std::fs::copy(host.build.join(program), host.path(program)).expect("copy of a built program");
         }
         host
     }
 
-    /// A path inside the host's folder.
+    /// Returns a path inside the host's directory.
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
-    /// The data folder of its embedded store.
+    /// Creates a subdirectory with the given permissions and returns its path.
+    pub fn create_dir(&self, name: &str, mode: u32) -> PathBuf {
+        let path = self.path(name);
+        std::fs::create_dir(&path).expect("mkdir");
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).expect("chmod");
+        path
+    }
+
+    /// Returns the data directory of its embedded store.
     pub fn data_dir(&self) -> PathBuf {
         self.path("store")
     }
 
-    /// The socket of its agent.
+    /// Returns the socket of its agent.
     pub fn socket(&self) -> PathBuf {
         self.data_dir().join("cfgstore.sock")
     }
 
-    /// `etcdctl`'s way to name that socket.
+    /// Returns the agent's socket as a `unix://` URL.
     pub fn socket_url(&self) -> String {
         format!("unix://{}", self.socket().display())
     }
 
-    /// Something that `scripts/build.sh` built.
+    /// Returns the path of a file that `scripts/build.sh` built.
     pub fn built(&self, name: &str) -> PathBuf {
         self.build.join(name)
     }
 
-    /// Starts `cfgstored` on the data folder, and returns when it serves.
+    /// Starts `cfgstored` on the data directory and waits until it serves.
     pub fn cfgstored(&self, arguments: &[&str]) -> Process {
         self.start_cfgstored(self.cfgstored_command().args(arguments))
     }
 
-    /// Starts a command made by [`Host::cfgstored_command`], and returns when it serves.
+    /// Starts a command made by [`Host::cfgstored_command`] and waits until it serves.
     pub fn start_cfgstored(&self, command: &mut Command) -> Process {
         let process = Process::spawn(command);
         process.line_with("serving");
         process
     }
 
-    /// `cfgstored` on the data folder, not started; its log goes to `cfgstored.err` in the host's folder.
+    /// Builds a `cfgstored` command for the data directory. It logs to `cfgstored.err` in the host's
+    /// directory.
     pub fn cfgstored_command(&self) -> Command {
         let log = std::fs::File::options()
             .create(true)
@@ -85,7 +95,7 @@ impl Host {
         command
     }
 
-    /// The PHP settings, as `-d` arguments, with which an application on this host uses cfgstore.
+    /// Returns the PHP settings, as `-d` arguments, with which an application on this host uses cfgstore.
     pub fn php_settings(&self) -> Vec<String> {
         let setting = |name: &str, value: &Path| format!("{name}={}", value.display());
         let mut arguments = Vec::new();
@@ -99,25 +109,25 @@ impl Host {
         arguments
     }
 
-    /// The PHP command line with the extension.
+    /// Returns the PHP command line with the extension.
     pub fn php(&self) -> Command {
         let mut command = Command::new("php8.2");
         command.args(self.php_settings());
         command
     }
 
-    /// Runs PHP code to its end, and returns what it printed.
+    /// Runs PHP code and returns its output.
     ///
     /// # Panics
-    /// When it fails.
+    /// Panics if it fails.
     pub fn php_code(&self, code: &str) -> String {
         succeed(self.php().arg("-r").arg(code))
     }
 
-    /// Runs `cfgctl` against this host to its end, and returns what it printed.
+    /// Runs `cfgctl` against this host and returns its output.
     ///
     /// # Panics
-    /// When it fails.
+    /// Panics if it fails.
     pub fn cfgctl(&self, arguments: &[&str]) -> String {
         succeed(
             Command::new(self.path("cfgctl"))
@@ -126,34 +136,29 @@ impl Host {
         )
     }
 
-    /// Runs a stock `etcdctl` against this host's socket, and returns what it printed.
+    /// Runs a stock `etcdctl` against this host's socket and returns its output.
     ///
     /// # Panics
-    /// When it fails.
+    /// Panics if it fails.
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
-        succeed(
-            Command::new("etcdctl")
-                .env("ETCDCTL_API", "3")
-                .arg("--endpoints")
-                .arg(self.socket_url())
-                .args(arguments),
-        )
+        succeed(etcdctl_command(&self.socket_url()).args(arguments))
     }
 
-    /// A client of this host's agent, that starts nothing by itself.
+    /// Returns a client of this host's agent, with autostart disabled.
     ///
     /// # Panics
-    /// When it cannot be made.
+    /// Panics if it cannot be created.
     pub fn client(&self) -> Client {
-        let options = cfgstore_client::Options {
+        let options = Options {
             data_dir: Some(self.data_dir()),
             autostart: false,
-            ..cfgstore_client::Options::default()
+            call_timeout: TIMEOUT,
+            ..Options::default()
         };
         Client::new(options, Mode::NoThread).expect("client")
     }
 
-    /// Process ids of the `cfgstored` that serve this host.
+    /// Returns process ids of the `cfgstored` that serve this host.
     pub fn servers(&self) -> Vec<i32> {
         processes_matching(&self.data_dir().display().to_string())
             .into_iter()
@@ -166,7 +171,7 @@ impl Host {
     /// Sends a signal to every `cfgstored` of this host.
     pub fn signal_servers(&self, signal: i32) {
         for pid in self.servers() {
-            // SAFETY: kill has no memory effects; the pid was found by its path in this host's own folder.
+            // SAFETY: kill has no memory effects; the pid was found by its path in this host's own directory.
             unsafe { libc::kill(pid, signal) };
         }
     }
@@ -175,11 +180,11 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         self.signal_servers(libc::SIGKILL);
-        // Mirrors live outside the folder, on the tmpfs that their links name.
+        // Mirrors live outside the directory, on the tmpfs that their links name.
         let agents = std::fs::read_dir(self.data_dir().join("agents"));
-        let folders = agents.into_iter().flatten().flatten().map(|agent| agent.path());
-        for folder in folders.chain([self.data_dir()]) {
-            if let Ok(mirror) = std::fs::read_link(folder.join("mirror")) {
+        let directories = agents.into_iter().flatten().flatten().map(|agent| agent.path());
+        for directory in directories.chain([self.data_dir()]) {
+            if let Ok(mirror) = std::fs::read_link(directory.join("mirror")) {
                 let _ = std::fs::remove_dir_all(mirror);
             }
         }
@@ -191,25 +196,44 @@ impl Drop for Host {
     }
 }
 
-/// What `scripts/build.sh` left.
+/// Returns a blocking client of `address` whose timeout is long enough for a busy machine.
+pub fn client_of(address: &str) -> Client {
+    let options = Options {
+        address: Address::parse(address).expect("a valid address"),
+        call_timeout: TIMEOUT,
+        ..Options::default()
+    };
+    Client::new(options, Mode::NoThread).expect("client")
+}
+
+/// Builds a stock `etcdctl` command for these comma-separated endpoints.
+pub fn etcdctl_command(endpoints: &str) -> Command {
+    let mut command = Command::new("etcdctl");
+    command
+        .env("ETCDCTL_API", "3")
+        .args(["--endpoints", endpoints, "--dial-timeout=20s"]);
+    command
+}
+
+/// Returns the output directory of `scripts/build.sh`.
 ///
 /// # Panics
-/// When nothing was built.
-pub fn build_folder() -> PathBuf {
+/// Panics if nothing was built.
+pub fn build_dir() -> PathBuf {
     std::env::var_os("CFGSTORE_BUILD_DIR")
         .map_or_else(
             || Path::new(env!("CARGO_MANIFEST_DIR")).join("../build"),
             PathBuf::from,
         )
         .canonicalize()
-        .expect("the build folder: run `make build` first")
+        .expect("the build directory: run `make build` first")
 }
 
 /// Runs a command to its end and returns its standard output.
 ///
 /// # Panics
-/// When it fails, with all it printed.
-pub(crate) fn succeed(command: &mut Command) -> String {
+/// Panics with the command's output if it fails.
+pub fn succeed(command: &mut Command) -> String {
     let Output {
         status,
         stdout,

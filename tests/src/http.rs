@@ -1,4 +1,4 @@
-//! The least of HTTP/1.1 that loads a server: one keep-alive connection, GET, Content-Length or chunked bodies.
+//! A minimal HTTP/1.1 client: GET requests on a keep-alive connection, with fixed-length or chunked bodies.
 
 use std::io::{BufRead, BufReader, Read, Result, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -10,7 +10,7 @@ pub struct HttpConnection {
     stream: BufReader<TcpStream>,
 }
 
-/// An answer.
+/// A response.
 #[derive(Debug)]
 pub struct HttpResponse {
     /// HTTP status code.

@@ -1,34 +1,40 @@
-//! Whole-system tests of cfgstore: this library starts real processes (cfgstored, php, php-fpm behind nginx, Apache) in fresh
-//! folders on loopback and free ports, and ends them with the test. The tests themselves are in `tests/`.
+//! Support library for the whole-system tests in `tests/`. It starts real processes (cfgstored, php, php-fpm
+//! behind nginx, Apache) in temporary directories and on free ports, and kills them when the test ends.
 //!
-//! They run what `scripts/build.sh` left in `build/` (another folder: `CFGSTORE_BUILD_DIR`).
+//! The tests run the programs that `scripts/build.sh` wrote to `build/`, or those in `CFGSTORE_BUILD_DIR`.
+//!
+//! Tests must pass on a busy machine. They wait for events with [`wait_until`], and run a load until it has
+//! done enough work instead of expecting a throughput.
 
 mod apache;
 mod cluster;
 mod fpm;
 mod free_port;
-mod held;
 mod host;
 mod http;
 mod load;
 mod netns;
+mod paused_requests;
 mod process;
 mod remote;
 mod sink;
+mod stop;
 mod tls;
 
 pub use apache::Apache;
-pub use cluster::{Calls, Cluster, Kind, Member, MemberClient, Port, Read};
+pub use cluster::{Calls, Cluster, Kind, Member, MemberClient, Read};
 pub use fpm::{Fpm, FpmOptions};
-pub use held::Held;
-pub use host::{Host, build_folder};
+pub use free_port::free_port;
+pub use host::{Host, build_dir, client_of, etcdctl_command, succeed};
 pub use http::{HttpConnection, HttpResponse};
 pub use load::{Load, LoadOptions, LoadReport};
 pub use netns::{Bridge, Namespace};
+pub use paused_requests::PausedRequests;
 pub use process::{
-    Process, children, descriptors, is_root, mappings, memory_kib, monotonic_ns, processes_in_group,
-    processes_matching, sockets, wait_until,
+    Process, TIMEOUT, all_threads_in_state, children, cpu_wait_ns, descriptors, is_root, mappings,
+    memory_kib, monotonic_ns, processes_in_group, processes_matching, sockets, wait_for, wait_until,
 };
 pub use remote::Remote;
 pub use sink::{HttpSink, Mail, Posted, SmtpSink};
-pub use tls::{Authority, Begins, TlsFront};
+pub use stop::StopOnDrop;
+pub use tls::{Authority, TlsMode, TlsProxy};

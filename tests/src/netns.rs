@@ -1,8 +1,7 @@
-//! Network namespaces on one bridge: hosts of their own as far as the network goes, between which packets can be lost.
-//! They need root.
+//! Network namespaces on one bridge, for simulating packet loss between hosts. They require root.
 //!
-//! A direction between two of them is cut by a neighbour entry with a hardware address nobody has: packets leave and
-//! arrive nowhere, as with a broken switch, so no side is told. It needs no packet filter in the kernel.
+//! One direction is cut by a neighbour entry with an unused hardware address. Packets are then dropped
+//! silently, as by a broken switch. This needs no packet filter in the kernel.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -11,16 +10,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::process::is_root;
 
-/// The hardware address that nobody has (locally administered).
-const NOBODY: &str = "02:00:00:00:de:ad";
+/// A locally administered hardware address that no interface has.
+const UNUSED_MAC: &str = "02:00:00:00:de:ad";
 
-/// The nets of 256 addresses in 198.18.0.0/15.
+/// Number of /24 subnets in 198.18.0.0/15.
 const NETS: u32 = 1 << 9;
 
-/// Bridges made by this process.
+/// Number of bridges that this process has created.
 static BRIDGES: AtomicU32 = AtomicU32::new(0);
 
-/// A bridge that this process and its namespaces are attached to. It goes with its last namespace's owner.
+/// A bridge that connects this process and its namespaces. It is deleted on drop.
 #[derive(Debug)]
 pub struct Bridge {
     name: String,
@@ -33,17 +32,17 @@ pub struct Bridge {
 #[derive(Debug)]
 pub struct Namespace {
     name: String,
-    /// Its interface's other end, on the bridge.
+    /// Name of the bridge's end of the veth pair.
     outer: String,
     address: Ipv4Addr,
 }
 
 impl Bridge {
-    /// A bridge with the address `.1` of a net of its own, inside the range set aside for benchmarks (198.18.0.0/15).
-    /// What a killed test of an earlier run left behind is removed.
+    /// Creates a bridge with the address `.1` of a free subnet in the benchmarking range 198.18.0.0/15. Also
+    /// removes the leftovers of killed tests.
     ///
     /// # Panics
-    /// When namespaces cannot be made here: not root, or no `ip` (package iproute2).
+    /// Panics without root or without `ip` (package iproute2).
     pub fn new() -> Bridge {
         assert!(
             is_root(),
@@ -72,17 +71,17 @@ impl Bridge {
         bridge
     }
 
-    /// Another namespace on this bridge.
+    /// Creates a namespace on this bridge.
     ///
     /// # Panics
-    /// When it cannot be made.
+    /// Panics if it cannot be created.
     pub fn namespace(&mut self) -> Namespace {
         let number = self.namespaces;
         self.namespaces += 1;
         let [a, b, c] = self.net;
         let namespace = Namespace {
             name: format!("{}-{number}", self.name),
-            // At most 15 bytes, as all names of interfaces.
+            // Interface names are limited to 15 bytes.
             outer: format!("{}v{number}", self.name),
             address: Ipv4Addr::new(a, b, c, 10 + number),
         };
@@ -126,14 +125,14 @@ impl Namespace {
         self.address
     }
 
-    /// `program`, to run inside; the process is the program itself.
+    /// Builds a command that runs `program` in the namespace. `ip` execs it, so the pid is the program's.
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).arg(program);
         command
     }
 
-    /// Loses every packet from here to `other` from now on.
+    /// Starts dropping all packets from this namespace to `other`.
     pub fn cut_to(&self, other: &Namespace) {
         let address = other.address.to_string();
         ip(&[
@@ -143,7 +142,7 @@ impl Namespace {
             "replace",
             &address,
             "lladdr",
-            NOBODY,
+            UNUSED_MAC,
             "dev",
             "eth0",
             "nud",
@@ -154,7 +153,7 @@ impl Namespace {
     /// Lets packets through to `other` again.
     pub fn heal_to(&self, other: &Namespace) {
         let address = other.address.to_string();
-        // Not there when nothing was cut.
+        // The entry does not exist if this direction was not cut.
         let _ = Command::new("ip")
             .args(["-n", &self.name, "neigh", "del", &address, "dev", "eth0"])
             .output();
@@ -163,7 +162,7 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        // The kernel keeps a namespace, and so its interface, until the last connection that ended in it is forgotten.
+        // The kernel keeps a namespace and its interface until all its closed connections have expired.
         let _ = Command::new("ip").args(["link", "del", &self.outer]).output();
         let _ = Command::new("ip").args(["netns", "del", &self.name]).output();
     }
@@ -194,10 +193,10 @@ fn remove_left_behind() {
     }
 }
 
-/// Runs `ip`, and returns what it printed.
+/// Runs `ip` and returns its output.
 ///
 /// # Panics
-/// When it fails, with what it printed.
+/// Panics with the error output if the command fails.
 fn ip(arguments: &[&str]) -> String {
     let output = Command::new("ip")
         .args(arguments)

@@ -1,47 +1,44 @@
-//! Requests that are in flight until they are told to go on.
+//! PHP requests that stay in flight until the test resumes them.
 
 use crate::host::Host;
 use crate::http::{HttpConnection, HttpResponse};
 use crate::process::wait_until;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
 /// Requests of `tests/php/hold.php`, one for each worker of a server.
 #[derive(Debug)]
-pub struct Held {
-    folder: PathBuf,
+pub struct PausedRequests {
+    directory: PathBuf,
     requests: Vec<JoinHandle<HttpResponse>>,
 }
 
-impl Held {
-    /// Sends so many to a port on 127.0.0.1, and returns when each has made its first read.
+impl PausedRequests {
+    /// Sends `requests` requests to a local port and waits until each has done its first read.
     ///
     /// # Panics
-    /// When they do not.
-    pub fn start(host: &Host, port: u16, requests: usize) -> Held {
-        let folder = host.path("held");
-        std::fs::create_dir(&folder).expect("folder");
-        std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o777)).expect("chmod");
-        let path = format!("/hold.php?folder={}", folder.display());
+    /// Panics on timeout.
+    pub fn start(host: &Host, port: u16, requests: usize) -> PausedRequests {
+        let directory = host.create_dir("paused", 0o777);
+        let path = format!("/hold.php?directory={}", directory.display());
         let requests: Vec<_> = (0..requests)
             .map(|_| {
                 let path = path.clone();
-                std::thread::spawn(move || HttpConnection::get_once(port, &path).expect("an answer"))
+                std::thread::spawn(move || HttpConnection::get_once(port, &path).expect("a response"))
             })
             .collect();
         wait_until("all requests to be in flight", || {
-            std::fs::read_dir(&folder).expect("folder").count() == requests.len()
+            std::fs::read_dir(&directory).expect("directory").count() == requests.len()
         });
-        Held { folder, requests }
+        PausedRequests { directory, requests }
     }
 
-    /// Lets them go on, and returns their answers.
+    /// Resumes the requests and returns their responses.
     ///
     /// # Panics
-    /// When one is not answered.
-    pub fn go_on(self) -> Vec<HttpResponse> {
-        std::fs::write(self.folder.join("go"), "").expect("file");
+    /// Panics if a request fails.
+    pub fn resume(self) -> Vec<HttpResponse> {
+        std::fs::write(self.directory.join("go"), "").expect("file");
         self.requests
             .into_iter()
             .map(|request| request.join().expect("a request"))

@@ -1,4 +1,4 @@
-//! Child processes that end with the test that started them, and what /proc says of a process.
+//! Child processes that are killed with their test, polling helpers, and process statistics from `/proc`.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
@@ -7,8 +7,11 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-/// A child process whose standard output can be awaited line by line. It leads a process group of its own, so that its
-/// children (the workers of php-fpm and nginx) end with it: all are killed when it is dropped.
+/// Time limit for an expected event. It is generous because only a failing test waits this long.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A child process whose standard output can be read line by line. It has its own process group, so dropping
+/// it also kills its children, such as the workers of php-fpm and nginx.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -19,7 +22,7 @@ impl Process {
     /// Starts `command` with its standard output captured.
     ///
     /// # Panics
-    /// When it cannot be started.
+    /// Panics if it cannot be started.
     pub fn spawn(command: &mut Command) -> Process {
         let mut child = command
             .stdout(Stdio::piped())
@@ -41,24 +44,19 @@ impl Process {
         }
     }
 
-    /// The next line of its standard output; `None` at its end.
+    /// Waits for the next line of standard output. Returns `None` at the end of the output.
     ///
     /// # Panics
-    /// When none comes within 30 seconds.
+    /// Panics after [`TIMEOUT`].
     pub fn line(&self) -> Option<String> {
-        match self
-            .lines
-            .lock()
-            .expect("one reader")
-            .recv_timeout(Duration::from_secs(30))
-        {
+        match self.lines.lock().expect("one reader").recv_timeout(TIMEOUT) {
             Ok(line) => Some(line),
             Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => None,
-            Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("no line within 30 s"),
+            Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("no line within {TIMEOUT:?}"),
         }
     }
 
-    /// The next line of its standard output, if one is there already.
+    /// Returns the next line of standard output without waiting.
     pub fn line_now(&self) -> Option<String> {
         self.lines.lock().expect("one reader").try_recv().ok()
     }
@@ -66,7 +64,7 @@ impl Process {
     /// Reads lines until one contains `text`, and returns it.
     ///
     /// # Panics
-    /// When the output ends first.
+    /// Panics if the output ends first.
     pub fn line_with(&self, text: &str) -> String {
         let mut seen = Vec::new();
         while let Some(line) = self.line() {
@@ -78,18 +76,14 @@ impl Process {
         panic!("the output ended without {text:?}: {seen:?}");
     }
 
-    /// Its process id.
+    /// Returns the process id.
     pub fn pid(&self) -> i32 {
         self.child.id() as i32
     }
 
-    /// Whether it has ended, and was not waited for yet.
-    pub fn has_ended(&self) -> bool {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap_or_default();
-        // The state follows the name, which is in parentheses and may hold anything.
-        stat.rsplit(')')
-            .next()
-            .is_none_or(|rest| rest.trim_start().starts_with('Z'))
+    /// Returns whether the process has exited, without reaping it.
+    pub fn has_exited(&self) -> bool {
+        state(&std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap_or_default()) == Some('Z')
     }
 
     /// Sends a signal.
@@ -98,20 +92,15 @@ impl Process {
         unsafe { libc::kill(self.pid(), signal) };
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     ///
     /// # Panics
-    /// When it does not end within 30 seconds.
+    /// Panics after [`TIMEOUT`].
     pub fn wait(mut self) -> ExitStatus {
-        let mut status = None;
-        wait_until("the process to end", || {
-            status = self.child.try_wait().expect("wait");
-            status.is_some()
-        });
-        status.expect("ended")
+        wait_for("the process to exit", || self.child.try_wait().expect("wait"))
     }
 
-    /// Ends it with SIGKILL and reaps it.
+    /// Kills the process group with SIGKILL and reaps the process.
     pub fn kill(mut self) {
         self.end();
     }
@@ -129,19 +118,59 @@ impl Drop for Process {
     }
 }
 
-/// Checks `done` until it holds: for what has no event to wait for (the state of foreign processes).
+/// Polls `done` until it returns true.
 ///
 /// # Panics
-/// When it does not hold within 30 seconds.
+/// Panics after [`TIMEOUT`].
+#[track_caller]
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !done() {
-        assert!(Instant::now() < deadline, "waited 30 s for {what}");
-        std::thread::sleep(Duration::from_millis(5));
+    wait_for(what, || done().then_some(()));
+}
+
+/// Like [`wait_until`], but waits for a value and returns it.
+#[track_caller]
+pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let start = Instant::now();
+    loop {
+        if let Some(value) = poll() {
+            return value;
+        }
+        assert!(start.elapsed() < TIMEOUT, "waited {TIMEOUT:?} for {what}");
+        // Long waits poll less often, which leaves the CPU to the processes under test.
+        std::thread::sleep((start.elapsed() / 10).clamp(Duration::from_millis(5), Duration::from_millis(20)));
     }
 }
 
-/// The clock that PHP's `hrtime(true)` reads, in nanoseconds.
+/// Extracts the state letter from a `stat` file. It follows the name, which may itself contain parentheses.
+fn state(stat: &str) -> Option<char> {
+    stat.rsplit_once(") ")?.1.chars().next()
+}
+
+/// Reads the `/proc` file `name` of each thread of a process.
+fn thread_files(pid: i32, name: &str) -> impl Iterator<Item = String> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    threads.filter_map(move |thread| std::fs::read_to_string(thread.path().join(name)).ok())
+}
+
+/// Returns whether all threads of a process are in a state of proc(5), such as `S` (sleeping) or `T`
+/// (stopped).
+pub fn all_threads_in_state(pid: i32, expected: char) -> bool {
+    thread_files(pid, "stat").all(|stat| state(&stat) == Some(expected))
+}
+
+/// Returns the total time that the threads of a process were runnable but had no CPU, in nanoseconds.
+///
+/// The kernel adds a wait when it ends. The result is 0 if the kernel keeps no scheduler statistics.
+pub fn cpu_wait_ns(pid: i32) -> i64 {
+    thread_files(pid, "schedstat")
+        .filter_map(|stat| stat.split(' ').nth(1)?.parse::<i64>().ok())
+        .sum()
+}
+
+/// Returns the clock that PHP's `hrtime(true)` reads, in nanoseconds.
 pub fn monotonic_ns() -> i64 {
     let mut now = libc::timespec {
         tv_sec: 0,
@@ -152,7 +181,7 @@ pub fn monotonic_ns() -> i64 {
     now.tv_sec * 1_000_000_000 + now.tv_nsec
 }
 
-/// Ids of the processes whose command line contains `text`.
+/// Returns the ids of the processes whose command line contains `text`.
 pub fn processes_matching(text: &str) -> Vec<i32> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").expect("/proc").flatten() {
@@ -171,7 +200,7 @@ pub fn processes_matching(text: &str) -> Vec<i32> {
     found
 }
 
-/// Ids of the processes of a process group, those that nobody has waited for included.
+/// Returns the ids of the processes in a process group, including zombies.
 pub fn processes_in_group(group: i32) -> Vec<i32> {
     let pids = std::fs::read_dir("/proc").expect("/proc").flatten();
     pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
@@ -182,7 +211,7 @@ pub fn processes_in_group(group: i32) -> Vec<i32> {
         .collect()
 }
 
-/// Ids of the processes that a process has started and not waited for.
+/// Returns the ids of the processes that a process has started and not waited for.
 pub fn children(pid: i32) -> Vec<i32> {
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     children
@@ -191,12 +220,12 @@ pub fn children(pid: i32) -> Vec<i32> {
         .collect()
 }
 
-/// How many file descriptors a process has open.
+/// Returns how many file descriptors a process has open.
 pub fn descriptors(pid: i32) -> usize {
     std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)
 }
 
-/// The memory that a process uses, its share of what it shares included, in KiB. Without pages of files on disk: its share of those
+/// Returns the proportional set size of a process in KiB. File-backed pages are excluded, because their share
 /// changes with every other process that maps the same libraries.
 pub fn memory_kib(pid: i32) -> u64 {
     let rollup = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
@@ -210,7 +239,7 @@ pub fn memory_kib(pid: i32) -> u64 {
     numbers.sum()
 }
 
-/// How many of a process's file descriptors are sockets.
+/// Returns how many of a process's file descriptors are sockets.
 pub fn sockets(pid: i32) -> usize {
     let open = std::fs::read_dir(format!("/proc/{pid}/fd"))
         .into_iter()
@@ -221,13 +250,13 @@ pub fn sockets(pid: i32) -> usize {
         .count()
 }
 
-/// How many of a process's memory mappings have `text` in their path.
+/// Returns how many of a process's memory mappings have `text` in their path.
 pub fn mappings(pid: i32, text: &str) -> usize {
     let maps = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
     maps.lines().filter(|line| line.contains(text)).count()
 }
 
-/// Whether this process may do everything, such as mount and change its user.
+/// Returns whether this process runs as root.
 pub fn is_root() -> bool {
     // SAFETY: geteuid has no preconditions.
     unsafe { libc::geteuid() == 0 }

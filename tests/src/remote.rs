@@ -1,51 +1,42 @@
-//! A host whose PHP uses a member elsewhere: one `cfgstored` that serves TCP stands for the cluster, and the first use starts the
-//! host's agent for it.
+//! A host whose PHP uses a remote member. One `cfgstored` on a TCP port represents the cluster, and the first
+//! use starts the host's agent.
 
-use crate::cluster::Port;
-use crate::host::Host;
+use crate::free_port::free_port;
+use crate::host::{Host, client_of, etcdctl_command};
 use crate::process::Process;
-use cfgstore_client::blocking::{Client, Mode};
+use cfgstore_client::Address;
+use cfgstore_client::blocking::Client;
 use cfgstore_client::host::agent_folder;
-use cfgstore_client::{Address, Options};
 use std::path::PathBuf;
 
-/// A member, and a host that is to use it.
+/// A member and a host that uses it.
 #[derive(Debug)]
 pub struct Remote {
-    /// The host. Its servers are agents alone: the member's folder is not below its data folder.
+    /// The host. [`Host::servers`] lists only agents, because the member has a separate data directory.
     pub host: Host,
     member: Option<Process>,
-    port: Port,
+    port: u16,
 }
 
 impl Remote {
-    /// A fresh host, and a member that serves.
+    /// Creates a host and starts the member.
     ///
     /// # Panics
-    /// When the member does not start.
+    /// Panics if the member does not start.
     pub fn start() -> Remote {
         let mut remote = Remote {
             host: Host::new(),
             member: None,
-            port: Port::free(),
+            port: free_port(),
         };
         remote.start_member();
         remote
     }
 
-    /// A fresh host, and a member that is not there yet.
-    pub fn without_member() -> Remote {
-        Remote {
-            host: Host::new(),
-            member: None,
-            port: Port::free(),
-        }
-    }
-
     /// Starts the member, for the first time or again.
     ///
     /// # Panics
-    /// When it does not start.
+    /// Panics if it does not start.
     pub fn start_member(&mut self) {
         let mut command = std::process::Command::new(self.host.path("cfgstored"));
         let log = std::fs::File::options()
@@ -56,7 +47,7 @@ impl Remote {
             .arg("--data-dir")
             .arg(self.member_dir())
             .args(["--listen-client-urls", &self.url()])
-            // What the default does where nobody is served but the host: history has an end.
+            // Bounds the history, as an embedded store does by default.
             .args([
                 "--auto-compaction-mode=revision",
                 "--auto-compaction-retention=10000",
@@ -65,59 +56,49 @@ impl Remote {
         self.member = Some(self.host.start_cfgstored(&mut command));
     }
 
-    /// Ends the member at once, and waits for its end.
+    /// Kills the member and waits for it to exit.
     pub fn kill_member(&mut self) {
         if let Some(member) = self.member.take() {
             member.kill();
         }
     }
 
-    /// The member's process.
+    /// Returns the member's process.
     ///
     /// # Panics
-    /// When it does not run.
+    /// Panics if it does not run.
     pub fn member(&self) -> &Process {
         self.member.as_ref().expect("the member runs")
     }
 
-    /// The member's data folder.
+    /// Returns the member's data directory.
     pub fn member_dir(&self) -> PathBuf {
         self.host.path("member")
     }
 
-    /// The member's address.
+    /// Returns the member's address.
     pub fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port.number())
+        format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Every key that the member holds, cfgstore's own included.
+    /// Returns every key that the member holds, cfgstore's own included.
     ///
     /// # Panics
-    /// When it does not answer.
+    /// Panics if it does not respond.
     pub fn member_keys(&self) -> Vec<String> {
-        let mut command = std::process::Command::new("etcdctl");
-        command.env("ETCDCTL_API", "3").args([
-            "--endpoints",
-            &self.url(),
-            "get",
-            "",
-            "--from-key",
-            "--keys-only",
-        ]);
+        let mut command = etcdctl_command(&self.url());
+        command.args(["get", "", "--from-key", "--keys-only"]);
         let printed = crate::host::succeed(&mut command);
         let lines = printed.lines().filter(|line| !line.is_empty());
         lines.map(str::to_owned).collect()
     }
 
-    /// The PHP setting that names the member.
+    /// Returns the PHP setting that names the member.
     pub fn setting(&self) -> String {
         format!("cfgstore.endpoints={}", self.url())
     }
 
-    /// The folder of the host's agent for the member.
-    ///
-    /// # Panics
-    /// Never: the address is one.
+    /// Returns the directory of the host's agent for the member.
     pub fn agent_dir(&self) -> PathBuf {
         let Ok(Address::Members(members)) = Address::parse(&self.url()) else {
             panic!("{} is an address of a member", self.url());
@@ -125,35 +106,26 @@ impl Remote {
         agent_folder(&self.host.data_dir(), &members)
     }
 
-    /// The command line of PHP, with the member.
+    /// Returns the command line of PHP, with the member.
     pub fn php(&self) -> std::process::Command {
         let mut php = self.host.php();
         php.arg("-d").arg(self.setting());
         php
     }
 
-    /// A client of the host's agent, that starts nothing by itself.
+    /// Returns a client of the host's agent. It does not start the agent.
     ///
     /// # Panics
-    /// When it cannot be made.
+    /// Panics if it cannot be created.
     pub fn agent_client(&self) -> Client {
-        let options = Options {
-            address: Address::Unix(self.agent_dir().join("cfgstore.sock")),
-            call_timeout: std::time::Duration::from_secs(20),
-            ..Options::default()
-        };
-        Client::new(options, Mode::NoThread).expect("client")
+        client_of(&format!("unix://{}/cfgstore.sock", self.agent_dir().display()))
     }
 
-    /// A client of the member itself.
+    /// Returns a client of the member itself.
     ///
     /// # Panics
-    /// When it cannot be made.
+    /// Panics if it cannot be created.
     pub fn client(&self) -> Client {
-        let options = Options {
-            address: Address::parse(&self.url()).expect("address"),
-            ..Options::default()
-        };
-        Client::new(options, Mode::NoThread).expect("client")
+        client_of(&self.url())
     }
 }

@@ -1,4 +1,4 @@
-//! Receivers of notifications on loopback: an HTTP server and an SMTP server, as small as they can be.
+//! Minimal HTTP and SMTP servers that receive notifications on loopback.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// How long a test waits for something to arrive before it fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A server on loopback that ends with this.
+/// A server on loopback that stops on drop.
 struct Listening {
     address: SocketAddr,
     stop: Arc<AtomicBool>,
@@ -19,7 +19,7 @@ struct Listening {
 }
 
 impl Listening {
-    /// Hands each connection to `serve`, one after the other. Port 0 is a free one.
+    /// Calls `serve` for each connection in sequence. Port 0 selects a free port.
     fn start(port: u16, mut serve: impl FnMut(TcpStream) -> io::Result<()> + Send + 'static) -> Listening {
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
         let address = listener.local_addr().unwrap();
@@ -30,7 +30,7 @@ impl Listening {
                 if stopping.load(Ordering::Relaxed) {
                     return;
                 }
-                // A client that goes away midway is not the server's trouble.
+                // Clients may disconnect in the middle of a request.
                 let _ = connection.and_then(&mut serve);
             }
         });
@@ -45,7 +45,7 @@ impl Listening {
 impl Drop for Listening {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        // Wakes it.
+        // Wakes the thread from `accept`.
         let _ = TcpStream::connect(self.address);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -64,28 +64,28 @@ pub struct Posted {
 }
 
 impl Posted {
-    /// The value of a header; the name in lower case.
+    /// Returns the value of a header. `name` must be lowercase.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(known, _)| known == name)?;
         Some(&found.1)
     }
 }
 
-/// An HTTP server that keeps what it is sent.
+/// An HTTP server that records requests.
 pub struct HttpSink {
     listening: Listening,
     posted: Receiver<Posted>,
 }
 
 impl HttpSink {
-    /// Answers each request with what `answer` makes of it: a status line's end, with further header lines if wanted, as in
-    /// `"200 OK"` or `"503 Busy\r\nRetry-After: 1"`.
-    pub fn answering(port: u16, mut answer: impl FnMut(&Posted) -> String + Send + 'static) -> HttpSink {
+    /// Starts a server that calls `response` for each request. The result is the status, optionally followed
+    /// by headers, such as `"200 OK"` or `"503 Busy\r\nRetry-After: 1"`.
+    pub fn answering(port: u16, mut response: impl FnMut(&Posted) -> String + Send + 'static) -> HttpSink {
         let (sender, posted) = mpsc::channel();
         let listening = Listening::start(port, move |mut connection| {
             let request = read_request(&connection)?;
-            let head = answer(&request);
-            // Kept first, so that whoever was answered finds it here.
+            let head = response(&request);
+            // Record the request first, so that it is visible as soon as the client has the response.
             let _ = sender.send(request);
             write!(
                 connection,
@@ -95,27 +95,27 @@ impl HttpSink {
         HttpSink { listening, posted }
     }
 
-    /// Takes everything, on a free port.
+    /// Starts a server on a free port that accepts every request.
     pub fn start() -> HttpSink {
         HttpSink::answering(0, |_| "200 OK".to_owned())
     }
 
-    /// The port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.listening.address.port()
     }
 
-    /// A URL of it.
+    /// Returns the URL of `path` on this server.
     pub fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.listening.address)
     }
 
-    /// The next request, or a panic if none comes.
+    /// Waits for the next request. Panics on timeout.
     pub fn next(&self) -> Posted {
-        self.posted.recv_timeout(PATIENCE).expect("no request came")
+        self.posted.recv_timeout(TIMEOUT).expect("no request came")
     }
 
-    /// The next of the requests that have come already.
+    /// Returns the next request without waiting.
     pub fn try_next(&self) -> Option<Posted> {
         self.posted.try_recv().ok()
     }
@@ -148,57 +148,58 @@ fn read_request(connection: &TcpStream) -> io::Result<Posted> {
 /// An e-mail that arrived.
 #[derive(Clone, Debug, Default)]
 pub struct Mail {
-    /// Who it is from, as the envelope says.
+    /// The envelope sender.
     pub from: String,
-    /// Who it is for, as the envelope says.
+    /// The envelope recipients.
     pub to: Vec<String>,
-    /// What followed `AUTH`.
+    /// The arguments of the `AUTH` command.
     pub auth: String,
     /// Headers and text.
     pub data: String,
 }
 
-/// An SMTP server that keeps what it is sent.
+/// An SMTP server that records e-mails.
 pub struct SmtpSink {
     listening: Listening,
     mails: Receiver<Mail>,
 }
 
 impl SmtpSink {
-    /// Answers a command with what `refuse` makes of it, if anything, as in `Some("550 no such user")`; else it takes it.
+    /// Starts a server that rejects a command if `refuse` returns a reply, such as
+    /// `Some("550 no such user")`.
     pub fn refusing(refuse: impl Fn(&str) -> Option<String> + Send + 'static) -> SmtpSink {
         let (sender, mails) = mpsc::channel();
-        let listening = Listening::start(0, move |connection| converse(connection, &refuse, &sender));
+        let listening = Listening::start(0, move |connection| serve_smtp(connection, &refuse, &sender));
         SmtpSink { listening, mails }
     }
 
-    /// Takes everything.
+    /// Starts a server that accepts every e-mail.
     pub fn start() -> SmtpSink {
         SmtpSink::refusing(|_| None)
     }
 
-    /// Its address, as a rule has it.
+    /// Returns the URL to use in a notification rule.
     pub fn url(&self) -> String {
         format!("smtp://{}", self.listening.address)
     }
 
-    /// The port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.listening.address.port()
     }
 
-    /// The next of the e-mails that have come already.
+    /// Returns the next e-mail without waiting.
     pub fn try_next(&self) -> Option<Mail> {
         self.mails.try_recv().ok()
     }
 
-    /// The next e-mail, or a panic if none comes.
+    /// Waits for the next e-mail. Panics on timeout.
     pub fn next(&self) -> Mail {
-        self.mails.recv_timeout(PATIENCE).expect("no e-mail came")
+        self.mails.recv_timeout(TIMEOUT).expect("no e-mail came")
     }
 }
 
-fn converse(
+fn serve_smtp(
     mut connection: TcpStream,
     refuse: &impl Fn(&str) -> Option<String>,
     mails: &Sender<Mail>,
@@ -228,7 +229,7 @@ fn converse(
                 reply("250 ok")?;
             }
             "DATA" => {
-                reply("354 go on")?;
+                reply("354 start mail input")?;
                 for line in lines.by_ref() {
                     let line = line?;
                     if line == "." {

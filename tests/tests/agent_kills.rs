@@ -1,26 +1,19 @@
-//! An agent is killed again and again under php-fpm's load: no read fails, no change is lost, no lock stays taken.
+//! Kills the agent repeatedly while php-fpm is under load. No read may fail, no change may be lost, and no
+//! lock may stay held.
 
 use cfgstore_client::{LockOptions, PutOptions};
-use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Process, Remote, wait_until};
+use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Process, Remote, StopOnDrop, wait_until};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 const KILLS: usize = 100;
-/// One in so many is asked to end, as a service manager does.
-const ASKED_ONE_IN: usize = 10;
+/// Every nth signal is SIGTERM, as from a service manager, instead of SIGKILL.
+const SIGTERM_ONE_IN: usize = 10;
 const WORKERS: usize = 4;
 const LOCKS: u64 = 7;
 
-struct StopAtEnd<'a>(&'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 #[test]
-fn a_hundred_ends_of_the_agent_are_seen_by_nobody() {
+fn clients_survive_a_hundred_agent_restarts() {
     let remote = Remote::start();
     let member = remote.client();
     let put = |n: u64| {
@@ -39,7 +32,7 @@ fn a_hundred_ends_of_the_agent_are_seen_by_nobody() {
     );
     assert_eq!(fpm.get("/guarded.php?n=1").body, "0");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/php/watcher.php");
-    // As the workers' user, like any worker of the application: it may have to start the agent.
+    // The watcher runs as the workers' user because it may have to start the agent.
     let mut watcher = std::process::Command::new("setpriv");
     watcher
         .args(["--reuid=www-data", "--regid=www-data", "--clear-groups"])
@@ -59,7 +52,7 @@ fn a_hundred_ends_of_the_agent_are_seen_by_nobody() {
     let (stop, served, written) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
     let mut sees = 0;
     std::thread::scope(|scope| {
-        let _stop_all = StopAtEnd(&stop);
+        let _stop_all = StopOnDrop(&stop);
         let writer = scope.spawn(|| {
             let client = remote.client();
             while !stop.load(Ordering::Relaxed) {
@@ -87,19 +80,19 @@ fn a_hundred_ends_of_the_agent_are_seen_by_nobody() {
         for kill in 1..=KILLS {
             let agents = remote.host.servers();
             assert!(agents.len() <= 1, "one agent: {agents:?}");
-            remote.host.signal_servers(if kill % ASKED_ONE_IN == 0 {
+            remote.host.signal_servers(if kill % SIGTERM_ONE_IN == 0 {
                 libc::SIGTERM
             } else {
                 libc::SIGKILL
             });
-            wait_until("its end", || {
+            wait_until("the process to exit", || {
                 !agents.iter().any(|pid| remote.host.servers().contains(pid))
             });
-            // What is written from here on comes through the next agent.
+            // Later writes can arrive only through the next agent.
             let goal = written.load(Ordering::Relaxed) + 5;
             while see_next() < goal {}
             let failed = load.iter().any(|thread| thread.is_finished()) || writer.is_finished();
-            assert!(!failed, "the load goes on after kill {kill}");
+            assert!(!failed, "the load failed after kill {kill}");
         }
         stop.store(true, Ordering::Relaxed);
         writer.join().expect("the writer");
@@ -116,25 +109,23 @@ fn a_hundred_ends_of_the_agent_are_seen_by_nobody() {
             );
         }
     });
-    // The sooner the better, but no clock is asked here.
     watcher.signal(libc::SIGTERM);
-    assert_eq!(watcher.line().as_deref(), Some("told to end"));
+    assert_eq!(watcher.line().as_deref(), Some("received SIGTERM"));
     assert_eq!(watcher.line(), None, "no change comes twice");
 
-    // Whatever became of their holders: each can be had, which its time to live bounds.
+    // Every lock becomes free, at the latest when its TTL expires.
     let client = remote.agent_client();
     let options = LockOptions {
-        ttl: Duration::from_secs(2),
+        ttl: Duration::from_secs(60),
         wait: Duration::from_secs(20),
     };
     for n in 0..LOCKS {
         let mut lock = client.lock(format!("job/{n}"), &options).expect("a free lock");
         lock.release().expect("it is held");
     }
-    // The member's keys of every kind.
     wait_until("no lock's key to be left", || remote.member_keys() == ["counter"]);
     println!(
-        "{KILLS} ends of the agent: {} requests, {} changes, each seen once",
+        "{KILLS} agent restarts: {} requests, {} changes, each seen once",
         served.load(Ordering::Relaxed),
         written.load(Ordering::Relaxed)
     );

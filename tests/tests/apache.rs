@@ -1,8 +1,9 @@
-//! Apache with mod_php: graceful restarts load and initialise the module once more in one process, under load.
+//! Apache with mod_php under load. A graceful restart loads and initializes the extension again in the same
+//! process.
 
 use cfgstore_client::blocking::Client;
 use cfgstore_client::{PutOptions, Txn};
-use cfgstore_tests::{Apache, Held, Host, processes_in_group, wait_until};
+use cfgstore_tests::{Apache, Host, PausedRequests, StopOnDrop, processes_in_group, wait_until};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 const WORKERS: usize = 4;
 const RESTARTS: usize = 3;
-const ANSWERS_BETWEEN_RESTARTS: u64 = 40;
+const RESPONSES_BETWEEN_RESTARTS: u64 = 40;
 const CHANGES_BETWEEN_RESTARTS: u64 = 20;
 
 fn write_pair(client: &Client, number: u64) {
@@ -19,13 +20,13 @@ fn write_pair(client: &Client, number: u64) {
     client.txn(txn).expect("transaction");
 }
 
-/// The number that a request saw in both keys.
+/// Requests `path` and returns the number that it read from both keys.
 fn seen(apache: &Apache, path: &str) -> u64 {
     let response = apache.get(path);
     assert_eq!(response.status, 200, "{}", response.body);
-    let answer: Value = serde_json::from_str(&response.body).expect(&response.body);
-    assert_eq!(answer["a"], answer["b"], "one request saw two revisions");
-    answer["a"].as_u64().expect(&response.body)
+    let json: Value = serde_json::from_str(&response.body).expect(&response.body);
+    assert_eq!(json["a"], json["b"], "one request saw two revisions");
+    json["a"].as_u64().expect(&response.body)
 }
 
 #[test]
@@ -49,7 +50,7 @@ fn graceful_restarts_under_load_and_a_graceful_stop() {
     let (answered, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let written = AtomicU64::new(0);
     std::thread::scope(|scope| {
-        let stop_at_end = StopAtEnd(&stop);
+        let stop_on_drop = StopOnDrop(&stop);
         let writer = scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
                 write_pair(&client, written.load(Ordering::Relaxed) + 1);
@@ -75,23 +76,24 @@ fn graceful_restarts_under_load_and_a_graceful_stop() {
             })
             .into_iter()
             .collect();
-        let a_part_has_ended = || writer.is_finished() || readers.iter().any(|reader| reader.is_finished());
+        let a_thread_has_exited =
+            || writer.is_finished() || readers.iter().any(|reader| reader.is_finished());
         for _ in 0..RESTARTS {
             let before: HashSet<i32> = apache.workers().into_iter().collect();
             apache.parent().signal(libc::SIGUSR1);
             wait_until("new workers", || {
                 let now = apache.workers();
-                (now.len() == WORKERS && now.iter().all(|pid| !before.contains(pid))) || a_part_has_ended()
+                (now.len() == WORKERS && now.iter().all(|pid| !before.contains(pid))) || a_thread_has_exited()
             });
             let (answered_before, written_before) =
                 (answered.load(Ordering::Relaxed), written.load(Ordering::Relaxed));
-            wait_until("answers from them, and changes", || {
-                (answered.load(Ordering::Relaxed) - answered_before > ANSWERS_BETWEEN_RESTARTS
+            wait_until("responses from them, and changes", || {
+                (answered.load(Ordering::Relaxed) - answered_before > RESPONSES_BETWEEN_RESTARTS
                     && written.load(Ordering::Relaxed) - written_before > CHANGES_BETWEEN_RESTARTS)
-                    || a_part_has_ended()
+                    || a_thread_has_exited()
             });
         }
-        drop(stop_at_end);
+        drop(stop_on_drop);
         for reader in readers {
             reader.join().expect("no failed request");
         }
@@ -102,28 +104,19 @@ fn graceful_restarts_under_load_and_a_graceful_stop() {
         answered.into_inner(),
         written.load(Ordering::Relaxed)
     );
-    assert_eq!(host.servers().len(), 1, "one store all along");
+    assert_eq!(host.servers().len(), 1, "exactly one store is running");
 
     let last = written.into_inner();
-    let held = Held::start(&host, apache.port(), WORKERS);
+    let paused = PausedRequests::start(&host, apache.port(), WORKERS);
     let parent = apache.parent().pid();
     apache.parent().signal(libc::SIGWINCH);
     write_pair(&client, last + 1);
-    for response in held.go_on() {
+    for response in paused.resume() {
         assert_eq!(response.status, 200, "{}", response.body);
-        let answer: Value = serde_json::from_str(&response.body).expect(&response.body);
-        assert_eq!((&answer["a"], &answer["b"]), (&last.into(), &last.into()));
+        let json: Value = serde_json::from_str(&response.body).expect(&response.body);
+        assert_eq!((&json["a"], &json["b"]), (&last.into(), &last.into()));
     }
     assert!(apache.wait().success());
     wait_until("the workers to be gone", || processes_in_group(parent).is_empty());
-    assert_eq!(host.servers().len(), 1, "the store goes on");
-}
-
-/// Ends the load when it is dropped: a test that fails must not wait for threads that go on.
-struct StopAtEnd<'a>(&'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+    assert_eq!(host.servers().len(), 1, "the store is still running");
 }

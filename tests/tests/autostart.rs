@@ -1,4 +1,4 @@
-//! The first client that finds no socket starts the store: once, detached, or with a clear error.
+//! The first client that finds no socket starts exactly one detached store, or reports a clear error.
 
 use cfgstore_tests::{
     Fpm, FpmOptions, Host, HttpConnection, Process, descriptors, is_root, processes_in_group, wait_until,
@@ -26,18 +26,15 @@ fn many_first_processes_start_one_store() {
     assert_eq!(listed, "24");
 }
 
-/// A deployed application's first eight requests, one for each worker; then the pool goes, with all its processes.
+/// All eight workers use the store for the first time simultaneously. Then the whole pool is killed.
 #[test]
 fn many_first_requests_start_one_store_that_outlives_their_pool() {
     let host = Host::new();
-    let open_folder = |name: &str| {
-        let folder = host.path(name);
-        std::fs::create_dir(&folder).expect("folder");
-        std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o777)).expect("chmod");
-        folder
-    };
-    let (gathering, starts) = (open_folder("gathering"), open_folder("starts"));
-    // What is started says so first.
+    let (barrier, starts) = (
+        host.create_dir("barrier", 0o777),
+        host.create_dir("starts", 0o777),
+    );
+    // A wrapper script records every start.
     let program = host.path("counted-cfgstored");
     let script = format!(
         "#!/bin/sh\ntouch {}/$$\nexec {} \"$@\"\n",
@@ -56,9 +53,9 @@ fn many_first_requests_start_one_store_that_outlives_their_pool() {
     let workers: HashSet<i32> = fpm.workers().into_iter().collect();
     assert!(host.servers().is_empty(), "nothing has used the store yet");
     let path = format!(
-        "/first-use.php?workers={}&folder={}",
+        "/first-use.php?workers={}&directory={}",
         workers.len(),
-        gathering.display()
+        barrier.display()
     );
     let answered: HashSet<i32> = std::thread::scope(|scope| {
         let request = || {
@@ -70,7 +67,7 @@ fn many_first_requests_start_one_store_that_outlives_their_pool() {
         let requests: Vec<_> = workers.iter().map(|_| scope.spawn(request)).collect();
         requests
             .into_iter()
-            .map(|request| request.join().expect("an answered request"))
+            .map(|request| request.join().expect("a successful request"))
             .collect()
     });
     assert_eq!(
@@ -81,7 +78,7 @@ fn many_first_requests_start_one_store_that_outlives_their_pool() {
     let servers = host.servers();
     assert_eq!(servers.len(), 1, "one store: {servers:?}");
     assert_eq!(
-        std::fs::read_dir(&starts).expect("folder").count(),
+        std::fs::read_dir(&starts).expect("directory").count(),
         1,
         "one was ever started"
     );
@@ -96,7 +93,7 @@ fn many_first_requests_start_one_store_that_outlives_their_pool() {
     assert_eq!(host.servers(), servers, "the same store serves");
     let client = host.client();
     for worker in workers {
-        let value = client.get(format!("first/{worker}")).expect("an answer");
+        let value = client.get(format!("first/{worker}")).expect("a response");
         assert_eq!(value.expect("a key").value.as_ref(), b"true");
     }
 }
@@ -104,7 +101,7 @@ fn many_first_requests_start_one_store_that_outlives_their_pool() {
 #[test]
 fn the_store_outlives_its_starter_and_inherits_nothing() {
     let host = Host::new();
-    // Descriptor 200 stands for php-fpm's listening socket: it must not live on in the store.
+    // Descriptor 200 represents php-fpm's listening socket, which the store must not inherit.
     let script = format!("exec 200<>{}; exec \"$@\"", host.path("inherited").display());
     let status = Command::new("bash")
         .args(["-c", &script, "bash", "php8.2"])
@@ -143,7 +140,7 @@ fn session_leader(pid: i32) -> i32 {
     session
 }
 
-/// What a PHP user reads when the first use cannot start the store.
+/// Tries a write from PHP and returns the class and message of the exception.
 fn message(host: &Host, settings: &[&str]) -> String {
     let code = "try { (new Cfgstore\\Client())->put('a', 1); echo 'written'; } \
                 catch (Cfgstore\\Exception\\ExceptionInterface $e) { echo get_class($e), ': ', $e->getMessage(); }";
@@ -168,9 +165,9 @@ fn a_missing_program_is_named() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_written_is_named() {
+fn a_directory_that_cannot_be_written_is_named() {
     let host = Host::new();
-    std::fs::write(host.path("store"), "a file where the folder should be").expect("file");
+    std::fs::write(host.path("store"), "a file where the directory should be").expect("file");
     let text = message(&host, &[]);
     assert!(text.contains(&host.data_dir().display().to_string()), "{text}");
     assert!(text.starts_with("Cfgstore\\Exception\\"), "{text}");
@@ -188,7 +185,7 @@ fn autostart_off_starts_nothing() {
 }
 
 #[test]
-fn no_rights_on_the_socket_is_said() {
+fn missing_socket_permission_is_reported() {
     assert!(is_root(), "this test drops rights and needs root to begin with");
     let host = Host::new();
     let server = host.cfgstored(&[]);
@@ -211,26 +208,26 @@ fn no_rights_on_the_socket_is_said() {
     assert!(server.wait().success());
 }
 
-/// A job of root's that comes first, after a reboot say, starts the application's store as the application would.
+/// A job that runs as root may be the first client, for example after a reboot.
 #[test]
-fn root_starts_the_store_as_the_owner_of_its_folder() {
+fn root_starts_the_store_as_the_owner_of_its_directory() {
     assert!(is_root(), "this test needs root");
     let host = Host::new();
-    std::fs::create_dir(host.data_dir()).expect("folder");
+    std::fs::create_dir(host.data_dir()).expect("directory");
     std::os::unix::fs::chown(host.data_dir(), Some(NOBODY), Some(NOBODY)).expect("chown");
     host.php_code("(new Cfgstore\\Client())->put('a', 1);");
     let server = host.servers()[0];
     let owner = |path: std::path::PathBuf| std::fs::symlink_metadata(path).expect("file").uid();
     assert_eq!(owner(format!("/proc/{server}").into()), NOBODY);
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("link");
-    for folder in [&host.data_dir(), &mirror] {
-        for file in std::fs::read_dir(folder).expect("folder").flatten() {
+    for directory in [&host.data_dir(), &mirror] {
+        for file in std::fs::read_dir(directory).expect("directory").flatten() {
             assert_eq!(owner(file.path()), NOBODY, "{}", file.path().display());
         }
     }
     host.signal_servers(libc::SIGTERM);
-    wait_until("its end", || host.servers().is_empty());
-    // The application finds nothing in its way.
+    wait_until("the process to exit", || host.servers().is_empty());
+    // The application can restart the store, because root left no files of its own.
     let output = Command::new("setpriv")
         .args(["--reuid=65534", "--regid=65534", "--clear-groups", "php8.2"])
         .args(host.php_settings())
@@ -249,11 +246,11 @@ fn root_starts_the_store_as_the_owner_of_its_folder() {
 }
 
 #[test]
-fn a_full_disk_is_said() {
+fn a_full_disk_is_reported() {
     assert!(is_root(), "this test mounts a small file system and needs root");
     let host = Host::new();
     let small = host.path("small");
-    std::fs::create_dir(&small).expect("folder");
+    std::fs::create_dir(&small).expect("directory");
     let mounted = Command::new("mount")
         .args(["-t", "tmpfs", "-o", "size=64k", "tmpfs"])
         .arg(&small)
@@ -267,10 +264,10 @@ fn a_full_disk_is_said() {
         text.starts_with("Cfgstore\\Exception\\ExhaustedException: "),
         "{text}"
     );
-    let way_out = format!(
+    let advice = format!(
         "no space is left on the disk of {}: free some there, or name another data folder",
         store.display()
     );
-    assert!(text.contains(&way_out), "{text}");
+    assert!(text.contains(&advice), "{text}");
     wait_until("no store to be left", || host.servers().is_empty());
 }

@@ -1,13 +1,13 @@
-//! The commands of docs/backup.md, as they stand there: only addresses and folders are those of this test.
+//! Runs the commands in docs/backup.md. Only addresses and paths are replaced.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use cfgstore_tests::{Cluster, Kind, build_folder};
+use cfgstore_tests::{Cluster, Kind, build_dir};
 
 const GUIDE: &str = include_str!("../../docs/backup.md");
 
-/// The commands under `<!-- run: name -->`.
+/// Returns the commands under `<!-- run: name -->`.
 fn documented(name: &str) -> &'static str {
     let (_, after) = GUIDE
         .split_once(&format!("<!-- run: {name} -->\n```sh\n"))
@@ -15,29 +15,29 @@ fn documented(name: &str) -> &'static str {
     after.split_once("\n```").expect("the end of the commands").0
 }
 
-/// A host with `cfgctl` and a working folder, and what stands in the guide for what is here.
+/// A working directory, and replacements for the guide's addresses and paths.
 struct Host {
-    folder: tempfile::TempDir,
-    stands_for: Vec<(String, String)>,
+    directory: tempfile::TempDir,
+    replacements: Vec<(String, String)>,
 }
 
 impl Host {
     /// The cluster's members are m1 at 10.0.0.1, and so on.
     fn of(cluster: &Cluster) -> Host {
-        let folder = tempfile::tempdir().unwrap();
-        let mut stands_for = vec![
+        let directory = tempfile::tempdir().unwrap();
+        let mut replacements = vec![
             (
                 "--initial-cluster-token restored-1".to_owned(),
                 format!("--initial-cluster-token {}", cluster.token()),
             ),
             (
                 "/var/backups/cfgstore".to_owned(),
-                folder.path().display().to_string(),
+                directory.path().display().to_string(),
             ),
         ];
         for index in cluster.present() {
             let (member, number) = (cluster.member(index), index + 1);
-            stands_for.extend([
+            replacements.extend([
                 (
                     format!("--data-dir /var/lib/cfgstore/m{number}"),
                     format!("--data-dir {}", member.data_dir().display()),
@@ -54,30 +54,33 @@ impl Host {
                 ),
             ]);
         }
-        Host { folder, stands_for }
+        Host {
+            directory,
+            replacements,
+        }
     }
 
-    fn with(mut self, stands: &str, for_: &str) -> Host {
-        self.stands_for.push((stands.to_owned(), for_.to_owned()));
+    fn with(mut self, from: &str, to: &str) -> Host {
+        self.replacements.push((from.to_owned(), to.to_owned()));
         self
     }
 
-    /// Runs commands of the guide; returns what they printed.
+    /// Runs commands of the guide; returns their output.
     fn run(&self, name: &str) -> String {
         self.run_changed(documented(name))
     }
 
     fn run_changed(&self, commands: &str) -> String {
         let mut script = commands.to_owned();
-        for (stands, for_) in &self.stands_for {
-            script = script.replace(stands, for_);
+        for (from, to) in &self.replacements {
+            script = script.replace(from, to);
         }
         assert!(!script.contains("10.0.") && !script.contains("/var/"), "{script}");
         let path = std::env::var("PATH").unwrap();
         let output = Command::new("bash")
             .args(["-euc", &script])
-            .current_dir(self.folder.path())
-            .env("PATH", format!("{}:{path}", build_folder().display()))
+            .current_dir(self.directory.path())
+            .env("PATH", format!("{}:{path}", build_dir().display()))
             .env("ETCDCTL_API", "3")
             .env_remove("CFGSTORE_ENDPOINTS")
             .stdin(Stdio::null())
@@ -88,7 +91,7 @@ impl Host {
     }
 }
 
-/// For the member with this index, what the guide says for the first.
+/// Adapts the guide's commands for the first member to the member with this index.
 fn for_member(commands: &str, index: usize) -> String {
     let number = index + 1;
     commands
@@ -109,7 +112,7 @@ fn start_all(cluster: &mut Cluster) {
     }
 }
 
-/// Everything, at every revision that is asked for: keys, values, all numbers.
+/// Returns all keys at a revision, with their values and metadata.
 fn everything(cluster: &Cluster, revision: &str) -> serde_json::Value {
     let got = cluster.etcdctl(&["get", "--prefix", "", "--rev", revision, "-w", "json"]);
     serde_json::from_str::<serde_json::Value>(&got).unwrap()["kvs"].clone()
@@ -141,18 +144,18 @@ fn a_cluster_is_restored_from_etcd_and_goes_back() {
     let etcd = Cluster::start(1, Kind::Etcd);
     let lease = fill(&etcd);
     let from_etcd = Host::of(&etcd);
-    let said = from_etcd.run("save");
+    let output = from_etcd.run("save");
     assert!(
-        said.starts_with("Snapshot saved at backup.db\n") && said.contains(", 11, "),
-        "{said}"
+        output.starts_with("Snapshot saved at backup.db\n") && output.contains(", 11, "),
+        "{output}"
     );
 
     let mut cluster = Cluster::not_started(3, Kind::Cfgstored, &[], None);
     let host = Host::of(&cluster);
     copy(&from_etcd, &host, "backup.db");
     for index in 0..3 {
-        let said = host.run_changed(&for_member(documented("restore"), index));
-        assert!(said.contains("2 keys at revision 11"), "{said}");
+        let output = host.run_changed(&for_member(documented("restore"), index));
+        assert!(output.contains("2 keys at revision 11"), "{output}");
     }
     start_all(&mut cluster);
     for revision in ["5", "8", "11"] {
@@ -167,12 +170,12 @@ fn a_cluster_is_restored_from_etcd_and_goes_back() {
         left.contains("granted with TTL(5000s)") && left.contains("[app/leased]"),
         "{left}"
     );
-    let looked = host.run("look");
-    assert_eq!(looked.matches(" is healthy: ").count(), 3, "{looked}");
-    let hashes = hashes(&looked);
+    let report = host.run("look");
+    assert_eq!(report.matches(" is healthy: ").count(), 3, "{report}");
+    let hashes = hashes(&report);
     assert!(
         hashes.len() == 3 && hashes.iter().all(|hash| *hash == hashes[0]),
-        "{looked}"
+        "{report}"
     );
 
     cluster.etcdctl(&["put", "new", "n"]);
@@ -204,10 +207,10 @@ fn keys_are_copied_into_a_running_cluster() {
     let lease = fill(&etcd);
     let cluster = Cluster::start(1, Kind::Cfgstored);
     let host = Host::of(&cluster).with("http://etcd.example:2379", etcd.member(0).client_url());
-    let said = host.run("migrate");
+    let output = host.run("migrate");
     assert!(
-        said.contains("would copy 2 keys and 1 leases") && said.contains("\ncopied 2 keys and 1 leases"),
-        "{said}"
+        output.contains("would copy 2 keys and 1 leases") && output.contains("\ncopied 2 keys and 1 leases"),
+        "{output}"
     );
     assert_eq!(
         cluster.etcdctl(&["get", "--prefix", ""]),
@@ -220,7 +223,7 @@ fn keys_are_copied_into_a_running_cluster() {
     );
 
     host.run("schedule");
-    let saved = Path::new(host.folder.path())
+    let saved = Path::new(host.directory.path())
         .read_dir()
         .unwrap()
         .next()
@@ -229,9 +232,9 @@ fn keys_are_copied_into_a_running_cluster() {
         .path();
     assert_eq!(saved.extension().unwrap(), "db");
     cluster.etcdctl(&["del", "app/often"]);
-    std::fs::rename(saved, host.folder.path().join("backup.db")).unwrap();
-    let said = host.run("migrate-file");
-    assert!(said.starts_with("copied 1 keys"), "{said}");
+    std::fs::rename(saved, host.directory.path().join("backup.db")).unwrap();
+    let output = host.run("migrate-file");
+    assert!(output.starts_with("copied 1 keys"), "{output}");
     assert_eq!(
         cluster.etcdctl(&["get", "--prefix", ""]),
         etcd.etcdctl(&["get", "--prefix", ""])
@@ -239,5 +242,5 @@ fn keys_are_copied_into_a_running_cluster() {
 }
 
 fn copy(from: &Host, to: &Host, name: &str) {
-    std::fs::copy(from.folder.path().join(name), to.folder.path().join(name)).unwrap();
+    std::fs::copy(from.directory.path().join(name), to.directory.path().join(name)).unwrap();
 }

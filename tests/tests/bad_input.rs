@@ -1,5 +1,5 @@
-//! Bad input of every kind ends in a clear typed error, and loses nothing. (What the parts refuse by themselves is
-//! tested beside them; here it is what a user meets in PHP and at the start of cfgstored.)
+//! Invalid input causes a clear, typed error and no data loss. These tests cover the errors that users see in
+//! PHP and when cfgstored starts.
 
 use cfgstore_client::{PutOptions, Range};
 use cfgstore_tests::{Host, Process};
@@ -96,7 +96,7 @@ fn wal_segments(host: &Host) -> Vec<PathBuf> {
     segments
 }
 
-/// Where the last record of a written, preallocated segment ends: after its last byte that is not zero.
+/// Returns the length of a preallocated segment without its trailing zeros.
 fn written_length(segment: &Path) -> usize {
     let bytes = std::fs::read(segment).expect("segment");
     bytes
@@ -105,13 +105,13 @@ fn written_length(segment: &Path) -> usize {
         .map_or(0, |last| last + 1)
 }
 
-/// What `cfgstored` says when it refuses to start.
+/// Starts `cfgstored`, expects it to fail, and returns its error output.
 fn refusal(host: &Host) -> String {
-    let said = host.path("refusal");
-    let log = std::fs::File::create(&said).expect("file");
+    let output = host.path("refusal");
+    let log = std::fs::File::create(&output).expect("file");
     let status = Process::spawn(host.cfgstored_command().stderr(log)).wait();
     assert!(!status.success(), "it must not start");
-    std::fs::read_to_string(said).expect("what it said")
+    std::fs::read_to_string(output).expect("the error output")
 }
 
 fn overwrite(file: &Path, offset: usize, bytes: &[u8]) {
@@ -145,7 +145,7 @@ fn a_damaged_end_of_the_log_is_repaired_and_damage_before_it_is_refused() {
     );
     server.kill();
 
-    // A whole sector, since what lies between two records is padding.
+    // Overwrite a whole sector, because fewer bytes might hit only the padding between records.
     let middle = written_length(&segment) / 2 / SECTOR * SECTOR;
     overwrite(&segment, middle, &[0xAA; SECTOR]);
     let text = refusal(&host);
@@ -156,12 +156,12 @@ fn a_damaged_end_of_the_log_is_repaired_and_damage_before_it_is_refused() {
     assert!(text.contains(name), "the file is named: {text}");
     assert!(
         text.contains("backup") || text.contains("restore"),
-        "the way out is named: {text}"
+        "the error suggests a remedy: {text}"
     );
 }
 
 #[test]
-fn a_second_process_on_the_same_folder_is_refused() {
+fn a_second_process_on_the_same_directory_is_refused() {
     let host = Host::new();
     let server = host.cfgstored(&[]);
     let text = refusal(&host);
@@ -171,7 +171,7 @@ fn a_second_process_on_the_same_folder_is_refused() {
     );
     assert!(
         text.contains(&host.data_dir().display().to_string()),
-        "the folder is named: {text}"
+        "the directory is named: {text}"
     );
     assert!(
         !host.cfgctl(&["put", "still", "1"]).is_empty(),
@@ -182,7 +182,7 @@ fn a_second_process_on_the_same_folder_is_refused() {
 }
 
 #[test]
-fn a_damaged_mirror_is_an_error_until_the_store_publishes_anew() {
+fn a_damaged_mirror_is_an_error_until_the_store_publishes_again() {
     let host = Host::new();
     host.php_code("(new Cfgstore\\Client())->put('kept', 'value');");
     host.signal_servers(libc::SIGKILL);
@@ -212,7 +212,7 @@ fn a_damaged_mirror_is_an_error_until_the_store_publishes_anew() {
         text.starts_with("Cfgstore\\Exception\\CorruptException"),
         "{text}"
     );
-    // The first write starts the store, which publishes anew.
+    // The first write starts the store, which publishes a new mirror.
     assert_eq!(
         host.php_code("$c = new Cfgstore\\Client(); $c->put('new', 1); echo $c->get('kept');"),
         "value"

@@ -1,31 +1,25 @@
-//! The example in C, built by its own Makefile against the libraries of `make build`: over three members, also when one of
-//! them has ended, and over an etcd.
+//! Builds the C example with its own Makefile against the libraries from `make build`. Runs it against three
+//! members, against two of three, and against etcd.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cfgstore_tests::{Cluster, Kind, build_folder};
+use cfgstore_tests::{Cluster, Kind, build_dir, succeed};
 
-fn run(command: &mut Command) -> String {
-    let output = command.output().expect("start");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {printed}{errors}");
-    printed
-}
-
-fn build(folder: &Path, linking: &[&str]) -> PathBuf {
+fn build(directory: &Path, linking: &[&str]) -> PathBuf {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for file in ["Makefile", "quickstart.c"] {
-        std::fs::copy(repository.join("examples/c").join(file), folder.join(file)).expect("copy");
+        std::fs::copy(repository.join("examples/c").join(file), directory.join(file)).expect("copy");
     }
-    run(Command::new("make")
-        .arg("-C")
-        .arg(folder)
-        .arg(format!("ROOT={}", repository.display()))
-        .arg(format!("BUILD={}", build_folder().display()))
-        .args(linking));
-    folder.join("quickstart")
+    succeed(
+        Command::new("make")
+            .arg("-C")
+            .arg(directory)
+            .arg(format!("ROOT={}", repository.display()))
+            .arg(format!("BUILD={}", build_dir().display()))
+            .args(linking),
+    );
+    directory.join("quickstart")
 }
 
 #[test]
@@ -34,7 +28,7 @@ fn the_example_in_c_runs_over_three_members_and_over_an_etcd() {
     let programs = [build(shared.path(), &[]), build(fixed.path(), &["STATIC=1"])];
     let example = |cluster: &Cluster| {
         for program in &programs {
-            let printed = run(Command::new(program).arg(cluster.endpoints().join(",")));
+            let printed = succeed(Command::new(program).arg(cluster.endpoints().join(",")));
             assert!(
                 printed.ends_with("holding the lock, token granted\ndone\n"),
                 "{printed}"

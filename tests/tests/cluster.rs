@@ -1,8 +1,9 @@
-//! Members as processes: whatever ends, what was acknowledged stays, and the rest goes on.
+//! Kills and pauses members under load. Acknowledged writes survive, and the majority keeps serving.
 //!
-//! With `CFGSTORE_TEST_CLUSTER=etcd`, all scenarios of the files `cluster*.rs` run against Debian's etcd instead.
+//! With `CFGSTORE_TEST_CLUSTER=etcd`, all scenarios of the files `cluster*.rs` run against Debian's etcd
+//! instead.
 
-use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
+use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, wait_until};
 use tonic::{Code, Status};
 
 fn load_on(cluster: &Cluster) -> Load {
@@ -11,7 +12,7 @@ fn load_on(cluster: &Cluster) -> Load {
     load
 }
 
-/// What etcd answers when no majority does.
+/// Asserts that this is one of etcd's errors for a lost quorum.
 fn assert_no_quorum(error: &Status) {
     assert_eq!(error.code(), Code::Unavailable, "{error}");
     let known = [
@@ -42,10 +43,10 @@ fn killing_any_one_of_three_under_load_loses_nothing() {
 }
 
 #[test]
-fn with_two_of_three_dead_writes_stop_and_serializable_reads_go_on() {
+fn with_two_of_three_dead_writes_stop_and_serializable_reads_continue() {
     let mut cluster = Cluster::start(3, Kind::under_test());
     let load = load_on(&cluster);
-    // Once the leader is what stays, once a follower.
+    // The survivor is the leader in the first round and a follower in the second.
     for keep_leader in [true, false] {
         let keep = if keep_leader {
             cluster.leader()
@@ -67,7 +68,7 @@ fn with_two_of_three_dead_writes_stop_and_serializable_reads_go_on() {
         assert_no_quorum(&read.expect_err("a linearizable read without a majority"));
         let read = client.get(b"known", true).expect("a serializable read");
         assert_eq!(read.kvs[0].value, b"before".as_slice());
-        // Those in flight when the second was killed may have been answered after it was counted.
+        // Each writer may still receive one acknowledgement that was in flight during the kills.
         assert!(load.acknowledged() <= answered + LoadOptions::default().writers as u64);
 
         for index in 0..3 {
@@ -131,7 +132,7 @@ fn leadership_moves_under_load() {
             .expect_err("asked of a follower");
         assert_eq!(refused.message(), "etcdserver: not leader");
         cluster.client(leader).move_leader(id).expect("move leader");
-        cluster.wait_until("the other to lead", || cluster.leader() == next);
+        wait_until("the other to lead", || cluster.leader() == next);
         load.wait_for_writes(100);
     }
     let report = load.finish();
@@ -148,7 +149,8 @@ fn a_leader_that_was_stopped_answers_no_stale_read() {
         let stale = format!("stale {round}");
         client.put(b"key", stale.as_bytes()).expect("put");
         cluster.pause(old);
-        // Its answers wait in its sockets until it goes on, when it may still believe that it leads.
+        // The request waits in the socket until the member resumes. It may then still consider itself the
+        // leader.
         let asked = std::thread::spawn(move || client.value(b"key"));
         let new = cluster.leader();
         let fresh = format!("fresh {round}");

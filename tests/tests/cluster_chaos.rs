@@ -1,15 +1,15 @@
-//! Faults in an order that nobody thought of: one seed says which.
+//! Injects a random sequence of faults. `CFGSTORE_SEED` reproduces a sequence.
 
 use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
-/// Faults of one run; `CFGSTORE_CHAOS_STEPS` is another number.
+/// Number of faults per run, unless `CFGSTORE_CHAOS_STEPS` is set.
 const STEPS: usize = 8;
 
 #[test]
-fn whatever_happens_to_a_minority_no_promise_is_broken() {
+fn random_faults_violate_no_guarantee() {
     let number = |name: &str| {
         std::env::var(name)
             .ok()
@@ -17,7 +17,7 @@ fn whatever_happens_to_a_minority_no_promise_is_broken() {
     };
     let seed = number("CFGSTORE_SEED").unwrap_or_else(rand::random);
     let steps = number("CFGSTORE_CHAOS_STEPS").map_or(STEPS, |steps| steps as usize);
-    println!("again: CFGSTORE_SEED={seed}");
+    println!("to reproduce: CFGSTORE_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::with_flags(3, Kind::under_test(), &["--snapshot-count=200"]);
     let load = Load::start(&cluster.endpoints(), LoadOptions::default());
@@ -49,11 +49,11 @@ fn whatever_happens_to_a_minority_no_promise_is_broken() {
                     .filter(|&to| to != leader)
                     .choose(&mut random);
                 let id = cluster.id(to.expect("a follower"));
-                // Refused when it lost its lead meanwhile.
+                // This fails if the leader has changed in the meantime.
                 let _ = cluster.client(leader).move_leader(id);
             }
             _ => {
-                // All of them at once, with whatever is in flight.
+                // Kill all members while requests are in flight.
                 for index in 0..3 {
                     cluster.kill(index);
                 }

@@ -1,21 +1,10 @@
-//! What a cluster knows of configuration, whoever leads: schemas, which every member enforces, also one that was away when they
-//! were bound; and the steps of `examples/php/config-manager`, while leaders are killed.
+//! Schemas and the steps of `examples/php/config-manager` keep working when members are killed.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::{Address, BoundSchema, Error, ErrorKind, Options, PutOptions, Range};
-use cfgstore_tests::{Cluster, Host, Kind};
-
-fn client(endpoint: &str) -> Client {
-    let options = Options {
-        address: Address::parse(endpoint).expect("an address"),
-        call_timeout: Duration::from_secs(20),
-        ..Options::default()
-    };
-    Client::new(options, Mode::NoThread).expect("a client")
-}
+use cfgstore_client::blocking::Client;
+use cfgstore_client::{BoundSchema, Error, ErrorKind, PutOptions, Range};
+use cfgstore_tests::{Cluster, Host, Kind, client_of};
 
 fn put(client: &Client, key: &str, value: &str) -> Result<i64, Error> {
     client.put(key, value.to_owned(), &PutOptions::default())
@@ -28,15 +17,15 @@ fn assert_refused(client: &Client, key: &str) {
 }
 
 #[test]
-fn every_member_enforces_schemas_also_one_that_was_away() {
-    // Few entries are kept, so that whoever was away gets a snapshot.
+fn a_member_enforces_schemas_that_were_bound_while_it_was_down() {
+    // The log is short, so the member that was down catches up by snapshot.
     let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &["--snapshot-count=20"]);
     let away = cluster.follower();
     cluster.kill(away);
     let present: Vec<Client> = cluster
         .running()
         .iter()
-        .map(|index| client(&cluster.endpoints()[*index]))
+        .map(|index| client_of(&cluster.endpoints()[*index]))
         .collect();
     let integers = BoundSchema {
         pattern: "n/*".to_owned(),
@@ -55,10 +44,10 @@ fn every_member_enforces_schemas_also_one_that_was_away() {
     cluster.wait_serving(away);
     cluster.wait_caught_up();
 
-    let returned = client(&cluster.endpoints()[away]);
+    let returned = client_of(&cluster.endpoints()[away]);
     assert_refused(&returned, "n/a");
     assert_eq!(returned.schemas().expect("list"), [integers]);
-    // Whoever leads.
+    // The schema also applies under a new leader.
     let leader = cluster.leader();
     cluster.kill(leader);
     assert_refused(&returned, "n/a");
@@ -67,7 +56,7 @@ fn every_member_enforces_schemas_also_one_that_was_away() {
     cluster.wait_serving(leader);
     cluster.wait_caught_up();
     for endpoint in cluster.endpoints() {
-        let member = client(&endpoint);
+        let member = client_of(&endpoint);
         assert_refused(&member, "n/b");
         let found = member.range(&Range::prefix("n/")).expect("range");
         assert_eq!(found.kvs.len(), 101);
@@ -75,10 +64,10 @@ fn every_member_enforces_schemas_also_one_that_was_away() {
     }
 }
 
-/// The programs of the example, in their order.
+/// Returns the programs of the example, in their order.
 fn steps() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/php/config-manager");
-    let files = std::fs::read_dir(folder).expect("the example");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/php/config-manager");
+    let files = std::fs::read_dir(directory).expect("the example");
     let mut steps: Vec<PathBuf> = files.map(|entry| entry.expect("an entry").path()).collect();
     steps.retain(|path| path.extension().is_some_and(|extension| extension == "php"));
     steps.sort();
@@ -86,7 +75,7 @@ fn steps() -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_ten_steps_of_a_configuration_manager_pass_though_the_leader_is_killed_between_any_two() {
+fn the_config_manager_example_survives_a_leader_kill_after_each_step() {
     // Elections take less time than by default.
     let flags = ["--heartbeat-interval=50", "--election-timeout=300"];
     let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &flags);

@@ -1,5 +1,4 @@
-//! The harness itself: Debian's etcd keeps the promises that the load checks, so a scenario that fails with cfgstored says
-//! something of cfgstored.
+//! Validates the test harness by running its checks against etcd.
 
 use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
 

@@ -1,8 +1,8 @@
-//! Clusters that grow, shrink and replace what died, and what must not join.
+//! Adding, removing and replacing members, and rejecting members that must not join.
 
-use cfgstore_tests::{Cluster, Host, Kind, Load, LoadOptions, Process};
+use cfgstore_tests::{Cluster, Host, Kind, Load, LoadOptions, Process, etcdctl_command, wait_until};
 
-/// Prints each value that it reads, once what it wrote about it is acknowledged.
+/// Copies each new value to another key and then prints it.
 const PHP_APPLICATION: &str = r#"
 $config = new Cfgstore\Client(prefix: '');
 for ($last = null; ; usleep(2000)) {
@@ -20,22 +20,21 @@ fn grow_to_five_and_shrink_to_three_under_load() {
     for _ in 1..5 {
         cluster.new_member();
     }
-    // A stock etcdctl that is attached throughout: told all addresses, as an application would be.
+    // A stock etcdctl watches throughout the test. Like an application, it has all addresses.
     let all: Vec<String> = (0..5)
         .map(|index| cluster.member(index).client_url().to_owned())
         .collect();
     let etcdctl = |arguments: &[&str]| {
-        let mut command = std::process::Command::new("etcdctl");
-        command
-            .env("ETCDCTL_API", "3")
-            .args(["--endpoints", &all.join(",")])
-            .args(arguments);
+        let mut command = etcdctl_command(&all.join(","));
+        command.args(arguments);
         command
     };
     let watcher = Process::spawn(&mut etcdctl(&["watch", "attached/", "--prefix"]));
     let host = Host::new();
     let mut php = host.php();
-    php.arg("-d").arg(format!("cfgstore.endpoints={}", all.join(",")));
+    php.args(["-d", "cfgstore.timeout=20"])
+        .arg("-d")
+        .arg(format!("cfgstore.endpoints={}", all.join(",")));
     let php = Process::spawn(php.args(["-r", PHP_APPLICATION]));
     let mut phases = 0;
     let mut attached = || {
@@ -50,8 +49,8 @@ fn grow_to_five_and_shrink_to_three_under_load() {
     };
 
     let load = Load::start(&cluster.endpoints(), LoadOptions::default());
-    // The first event it must see: before it, nobody knows whether the watch is there.
-    cluster.wait_until("etcdctl's watch", || {
+    // Only an event proves that the watch is established.
+    wait_until("etcdctl's watch", || {
         let put = etcdctl(&["put", "attached/key", "hello"])
             .output()
             .expect("etcdctl");
@@ -67,7 +66,7 @@ fn grow_to_five_and_shrink_to_three_under_load() {
     }
     assert_eq!(cluster.client(0).members().expect("members").len(), 5);
 
-    // The leader goes first.
+    // Always remove the leader.
     for _ in 0..2 {
         let leader = cluster.leader();
         let url = cluster.member(leader).client_url().to_owned();
@@ -93,15 +92,15 @@ fn a_member_whose_disk_was_wiped_comes_back_only_as_a_new_one() {
     cluster.kill(wiped);
     cluster.wipe(wiped);
 
-    // As its unit file started it the first time.
+    // Restart it with its original flags, as systemd would.
     cluster.start_member(wiped);
-    let status = cluster.wait_ended(wiped);
+    let status = cluster.wait_for_exit(wiped);
     assert!(!status.success(), "it must not start");
     let log = cluster.member(wiped).log();
     assert!(log.contains("has already been bootstrapped"), "{log}");
     load.wait_for_writes(100);
 
-    // The guide: remove, add, start as one of an existing cluster with an empty folder.
+    // Follow the guide: remove the member, add it again, and start it with an empty data directory.
     load.unwatch(cluster.member(wiped).client_url());
     cluster.remove_id(wiped, old_id);
     if cluster.member(wiped).data_dir().exists() {
@@ -125,7 +124,7 @@ fn a_learner_catches_up_and_is_promoted() {
     let refused = client.put(b"key", b"value").expect_err("a write at a learner");
     assert_eq!(refused.message(), "etcdserver: rpc not supported for learner");
     let through = cluster.client(0);
-    cluster.wait_until("the learner to be ready", || match through.member_promote(id) {
+    wait_until("the learner to be ready", || match through.member_promote(id) {
         Ok(()) => true,
         Err(error) => {
             let text = "etcdserver: can only promote a learner member which is in sync with leader";
@@ -143,24 +142,26 @@ fn a_learner_catches_up_and_is_promoted() {
 }
 
 #[test]
-fn a_member_of_another_cluster_is_refused_and_the_logs_say_so() {
+fn a_member_of_another_cluster_is_refused_and_logged() {
     let mut cluster = Cluster::not_started(3, Kind::under_test(), &[], None);
     for index in 0..2 {
         cluster.start_member(index);
     }
     let mut command = cluster.command(2);
-    // The last one counts.
+    // The last occurrence of a flag wins.
     command.args(["--initial-cluster-token", "another"]);
     cluster.run(2, command);
     cluster.wait_serving(0);
     cluster.wait_serving(1);
-    let told = |index: usize| {
+    let logged = |index: usize| {
         let log = cluster.member(index).log().to_lowercase();
         log.contains("cluster id mismatch")
     };
-    cluster.wait_until("a member of the cluster to tell", || told(0) || told(1));
-    cluster.wait_until("the stranger to tell", || told(2));
-    // It has nothing of the others' data.
+    wait_until("a member of the cluster to log the mismatch", || {
+        logged(0) || logged(1)
+    });
+    wait_until("the foreign member to log the mismatch", || logged(2));
+    // The foreign member receives no data.
     cluster.client(0).put(b"ours", b"1").expect("put");
     if let Ok(read) = cluster.client(2).get(b"ours", true) {
         assert!(read.kvs.is_empty());
@@ -193,7 +194,7 @@ fn settings_that_contradict_are_refused() {
         let mut command = cluster.command(0);
         command.args(flags);
         cluster.run(0, command);
-        let status = cluster.wait_ended(0);
+        let status = cluster.wait_for_exit(0);
         let log = cluster.member(0).log();
         assert!(!status.success(), "{flags:?}: {log}");
         for text in texts {

@@ -1,13 +1,12 @@
-//! Members in network namespaces between which packets are lost. These tests need root and the `ip` of iproute2, and fail
-//! without them.
+//! Network partitions and packet loss between members. These tests require root and `ip` from iproute2.
 
 use std::time::{Duration, Instant};
 
-use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
+use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, wait_until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Load that goes through etcd's 5,000 entries of kept log within seconds.
+/// A load that exceeds the 5,000 log entries that etcd retains within seconds.
 const HEAVY: LoadOptions = LoadOptions {
     writers: 24,
     readers: 2,
@@ -27,12 +26,14 @@ fn a_leader_cut_off_from_the_rest_is_replaced_and_answers_no_stale_read() {
         .filter(|&index| index != old)
         .map(|index| cluster.member(index).client_url().to_owned())
         .collect();
-    // Without clients that wait for the one cut off, its successor serves at once.
+    // Keep the load from waiting for timeouts at the isolated member.
     load.set_endpoints(&others);
-    cluster.wait_until("another leader", || cluster.leader_of(&others).is_some());
-    let new = cluster.leader_of(&others).expect("a leader");
+    let new = cluster.leader_of(&others);
     cluster.client(new).put(b"key", b"fresh").expect("put");
-    assert!(client.get(b"key", false).is_err(), "a read of the one cut off");
+    assert!(
+        client.get(b"key", false).is_err(),
+        "the isolated member served a read"
+    );
     load.wait_for_writes(200);
     cluster.heal();
     cluster.wait_serving(old);
@@ -51,7 +52,7 @@ fn a_follower_whose_log_is_gone_is_caught_up_by_snapshot_and_its_watcher_misses_
 }
 
 #[test]
-fn a_watcher_whose_events_were_compacted_while_it_was_cut_off_sees_them_or_is_told() {
+fn an_isolated_watcher_gets_compacted_events_or_a_notice() {
     lagging_follower(true);
 }
 
@@ -79,7 +80,7 @@ fn lagging_follower(compact: bool) {
     for endpoint in &others {
         load.watch(endpoint);
     }
-    // After it took a snapshot, etcd 3.4 sends events again that a watcher without a notice has seen.
+    // After installing a snapshot, etcd 3.4 repeats events unless the watcher gets a compaction notice.
     if kind != Kind::Etcd || compact {
         load.watch(&url);
     }
@@ -88,7 +89,7 @@ fn lagging_follower(compact: bool) {
     load.set_endpoints(&others);
     outgrow_log(&cluster, &load, &others);
     if compact {
-        let leader = cluster.leader_of(&others).expect("a leader");
+        let leader = cluster.leader_of(&others);
         let client = cluster.client(leader);
         let revision = client.get(b"none", false).expect("revision").revision;
         client.compact(revision).expect("compact");
@@ -109,19 +110,18 @@ fn lagging_follower(compact: bool) {
     assert!(received >= 1.0, "it was not caught up by a snapshot");
 }
 
-/// Writes until the log that the one cut off needs is gone from the others.
+/// Writes until the other members have purged the log entries that the isolated member needs.
 fn outgrow_log(cluster: &Cluster, load: &Load, others: &[String]) {
     if cluster.kind() == Kind::Etcd {
         // It keeps 5,000 entries.
         load.wait_for_writes(7_000);
         return;
     }
-    cluster.wait_until("a leader", || cluster.leader_of(others).is_some());
-    let leader = cluster.leader_of(others).expect("a leader");
+    let leader = cluster.leader_of(others);
     let client = cluster.client(leader);
-    let folder = cluster.member(leader).data_dir().join("wal");
+    let directory = cluster.member(leader).data_dir().join("wal");
     let oldest = || {
-        let files = std::fs::read_dir(&folder).expect("log").flatten();
+        let files = std::fs::read_dir(&directory).expect("log").flatten();
         let names = files
             .map(|file| file.file_name())
             .filter(|name| name.to_string_lossy().ends_with(".wal"));
@@ -129,22 +129,22 @@ fn outgrow_log(cluster: &Cluster, load: &Load, others: &[String]) {
     };
     let first = oldest();
     let value = vec![b'v'; 1 << 20];
-    cluster.wait_until("the leader to purge its log", || {
+    wait_until("the leader to purge its log", || {
         let _ = client.put(b"bulk", &value);
         oldest() != first
     });
 }
 
 #[test]
-fn a_network_that_works_one_way_stops_nobody_for_long() {
+fn the_majority_keeps_serving_during_one_way_partitions() {
     let cluster = Cluster::in_namespaces(3, Kind::under_test(), &[]);
     let load = Load::start(&cluster.endpoints(), LoadOptions::default());
     load.wait_for_writes(100);
-    for (hears, leads) in [(true, false), (false, false), (true, true), (false, true)] {
+    for (can_receive, leads) in [(true, false), (false, false), (true, true), (false, true)] {
         let leader = cluster.leader();
         let member = if leads { leader } else { (leader + 1) % 3 };
         for other in (0..3).filter(|&other| other != member) {
-            if hears {
+            if can_receive {
                 cluster.cut(member, other, false);
             } else {
                 cluster.cut(other, member, false);
@@ -168,7 +168,7 @@ fn a_network_that_works_one_way_stops_nobody_for_long() {
 fn a_network_that_loses_packets_loses_no_write() {
     let seed = std::env::var("CFGSTORE_SEED")
         .map_or_else(|_| rand::random(), |seed| seed.parse().expect("a number"));
-    println!("again: CFGSTORE_SEED={seed}");
+    println!("to reproduce: CFGSTORE_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let cluster = Cluster::in_namespaces(3, Kind::under_test(), &[]);
     let load = Load::start(&cluster.endpoints(), LoadOptions::default());

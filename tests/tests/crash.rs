@@ -1,5 +1,5 @@
-//! `kill -9` of cfgstored under write load: nothing acknowledged is lost, what was refused is nowhere, reads go on, writes recover
-//! by themselves.
+//! Kills cfgstored with SIGKILL under write load. Acknowledged writes survive, refused writes are not
+//! applied, reads continue, and writes recover automatically.
 
 use cfgstore_client::Range;
 use cfgstore_tests::{Host, Process, wait_until};
@@ -8,38 +8,38 @@ use std::collections::HashSet;
 const KILLS: usize = 50;
 const WRITES_BETWEEN_KILLS: usize = 20;
 
-/// What the writer was told of its puts.
+/// The outcomes that the writer reported for its puts.
 #[derive(Default)]
-struct Fates {
+struct Outcomes {
     acknowledged: HashSet<u64>,
     /// Certainly not written.
     refused: HashSet<u64>,
-    /// Written or not.
+    /// Possibly written.
     unknown: HashSet<u64>,
-    /// Classes of the exceptions, of the puts of the counter too.
+    /// Exception classes of all failed puts, including those of the counter.
     classes: HashSet<String>,
 }
 
-impl Fates {
+impl Outcomes {
     /// Counts a line of the writer, and returns N when it acknowledges `written/N`.
     fn count(&mut self, line: &str) -> Option<u64> {
         let mut words = line.split(' ');
-        let (Some(fate), Some(key), class) = (words.next(), words.next(), words.next()) else {
+        let (Some(outcome), Some(key), class) = (words.next(), words.next(), words.next()) else {
             panic!("the writer printed {line:?}");
         };
         self.classes.extend(class.map(str::to_owned));
         let n = key.strip_prefix("written/")?.parse().expect(line);
-        let of_fate = match (fate, class) {
+        let numbers = match (outcome, class) {
             ("acknowledged", None) => &mut self.acknowledged,
             ("refused", Some(_)) => &mut self.refused,
             ("unknown", Some(_)) => &mut self.unknown,
             _ => panic!("the writer printed {line:?}"),
         };
-        assert!(of_fate.insert(n), "told twice: {line}");
-        (fate == "acknowledged").then_some(n)
+        assert!(numbers.insert(n), "reported twice: {line}");
+        (outcome == "acknowledged").then_some(n)
     }
 
-    /// Reads on until so many more writes are acknowledged, and returns the last.
+    /// Waits for `writes` more acknowledged writes and returns the number of the last one.
     fn wait_for_writes(&mut self, writer: &Process, writes: usize) -> u64 {
         let mut acknowledged = 0;
         loop {
@@ -55,7 +55,7 @@ impl Fates {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_and_reads_go_on() {
+fn nothing_acknowledged_is_lost_and_reads_continue() {
     let host = Host::new();
     let script = |name: &str| format!("{}/php/{name}", env!("CARGO_MANIFEST_DIR"));
     host.php_code("(new Cfgstore\\Client())->put('counter', 0);");
@@ -68,8 +68,8 @@ fn nothing_acknowledged_is_lost_and_reads_go_on() {
     let reader = start("reader.php");
     let writer = start("writer.php");
 
-    let mut fates = Fates::default();
-    let mut last = fates.wait_for_writes(&writer, WRITES_BETWEEN_KILLS);
+    let mut outcomes = Outcomes::default();
+    let mut last = outcomes.wait_for_writes(&writer, WRITES_BETWEEN_KILLS);
     for _ in 0..KILLS {
         let before = host.servers();
         assert_eq!(before.len(), 1, "one store: {before:?}");
@@ -77,8 +77,13 @@ fn nothing_acknowledged_is_lost_and_reads_go_on() {
         wait_until("the killed process to be gone", || {
             !host.servers().contains(&before[0])
         });
-        // The same process, with the same client, writes and reads on.
-        last = fates.wait_for_writes(&writer, WRITES_BETWEEN_KILLS).max(last);
+        // The writer may be far ahead of this thread. Its earlier output does not show that it has recovered.
+        wait_until("the writer to restart the store", || !host.servers().is_empty());
+        while let Some(line) = writer.line_now() {
+            outcomes.count(&line);
+        }
+        // Both processes continue with their existing clients.
+        last = outcomes.wait_for_writes(&writer, WRITES_BETWEEN_KILLS).max(last);
         while !sees_at_least(&reader, last) {}
     }
     std::fs::write(&stop, "").expect("stop file");
@@ -87,13 +92,13 @@ fn nothing_acknowledged_is_lost_and_reads_go_on() {
         if line == "done" {
             break;
         }
-        fates.count(&line);
+        outcomes.count(&line);
     }
     assert!(writer.wait().success());
     let reads = reader.line_with("reads: ");
     assert!(reader.wait().success());
 
-    // Nobody may have written since the last kill.
+    // Ensures that the store is running.
     host.php_code("(new Cfgstore\\Client())->put('end', true);");
     let client = host.client();
     let stored: HashSet<u64> = client
@@ -111,19 +116,16 @@ fn nothing_acknowledged_is_lost_and_reads_go_on() {
             value.parse().expect("a number")
         })
         .collect();
-    let Fates {
+    let Outcomes {
         acknowledged,
         refused,
         unknown,
         classes,
-    } = &fates;
+    } = &outcomes;
     let lost: Vec<_> = acknowledged.difference(&stored).collect();
     assert!(lost.is_empty(), "acknowledged writes were lost: {lost:?}");
     let written: Vec<_> = refused.intersection(&stored).collect();
-    assert!(
-        written.is_empty(),
-        "these were said to be not written, and are there: {written:?}"
-    );
+    assert!(written.is_empty(), "refused writes were applied: {written:?}");
     assert!(
         stored
             .iter()
@@ -132,7 +134,7 @@ fn nothing_acknowledged_is_lost_and_reads_go_on() {
     );
     assert!(
         refused.len() + unknown.len() > 0,
-        "no kill met a write: nothing was tested"
+        "no kill interrupted a write: nothing was tested"
     );
     let expected =
         ["UnavailableException", "TimeoutException"].map(|name| format!("Cfgstore\\Exception\\{name}"));
@@ -149,7 +151,7 @@ fn nothing_acknowledged_is_lost_and_reads_go_on() {
     );
 }
 
-/// Reads the reader's next line: whether it sees what was written as `n`, or later.
+/// Returns whether the reader's next line reports a value of at least `n`.
 fn sees_at_least(reader: &Process, n: u64) -> bool {
     let line = reader.line().expect("the reader lives");
     let seen = line

@@ -1,9 +1,10 @@
-//! Clients of other projects, unpatched, against cfgstore and against Debian's etcd in the same run. Each runs a scenario
-//! that prints what it saw; what it saw of the one must be what it saw of the other, byte by byte.
+//! Runs unmodified third-party clients against cfgstore and etcd. Each scenario prints a transcript, and the
+//! two transcripts must be identical.
 //!
-//! `scripts/foreign.sh` fetches and builds them into `target/foreign` (another folder: `CFGSTORE_FOREIGN_DIR`).
+//! `scripts/foreign.sh` fetches and builds them into `target/foreign` (another directory:
+//! `CFGSTORE_FOREIGN_DIR`).
 
-use cfgstore_tests::{Cluster, Kind, Process};
+use cfgstore_tests::{Cluster, Kind, Process, succeed};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -11,11 +12,11 @@ const MEMBERS: usize = 3;
 
 /// Where `scripts/foreign.sh` put the clients.
 fn foreign(name: &str) -> PathBuf {
-    let folder = std::env::var_os("CFGSTORE_FOREIGN_DIR").map_or_else(
+    let directory = std::env::var_os("CFGSTORE_FOREIGN_DIR").map_or_else(
         || Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/foreign"),
         PathBuf::from,
     );
-    let path = folder.join(name);
+    let path = directory.join(name);
     assert!(
         path.exists(),
         "{} is not there: run scripts/foreign.sh",
@@ -24,31 +25,21 @@ fn foreign(name: &str) -> PathBuf {
     path
 }
 
-/// A file of `tests/foreign`.
+/// Returns a file of `tests/foreign`.
 fn scenario(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("foreign").join(name)
 }
 
-/// What a scenario printed of a cluster; it ends by itself, with status 0.
+/// Runs a scenario, which must succeed, and returns its output.
 fn transcript(command: &mut Command) -> String {
-    let output = command.stdin(Stdio::null()).output().expect("start");
-    let (stdout, stderr) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert!(
-        output.status.success(),
-        "{command:?} ended with {}:\n{stdout}{stderr}",
-        output.status
-    );
-    stdout.into_owned()
+    succeed(command.stdin(Stdio::null()))
 }
 
-/// Runs a scenario against a fresh cluster of each kind, and returns what it saw of both: the same.
-fn same_of_both(run: impl Fn(&Cluster) -> String) -> String {
+/// Runs a scenario against a new cluster of each kind, asserts equal transcripts, and returns one.
+fn compare_with_etcd(run: impl Fn(&Cluster) -> String) -> String {
     let of = |kind| {
         let cluster = Cluster::start(MEMBERS, kind);
-        // Whichever member a client asks has what the others have, from the first call on.
+        // All members must have the same state before the first call.
         cluster.wait_caught_up();
         run(&cluster)
     };
@@ -56,13 +47,13 @@ fn same_of_both(run: impl Fn(&Cluster) -> String) -> String {
     assert!(etcd.lines().count() > 5, "the scenario saw nothing:\n{etcd}");
     assert!(
         etcd == ours,
-        "cfgstored is not as etcd (-) here:\n{}",
+        "cfgstored differs from etcd (-) here:\n{}",
         difference(&etcd, &ours)
     );
     ours
 }
 
-/// The lines that differ, with the number of each in its transcript.
+/// Returns the lines that differ, with the number of each in its transcript.
 fn difference(expected: &str, found: &str) -> String {
     let (mut left, mut right) = (expected.lines(), found.lines());
     let mut different = Vec::new();
@@ -83,21 +74,21 @@ fn difference(expected: &str, found: &str) -> String {
     different.join("\n")
 }
 
-/// What a script of `tests/foreign/etcdctl` sees by this `etcdctl`.
+/// Runs a script in `tests/foreign/etcdctl` with this `etcdctl` program and returns the transcript.
 fn etcdctl(cluster: &Cluster, program: &Path, script: &str) -> String {
-    let folder = tempfile::tempdir().expect("temporary folder");
+    let directory = tempfile::tempdir().expect("temporary directory");
     transcript(
         Command::new(scenario("etcdctl").join(script))
             .env("ETCDCTL", program)
             .env("ENDPOINTS", cluster.endpoints().join(","))
-            .env("FOLDER", folder.path()),
+            .env("WORK_DIR", directory.path()),
     )
 }
 
 #[test]
 fn the_go_client_of_etcd() {
     let expected = include_str!("../../examples/go/expected.txt");
-    let seen = same_of_both(|cluster| {
+    let seen = compare_with_etcd(|cluster| {
         transcript(
             Command::new(foreign("bin/clientv3"))
                 .arg("-endpoints")
@@ -112,9 +103,9 @@ fn the_go_client_of_etcd() {
 }
 
 #[test]
-fn the_go_client_goes_on_when_a_member_is_killed() {
+fn the_go_client_continues_when_a_member_is_killed() {
     let mut cluster = Cluster::start(MEMBERS, Kind::under_test());
-    // One that leads, and then, when it is back, one that follows.
+    // Kill the leader in the first round and a follower in the second.
     for leads in [true, false] {
         cluster.wait_caught_up();
         let (input, end_of_input) = std::io::pipe().expect("pipe");
@@ -142,46 +133,46 @@ fn the_go_client_goes_on_when_a_member_is_killed() {
 
 #[test]
 fn the_load_shape_of_kubernetes() {
-    same_of_both(|cluster| {
+    compare_with_etcd(|cluster| {
         transcript(Command::new(foreign("bin/kubernetes")).arg(cluster.endpoints().join(",")))
     });
 }
 
 #[test]
-fn etcdctl_of_debian_on_keys() {
-    same_of_both(|cluster| etcdctl(cluster, Path::new("etcdctl"), "keys.sh"));
+fn debian_etcdctl_on_keys() {
+    compare_with_etcd(|cluster| etcdctl(cluster, Path::new("etcdctl"), "keys.sh"));
 }
 
 #[test]
-fn etcdctl_of_today_on_keys() {
-    same_of_both(|cluster| etcdctl(cluster, &foreign("bin/etcdctl"), "keys.sh"));
+fn current_etcdctl_on_keys() {
+    compare_with_etcd(|cluster| etcdctl(cluster, &foreign("bin/etcdctl"), "keys.sh"));
 }
 
 #[test]
-fn etcdctl_of_debian_on_the_cluster() {
-    same_of_both(|cluster| etcdctl(cluster, Path::new("etcdctl"), "cluster.sh"));
+fn debian_etcdctl_on_the_cluster() {
+    compare_with_etcd(|cluster| etcdctl(cluster, Path::new("etcdctl"), "cluster.sh"));
 }
 
 #[test]
-fn etcdctl_of_today_on_the_cluster() {
-    same_of_both(|cluster| etcdctl(cluster, &foreign("bin/etcdctl"), "cluster.sh"));
+fn current_etcdctl_on_the_cluster() {
+    compare_with_etcd(|cluster| etcdctl(cluster, &foreign("bin/etcdctl"), "cluster.sh"));
 }
 
 #[test]
 fn curl_on_the_json_gateway() {
-    same_of_both(|cluster| {
-        let folder = tempfile::tempdir().expect("temporary folder");
+    compare_with_etcd(|cluster| {
+        let directory = tempfile::tempdir().expect("temporary directory");
         transcript(
             Command::new(scenario("gateway/scenario.sh"))
                 .env("ENDPOINTS", cluster.endpoints().join(","))
-                .env("FOLDER", folder.path()),
+                .env("WORK_DIR", directory.path()),
         )
     });
 }
 
 #[test]
 fn jetcd() {
-    same_of_both(|cluster| {
+    compare_with_etcd(|cluster| {
         let built = foreign("jetcd");
         transcript(
             Command::new("java")
@@ -195,7 +186,7 @@ fn jetcd() {
 
 #[test]
 fn python_etcd3() {
-    same_of_both(|cluster| {
+    compare_with_etcd(|cluster| {
         transcript(
             Command::new(foreign("python/bin/python"))
                 .arg(scenario("python/scenario.py"))

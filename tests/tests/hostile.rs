@@ -1,5 +1,5 @@
-//! Another user of the host, in no group of the agent's, who may write where everybody may: reads nothing, changes nothing, and
-//! is taken for no agent.
+//! An untrusted local user outside the agent's group cannot read or change data and cannot impersonate the
+//! agent.
 
 use cfgstore_tests::{Host, Process, is_root, wait_until};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, lchown};
@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const NOBODY: u32 = 65_534;
-/// A group that the host's owner gives its data folder to.
+/// The group that gets read access to the data directory.
 const READERS: u32 = 65_500;
 
-/// A command of the hostile user's, in these groups.
+/// Builds a command that runs as the untrusted user with these supplementary groups.
 fn nobody(groups: &str, program: impl AsRef<std::ffi::OsStr>) -> Command {
     assert!(is_root(), "this test becomes another user, which needs root");
     let mut command = Command::new("setpriv");
@@ -28,8 +28,8 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// What a PHP program says when it reads the key `a`, or else what is thrown.
-fn says(php: &mut Command, call: &str) -> String {
+/// Evaluates the PHP expression `call` and returns its value as JSON, or the exception.
+fn evaluate(php: &mut Command, call: &str) -> String {
     let code = format!(
         "try {{ $c = new Cfgstore\\Client(timeout: 5); echo json_encode({call}); }} catch (Throwable $e) {{ echo get_class($e), ': ', $e->getMessage(); }}"
     );
@@ -38,20 +38,17 @@ fn says(php: &mut Command, call: &str) -> String {
 
 const DENIED: &str = "Cfgstore\\Exception\\AccessDeniedException: ";
 
-/// A folder that everybody may write to, as `/tmp`.
-fn open_folder(host: &Host, mode: u32) -> PathBuf {
-    let folder = host.path(format!("open-{mode:o}"));
-    std::fs::create_dir(&folder).expect("folder");
-    std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(mode)).expect("chmod");
-    folder
+/// Creates a world-writable directory like `/tmp`.
+fn world_writable_dir(host: &Host, mode: u32) -> PathBuf {
+    host.create_dir(&format!("open-{mode:o}"), mode)
 }
 
-/// The hostile user's own store, with `a` = `"evil"`, in this folder, readable by everybody.
-fn evil_store(host: &Host, folder: &Path, arguments: &[&str]) -> Process {
+/// Starts a world-readable store as the untrusted user and sets `a` to `"evil"`.
+fn evil_store(host: &Host, directory: &Path, arguments: &[&str]) -> Process {
     let mut command = nobody("", host.path("cfgstored"));
-    command.arg("--data-dir").arg(folder).args(arguments);
+    command.arg("--data-dir").arg(directory).args(arguments);
     let server = host.start_cfgstored(&mut command);
-    let mut socket = folder.join("cfgstore.sock");
+    let mut socket = directory.join("cfgstore.sock");
     if let ["--socket", other] = arguments {
         socket = other.into();
     }
@@ -62,8 +59,8 @@ fn evil_store(host: &Host, folder: &Path, arguments: &[&str]) -> Process {
         .output()
         .expect("cfgctl");
     assert!(put.status.success(), "{}", text(&put));
-    let mirror = std::fs::read_link(folder.join("mirror")).expect("its mirror");
-    for path in [folder, &mirror] {
+    let mirror = std::fs::read_link(directory.join("mirror")).expect("its mirror");
+    for path in [directory, &mirror] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).expect("chmod");
     }
     std::fs::set_permissions(&socket, std::fs::Permissions::from_mode(0o666)).expect("chmod");
@@ -79,11 +76,11 @@ fn php_with(host: &Host, settings: &[String]) -> Command {
 }
 
 #[test]
-fn the_mirror_is_read_with_the_group_alone_and_changed_by_nobody() {
+fn only_the_group_can_read_the_mirror_and_no_other_user_can_change_it() {
     let host = Host::new();
     host.php_code("(new Cfgstore\\Client())->put('a', 'good');");
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("the mirror");
-    // Copies, so that the folder with the build does not decide.
+    // Use a copy, because the user may have no access to the build directory.
     std::fs::copy(host.built("cfgstore.so"), host.path("cfgstore.so")).expect("copy");
     let extension = format!("extension={}", host.path("cfgstore.so").display());
     let data_dir = format!("cfgstore.data_dir={}", host.data_dir().display());
@@ -110,49 +107,49 @@ fn the_mirror_is_read_with_the_group_alone_and_changed_by_nobody() {
         format!("echo x >> {d}/last.snap"),
     ];
 
-    // In no group.
+    // Without the group, all access is denied.
     for change in &changes {
         attempt("", change);
     }
     for read in [format!("cat {m}/control"), format!("ls {m}"), format!("ls {d}")] {
         attempt("", &read);
     }
-    assert!(says(&mut php(""), "$c->get('a')").starts_with(DENIED));
-    assert!(says(&mut php(""), "$c->put('a', 'evil')").starts_with(DENIED));
+    assert!(evaluate(&mut php(""), "$c->get('a')").starts_with(DENIED));
+    assert!(evaluate(&mut php(""), "$c->put('a', 'evil')").starts_with(DENIED));
 
-    // In the group, to which the owner gives the folder and the mirror.
+    // With the group, only reading is allowed.
     for path in [host.data_dir(), mirror.clone()].iter().chain(&files_of(&mirror)) {
         lchown(path, None, Some(READERS)).expect("chown");
     }
     let group = READERS.to_string();
-    assert_eq!(says(&mut php(&group), "$c->get('a')"), "\"good\"");
+    assert_eq!(evaluate(&mut php(&group), "$c->get('a')"), "\"good\"");
     for change in &changes {
         attempt(&group, change);
     }
     assert!(
-        says(&mut php(&group), "$c->put('a', 'evil')").starts_with(DENIED),
+        evaluate(&mut php(&group), "$c->put('a', 'evil')").starts_with(DENIED),
         "the socket is not the group's"
     );
     assert_eq!(host.php_code("echo (new Cfgstore\\Client())->get('a');"), "good");
 }
 
-fn files_of(folder: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(folder).expect("folder").flatten();
+fn files_of(directory: &Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(directory).expect("directory").flatten();
     files.map(|file| file.path()).collect()
 }
 
 #[test]
-fn a_planted_data_folder_is_not_used() {
+fn a_data_directory_of_an_untrusted_user_is_refused() {
     let host = Host::new();
-    let open = open_folder(&host, 0o1777);
-    let folder = open.join("store");
-    let evil = evil_store(&host, &folder, &[]);
-    let setting = [format!("cfgstore.data_dir={}", folder.display())];
+    let open = world_writable_dir(&host, 0o1777);
+    let directory = open.join("store");
+    let evil = evil_store(&host, &directory, &[]);
+    let setting = [format!("cfgstore.data_dir={}", directory.display())];
     let refused = |call: &str| {
-        let said = says(&mut php_with(&host, &setting), call);
+        let output = evaluate(&mut php_with(&host, &setting), call);
         assert!(
-            said.starts_with(DENIED) && said.contains("everybody may write to"),
-            "{call}: {said}"
+            output.starts_with(DENIED) && output.contains("everybody may write to"),
+            "{call}: {output}"
         );
     };
     let calls = [
@@ -162,24 +159,24 @@ fn a_planted_data_folder_is_not_used() {
         "$c->watch('a')->current()",
     ];
     calls.into_iter().for_each(refused);
-    // Through a link of the same user's, to a place that is safe by itself.
+    // The user's symlink is refused even though its target is safe.
     let safe = host.path("safe");
-    std::fs::create_dir(&safe).expect("folder");
+    std::fs::create_dir(&safe).expect("directory");
     let link = open.join("link");
     std::os::unix::fs::symlink(&safe, &link).expect("link");
     lchown(&link, Some(NOBODY), None).expect("chown");
-    let said = says(
+    let output = evaluate(
         &mut php_with(&host, &[format!("cfgstore.data_dir={}", link.display())]),
         "$c->put('a', 1)",
     );
-    assert!(said.starts_with(DENIED), "{said}");
+    assert!(output.starts_with(DENIED), "{output}");
 
-    // Nobody answers there any more: nothing is started in it, by PHP or by hand.
+    // Once that store is gone, neither PHP nor cfgstored starts another in its directory.
     evil.kill();
     calls.into_iter().for_each(refused);
     let started = Command::new(host.path("cfgstored"))
         .arg("--data-dir")
-        .arg(&folder)
+        .arg(&directory)
         .output()
         .expect("cfgstored");
     assert!(
@@ -188,7 +185,7 @@ fn a_planted_data_folder_is_not_used() {
         text(&started)
     );
     assert_eq!(
-        std::fs::metadata(folder.join("lock"))
+        std::fs::metadata(directory.join("lock"))
             .expect("the lock file")
             .uid(),
         NOBODY
@@ -196,25 +193,25 @@ fn a_planted_data_folder_is_not_used() {
 }
 
 #[test]
-fn a_planted_socket_is_not_spoken_to() {
+fn a_socket_of_an_untrusted_user_is_refused() {
     let host = Host::new();
     for mode in [0o1777, 0o777] {
-        let open = open_folder(&host, mode);
+        let open = world_writable_dir(&host, mode);
         let socket = open.join("agent.sock");
-        let folder = host.path(format!("evil-{mode:o}"));
-        std::fs::create_dir(&folder).expect("folder");
-        chown(&folder, Some(NOBODY), Some(NOBODY)).expect("chown");
-        let _evil = evil_store(&host, &folder, &["--socket", &socket.display().to_string()]);
+        let directory = host.path(format!("evil-{mode:o}"));
+        std::fs::create_dir(&directory).expect("directory");
+        chown(&directory, Some(NOBODY), Some(NOBODY)).expect("chown");
+        let _evil = evil_store(&host, &directory, &["--socket", &socket.display().to_string()]);
         let setting = [format!("cfgstore.endpoints=unix://{}", socket.display())];
         let refused = |why: &str| {
-            let said = says(&mut php_with(&host, &setting), "$c->put('a', 'secret')");
+            let output = evaluate(&mut php_with(&host, &setting), "$c->put('a', 'secret')");
             assert!(
-                said.starts_with(DENIED) && said.contains("user 65534"),
-                "{why}: {said}"
+                output.starts_with(DENIED) && output.contains("user 65534"),
+                "{why}: {output}"
             );
         };
         refused("the socket is the other user's");
-        // Whoever owns the name, it is the other user's process that listens.
+        // The listening process is checked too, not only the owner of the socket file.
         lchown(&socket, Some(0), Some(0)).expect("chown");
         refused("the process that listens is the other user's");
     }
@@ -225,45 +222,45 @@ fn a_mirror_whose_name_is_taken_is_not_read() {
     let host = Host::new();
     host.php_code("(new Cfgstore\\Client())->put('a', 'good');");
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("the mirror");
-    // A reboot: shared memory is empty, the link is there, and its name was to be seen before.
+    // Simulate a reboot: shared memory is empty, but the link remains and the attacker knows its target.
     host.signal_servers(libc::SIGKILL);
-    wait_until("its end", || host.servers().is_empty());
-    std::fs::remove_dir_all(&mirror).expect("the mirror's folder");
-    let folder = host.path("evil");
-    std::fs::create_dir(&folder).expect("folder");
-    chown(&folder, Some(NOBODY), Some(NOBODY)).expect("chown");
-    let evil = evil_store(&host, &folder, &[]);
-    let theirs = std::fs::read_link(folder.join("mirror")).expect("its mirror");
-    let planted = nobody("", "cp")
+    wait_until("the process to exit", || host.servers().is_empty());
+    std::fs::remove_dir_all(&mirror).expect("the mirror's directory");
+    let directory = host.path("evil");
+    std::fs::create_dir(&directory).expect("directory");
+    chown(&directory, Some(NOBODY), Some(NOBODY)).expect("chown");
+    let evil = evil_store(&host, &directory, &[]);
+    let theirs = std::fs::read_link(directory.join("mirror")).expect("its mirror");
+    let copied = nobody("", "cp")
         .arg("-r")
         .arg(&theirs)
         .arg(&mirror)
         .output()
         .expect("cp");
-    assert!(planted.status.success(), "{}", text(&planted));
-    assert_eq!(std::fs::metadata(&mirror).expect("planted").uid(), NOBODY);
+    assert!(copied.status.success(), "{}", text(&copied));
+    assert_eq!(std::fs::metadata(&mirror).expect("copied").uid(), NOBODY);
 
     let alone = ["cfgstore.autostart=0".to_owned()];
-    let said = says(&mut php_with(&host, &alone), "$c->get('a')");
-    assert!(said.starts_with(DENIED), "{said}");
-    // Named by a setting, it is no better.
+    let output = evaluate(&mut php_with(&host, &alone), "$c->get('a')");
+    assert!(output.starts_with(DENIED), "{output}");
+    // The mirror is also refused if a setting names it explicitly.
     let named = [
         format!("cfgstore.mirror_dir={}", mirror.display()),
         alone[0].clone(),
     ];
-    let said = says(&mut php_with(&host, &named), "$c->get('a')");
+    let output = evaluate(&mut php_with(&host, &named), "$c->get('a')");
     assert!(
-        said.starts_with(DENIED) && said.contains("everybody may write to"),
-        "{said}"
+        output.starts_with(DENIED) && output.contains("everybody may write to"),
+        "{output}"
     );
-    // The store makes another one.
+    // The store creates a mirror under a new name.
     assert_eq!(host.php_code("echo (new Cfgstore\\Client())->get('a');"), "good");
     assert_ne!(
         std::fs::read_link(host.data_dir().join("mirror")).expect("another"),
         mirror
     );
     evil.kill();
-    for folder in [&mirror, &theirs] {
-        std::fs::remove_dir_all(folder).expect("cleared");
+    for directory in [&mirror, &theirs] {
+        std::fs::remove_dir_all(directory).expect("cleared");
     }
 }

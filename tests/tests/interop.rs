@@ -1,10 +1,10 @@
-//! One store, every way in: PHP, cfgctl and a stock etcdctl read and write the same configuration.
+//! PHP, cfgctl and a stock etcdctl read and write the same store.
 
-use cfgstore_tests::{Host, Port, Process};
+use cfgstore_tests::{Host, Process, free_port};
 use std::process::Command;
 
 #[test]
-fn what_one_writes_the_others_read() {
+fn each_client_reads_the_writes_of_the_others() {
     let host = Host::new();
     host.php_code(r#"(new Cfgstore\Client())->put('database', ['host' => 'db1', 'port' => 5432]);"#);
     assert_eq!(
@@ -117,19 +117,19 @@ fn cfgctl_runs_a_command_under_a_lock() {
 #[test]
 fn a_member_of_a_cluster_serves_php_on_its_host_from_the_first_read_on() {
     let host = Host::new();
-    let (client, peer) = (Port::free(), Port::free());
-    let url = |port: &Port| format!("http://127.0.0.1:{}", port.number());
+    let (client, peer) = (free_port(), free_port());
+    let url = |port: u16| format!("http://127.0.0.1:{}", port);
     let _server = host.cfgstored(&[
         "--listen-client-urls",
-        &url(&client),
+        &url(client),
         "--listen-peer-urls",
-        &url(&peer),
+        &url(peer),
         "--initial-cluster",
-        &format!("default={}", url(&peer)),
+        &format!("default={}", url(peer)),
     ]);
     host.etcdctl(&["put", "theme", r#""dark""#]);
     let mirror = host.data_dir().join("mirror");
-    assert!(!mirror.exists(), "nobody has read yet");
+    assert!(!mirror.exists(), "no client has read yet");
     let read = r#"echo (new Cfgstore\Client())->get('theme');"#;
     assert_eq!(host.php_code(read), "dark");
     assert!(mirror.exists());

@@ -4,7 +4,7 @@ use cfgstore_mirror::{Change, Entry, Origin, Publisher, PublisherOptions};
 use cfgstore_tests::{Host, Process};
 use std::time::Instant;
 
-/// Each reader is to see so many different generations.
+/// Number of different generations that each reader must see.
 const VALUES: usize = 1000;
 const PADDING_KEYS: i64 = 100;
 
@@ -28,8 +28,8 @@ fn values(n: i64) -> [(&'static str, String); 3] {
 #[test]
 fn readers_of_both_kinds_see_whole_generations() {
     let host = Host::new();
-    let folder = host.path("mirror");
-    let mut publisher = Publisher::open(PublisherOptions::folder(&folder)).expect("publisher");
+    let directory = host.path("mirror");
+    let mut publisher = Publisher::open(PublisherOptions::folder(&directory)).expect("publisher");
     let padding: Vec<String> = (0..PADDING_KEYS).map(|n| format!("padding/{n}")).collect();
     let first = values(1);
     let entries = padding
@@ -48,7 +48,7 @@ fn readers_of_both_kinds_see_whole_generations() {
         .map(|(mode, consistency)| {
             let mut php = host.php();
             for setting in [
-                format!("cfgstore.mirror_dir={}", folder.display()),
+                format!("cfgstore.mirror_dir={}", directory.display()),
                 format!("cfgstore.value_mode={mode}"),
                 format!("cfgstore.consistency={consistency}"),
                 "cfgstore.autostart=0".to_owned(),
@@ -62,14 +62,14 @@ fn readers_of_both_kinds_see_whole_generations() {
         .collect();
     let began = Instant::now();
     let mut n = 1;
-    while readers.iter().any(|reader| !reader.has_ended()) {
+    while readers.iter().any(|reader| !reader.has_exited()) {
         n += 1;
         let values = values(n);
         let changes = values
             .iter()
             .map(|(key, value)| Change::Put(entry(key, value, n)));
         publisher.publish_changes(n, changes).expect("publish");
-        assert!(n < 10_000_000, "the readers come to no end");
+        assert!(n < 10_000_000, "the readers do not finish");
     }
     println!(
         "{:.0} generations a second, {n} in all",

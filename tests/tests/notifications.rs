@@ -1,36 +1,31 @@
-//! Who is told of changes: by processes, over real sockets, whatever ends meanwhile.
+//! Notifications and hooks with real processes and sockets, including crashes and restarts.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc;
-use std::time::Duration;
 
 use cfgstore_tests::{
-    Authority, Begins, Cluster, Host, HttpSink, Kind, MemberClient, Posted, SmtpSink, build_folder,
-    wait_until,
+    Authority, Cluster, Host, HttpSink, Kind, MemberClient, Posted, SmtpSink, TIMEOUT, TlsMode, build_dir,
+    free_port, succeed, wait_for, wait_until,
 };
 use serde_json::Value;
 
 const SECRET: &str = "correct-horse-battery-staple";
-/// Longest that anything here may take.
-const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Runs `cfgctl` with these endpoints, and answers what it printed.
+/// Runs `cfgctl` with these endpoints and returns its output.
 fn cfgctl(endpoints: &[String], arguments: &[&str]) -> String {
-    let output = Command::new(build_folder().join("cfgctl"))
-        .args(["--endpoints", &endpoints.join(",")])
-        .args(arguments)
-        .output()
-        .expect("cfgctl");
-    assert!(output.status.success(), "{arguments:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    succeed(
+        Command::new(build_dir().join("cfgctl"))
+            .args(["--endpoints", &endpoints.join(",")])
+            .args(arguments),
+    )
 }
 
-/// Writes a secret where the members that are given this folder find it as `file:NAME`.
-fn write_secret(folder: &Path, name: &str, secret: &str) -> PathBuf {
-    let dir = folder.join("secrets");
-    std::fs::create_dir_all(&dir).expect("folder of secrets");
+/// Writes the secret that rules refer to as `file:NAME`, and returns the secrets directory.
+fn write_secret(directory: &Path, name: &str, secret: &str) -> PathBuf {
+    let dir = directory.join("secrets");
+    std::fs::create_dir_all(&dir).expect("directory of secrets");
     std::fs::write(dir.join(name), secret).expect("secret");
     dir
 }
@@ -43,7 +38,7 @@ fn revision(posted: &Posted) -> i64 {
     body(posted)["revision"].as_i64().expect("a revision")
 }
 
-/// What the only rule, or the one of this name, says of itself.
+/// Extracts one rule from the JSON output of `cfgctl notify list`.
 fn rule(listed: &str, name: &str) -> Value {
     let listed: Value = serde_json::from_str(listed).expect("JSON");
     let rules = listed["notifications"].as_array().expect("rules").clone();
@@ -52,8 +47,8 @@ fn rule(listed: &str, name: &str) -> Value {
 }
 
 #[test]
-fn a_webhook_hears_of_every_change_in_order_though_leaders_are_killed() {
-    let secrets = tempfile::tempdir().expect("folder");
+fn a_webhook_receives_every_change_in_order_across_leader_kills() {
+    let secrets = tempfile::tempdir().expect("directory");
     let dir = write_secret(secrets.path(), "hook", SECRET);
     let flags = ["--notify-secrets-dir", dir.to_str().expect("a path")];
     let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &flags);
@@ -80,7 +75,7 @@ fn a_webhook_hears_of_every_change_in_order_though_leaders_are_killed() {
             acknowledged.push(put(&client, &format!("app/{round}/{number}")));
             put(&client, &format!("other/{number}"));
         }
-        // With what was delivered last not yet recorded, most likely.
+        // The leader has probably not recorded its last delivery yet.
         cluster.kill(leader);
         let survivor = cluster.leader();
         acknowledged.push(put(&cluster.client(survivor), &format!("app/{round}/after")));
@@ -111,25 +106,19 @@ fn a_webhook_hears_of_every_change_in_order_though_leaders_are_killed() {
         assert!(firsts.contains(revision), "revision {revision} is missing");
     }
     let last = acknowledged[acknowledged.len() - 1];
-    cluster.wait_until("recorded", || {
+    wait_until("recorded", || {
         let listed = cfgctl(&cluster.endpoints(), &["--json", "notify", "list"]);
         rule(&listed, "ops")["done_through_revision"].as_i64() >= Some(last)
     });
 }
 
-/// Writes, as often as it takes: a leader may have been killed a moment ago.
+/// Retries a write until it succeeds, because the leader may just have been killed.
 fn put(client: &MemberClient, key: &str) -> i64 {
-    let mut revision = 0;
-    wait_until("a write", || {
-        let written = client.put(key.as_bytes(), b"1");
-        revision = written.unwrap_or(0);
-        revision > 0
-    });
-    revision
+    wait_for("a write", || client.put(key.as_bytes(), b"1").ok())
 }
 
 #[test]
-fn whoever_writes_everybody_is_told_and_no_secret_shows() {
+fn writes_by_etcdctl_notify_all_targets_without_leaking_secrets() {
     let host = Host::new();
     let sink = HttpSink::start();
     let mails = SmtpSink::start();
@@ -237,9 +226,9 @@ fn whoever_writes_everybody_is_told_and_no_secret_shows() {
     assert!(searched > 0);
 }
 
-fn files_below(folder: &Path) -> Vec<PathBuf> {
+fn files_below(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(folder).expect("a folder") {
+    for entry in std::fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
         let meta = path.symlink_metadata().expect("metadata");
         if meta.is_dir() {
@@ -252,12 +241,11 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_target_that_is_down_is_told_later_and_others_meanwhile() {
+fn a_target_that_is_down_is_notified_later_and_delays_no_other() {
     let host = Host::new();
     let _server = host.cfgstored(&[]);
-    let gone = HttpSink::start();
-    let (port, down) = (gone.port(), gone.url("/"));
-    drop(gone);
+    let port = free_port();
+    let down = format!("http://127.0.0.1:{port}/");
     let up = HttpSink::start();
     host.cfgctl(&["notify", "set", "down", "--prefix", "app/", "--webhook", &down]);
     host.cfgctl(&[
@@ -291,16 +279,16 @@ fn a_target_that_is_down_is_told_later_and_others_meanwhile() {
     }
 }
 
-/// It comes while a message is on its way that was found together with later changes, which are not the rule's.
+/// The change arrives during the delivery of a batch that ended with changes outside the rule's prefix.
 #[test]
-fn a_change_during_a_delivery_is_told_though_nothing_follows_it() {
+fn a_change_during_a_delivery_is_sent_without_further_writes() {
     let host = Host::new();
     let _server = host.cfgstored(&[]);
     let (arrived, arrivals) = mpsc::channel();
-    let (answer, answers) = mpsc::channel();
+    let (response, responses) = mpsc::channel();
     let sink = HttpSink::answering(0, move |posted| {
         let _ = arrived.send(revision(posted));
-        let _ = answers.recv_timeout(PATIENCE);
+        let _ = responses.recv_timeout(TIMEOUT);
         "200 OK".to_owned()
     });
     let url = sink.url("/");
@@ -312,20 +300,20 @@ fn a_change_during_a_delivery_is_told_though_nothing_follows_it() {
     };
     let mut expected = put("app/1");
     for changes in [["app/2", "other"].as_slice(), &["app/3"], &[]] {
-        assert_eq!(arrivals.recv_timeout(PATIENCE), Ok(expected));
+        assert_eq!(arrivals.recv_timeout(TIMEOUT), Ok(expected));
         let made: Vec<i64> = changes.iter().map(|key| put(key)).collect();
-        answer.send(()).expect("the sink is there");
+        response.send(()).expect("the sink is there");
         expected = made.first().copied().unwrap_or_default();
     }
 }
 
 #[test]
-fn what_is_given_up_is_a_dead_letter_that_can_be_sent_again() {
+fn an_abandoned_delivery_becomes_a_dead_letter_that_can_be_retried() {
     let host = Host::new();
     let _server = host.cfgstored(&["--notify-give-up-after", "0"]);
-    // It refuses once.
-    let mut answers = ["500 Oops"].into_iter();
-    let sink = HttpSink::answering(0, move |_| answers.next().unwrap_or("200 OK").to_owned());
+    // The target rejects the first request.
+    let mut responses = ["500 Oops"].into_iter();
+    let sink = HttpSink::answering(0, move |_| responses.next().unwrap_or("200 OK").to_owned());
     host.cfgctl(&[
         "notify",
         "set",
@@ -361,14 +349,14 @@ fn what_is_given_up_is_a_dead_letter_that_can_be_sent_again() {
 }
 
 #[test]
-fn tls_is_spoken_with_those_whom_a_known_authority_vouches_for() {
+fn tls_targets_need_a_certificate_from_a_trusted_authority() {
     let host = Host::new();
     let secrets = write_secret(&host.path(""), "smtp", SECRET);
     let authority = Authority::new();
     let (sink, mails, more_mails) = (HttpSink::start(), SmtpSink::start(), SmtpSink::start());
-    let https = authority.front(sink.port(), Begins::AtOnce);
-    let smtps = authority.front(mails.port(), Begins::AtOnce);
-    let starttls = authority.front(more_mails.port(), Begins::WithStartTls);
+    let https = authority.proxy(sink.port(), TlsMode::Implicit);
+    let smtps = authority.proxy(mails.port(), TlsMode::Implicit);
+    let starttls = authority.proxy(more_mails.port(), TlsMode::StartTls);
     let start = |roots: Option<PathBuf>| {
         let mut command = host.cfgstored_command();
         command
@@ -395,7 +383,7 @@ fn tls_is_spoken_with_those_whom_a_known_authority_vouches_for() {
     smtp("more", &url("smtp+starttls", starttls.port()));
     host.cfgctl(&["put", "app/a", "1"]);
     for name in ["hook", "mail", "more"] {
-        wait_until("trouble with a certificate of an unknown authority", || {
+        wait_until("an error about an unknown authority", || {
             let listed = host.cfgctl(&["--json", "notify", "list"]);
             let last_error = rule(&listed, name)["last_error"]
                 .as_str()
@@ -408,7 +396,7 @@ fn tls_is_spoken_with_those_whom_a_known_authority_vouches_for() {
     server.signal(15);
     server.wait();
 
-    // What was not sent is, once the authority is known.
+    // The pending notifications are delivered once the authority is trusted.
     let _server = start(Some(authority.certificate_file()));
     assert_eq!(body(&sink.next())["changes"][0]["key"], "app/a");
     for mails in [mails, more_mails] {
@@ -420,14 +408,15 @@ fn tls_is_spoken_with_those_whom_a_known_authority_vouches_for() {
     }
 }
 
-/// A script that appends what it is told to a file, in one line, unless a file `fail` is there, which it removes.
+/// Creates a hook that appends its input to a file as one line. If the file `fail` exists, the hook removes
+/// it and fails instead.
 fn hook(host: &Host) -> PathBuf {
     let path = host.path("hook.sh");
-    let folder = host.path("");
+    let directory = host.path("");
     let script = format!(
         "#!/bin/sh\ncd {}\nif rm fail 2>/dev/null; then exit 3; fi\necho \"$CFGSTORE_PREFIX $CFGSTORE_CHANGES $CFGSTORE_MISSED \
-         $CFGSTORE_SECRET_X $(cat)\" >>told\n",
-        folder.display()
+         $CFGSTORE_SECRET_X $(cat)\" >>received\n",
+        directory.display()
     );
     std::fs::write(&path, script).expect("script");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("chmod");
@@ -435,7 +424,7 @@ fn hook(host: &Host) -> PathBuf {
 }
 
 #[test]
-fn a_command_of_the_host_is_told_also_of_what_happened_while_it_did_not_run() {
+fn a_hook_also_receives_changes_from_while_it_was_not_configured() {
     let host = Host::new();
     let flag = format!("app/={}", hook(&host).display());
     let start = || {
@@ -445,15 +434,15 @@ fn a_command_of_the_host_is_told_also_of_what_happened_while_it_did_not_run() {
             .env("CFGSTORE_SECRET_X", "hunter2");
         host.start_cfgstored(&mut command)
     };
-    let told = || std::fs::read_to_string(host.path("told")).unwrap_or_default();
+    let received = || std::fs::read_to_string(host.path("received")).unwrap_or_default();
     let server = start();
     wait_until("the hook's first position", || {
         host.data_dir().join("hooks").exists()
     });
     host.cfgctl(&["put", "other", "1"]);
     host.cfgctl(&["put", "app/a", r#"{"n": 1}"#]);
-    wait_until("app/a", || told().contains(r#""key":"app/a""#));
-    let first = told();
+    wait_until("app/a", || received().contains(r#""key":"app/a""#));
+    let first = received();
     assert!(first.starts_with("app/ 1 0  {"), "{first}");
     assert!(
         first.contains(r#""value":{"n": 1}"#) && !first.contains("other"),
@@ -463,18 +452,18 @@ fn a_command_of_the_host_is_told_also_of_what_happened_while_it_did_not_run() {
     // A run that fails is repeated, and lines that it prints are logged.
     std::fs::write(host.path("fail"), "").expect("file");
     host.cfgctl(&["put", "app/b", "2"]);
-    wait_until("app/b", || told().contains("app/b"));
+    wait_until("app/b", || received().contains("app/b"));
     server.signal(15);
     server.wait();
 
-    // Without its hook.
+    // Write while the server runs without the hook.
     let server = host.cfgstored(&[]);
     host.cfgctl(&["put", "app/c", "3"]);
     server.signal(15);
     server.wait();
     let _server = start();
-    wait_until("app/c", || told().contains("app/c"));
-    assert!(!told().contains("hunter2"));
+    wait_until("app/c", || received().contains("app/c"));
+    assert!(!received().contains("hunter2"));
     let log = std::fs::read_to_string(host.path("cfgstored.err")).expect("log");
     assert!(log.contains("ended with exit status: 3"), "{log}");
 }
@@ -495,13 +484,12 @@ fn a_command_that_does_not_end_is_killed() {
     host.cfgctl(&["put", "app/a", "1"]);
     let log = || std::fs::read_to_string(host.path("cfgstored.err")).unwrap_or_default();
     wait_until("the kill", || log().contains("was killed after"));
-    let pid: u32 = std::fs::read_to_string(&pid_file)
-        .expect("pid")
-        .trim()
-        .parse()
-        .expect("a number");
-    wait_until("the end of what it had started", || {
-        // A later run has written another one, or this one is gone.
+    // On a busy machine, a run can be killed before it has written the file. The server then retries.
+    let pid: u32 = wait_for("the pid file", || {
+        std::fs::read_to_string(&pid_file).ok()?.trim().parse().ok()
+    });
+    wait_until("the hook's child to exit", || {
+        // Either the child is gone, or a later run has replaced the pid.
         let state = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let newer = std::fs::read_to_string(&pid_file).is_ok_and(|text| text.trim() != pid.to_string());
         newer || state.is_empty() || state.contains(") Z ")

@@ -1,49 +1,53 @@
-//! A sealed value is in clear nowhere but in the processes that have the keyring: searched byte by byte after a run.
+//! Searches all files and outputs of a run to check that the plaintext of a sealed value never leaves the
+//! processes that have the keyring.
 
 use std::path::Path;
 
-use cfgstore_tests::{Host, HttpConnection, Port};
+use cfgstore_tests::{Host, HttpConnection, free_port};
 
 const SECRET: &str = "CorrectHorse-7c1f0e93-BatteryStaple";
 
-/// What a run of the system leaves: each file and each output, by what it is called.
+/// The name and content of every file and output of a run.
 type Traces = Vec<(String, Vec<u8>)>;
 
 #[test]
-fn a_sealed_value_is_in_clear_nowhere() {
+fn the_plaintext_of_a_sealed_value_is_stored_nowhere() {
     let sealed = traces(true);
-    for (place, content) in &sealed {
+    for (location, content) in &sealed {
         for (form, needle) in forms(SECRET) {
-            assert!(!holds(content, &needle), "{place} holds the secret ({form})");
+            assert!(
+                !contains(content, &needle),
+                "{location} holds the secret ({form})"
+            );
         }
     }
-    // The same search in the same places finds what was not sealed, so that it would have found what leaked.
+    // As a control, the same search must find a value that is not sealed.
     let plain = traces(false);
-    for place in ["wal", "mirror", "snapshot", "seed", "etcdctl"] {
+    for location in ["wal", "mirror", "snapshot", "seed", "etcdctl"] {
         let found = plain.iter().any(|(name, content)| {
-            name.contains(place) && forms(SECRET).iter().any(|(_, needle)| holds(content, needle))
+            name.contains(location) && forms(SECRET).iter().any(|(_, needle)| contains(content, needle))
         });
         assert!(
             found,
-            "nothing found in {place}: {:?}",
+            "nothing found in {location}: {:?}",
             plain.iter().map(|(name, _)| name).collect::<Vec<_>>()
         );
         assert!(
-            sealed.iter().any(|(name, _)| name.contains(place)),
-            "{place} was not searched"
+            sealed.iter().any(|(name, _)| name.contains(location)),
+            "{location} was not searched"
         );
     }
 }
 
-/// Puts by PHP and cfgctl, changes, rotation, reads, a watch, copies of all kinds, a restart; then everything that is there.
+/// Writes and reads with PHP and cfgctl, rotates the key, saves copies, and returns all files and outputs.
 fn traces(seal: bool) -> Traces {
     let host = Host::new();
     let keyring = host.path("keys.json");
     if seal {
-        let place = keyring.to_str().expect("UTF-8");
+        let location = keyring.to_str().expect("UTF-8");
         host.cfgctl(&[
             "--keyring",
-            place,
+            location,
             "keys",
             "new",
             "--id",
@@ -72,8 +76,8 @@ fn traces(seal: bool) -> Traces {
         String::from_utf8(output.stdout).expect("UTF-8")
     };
     let mut traces = Traces::new();
-    let port = Port::free();
-    let urls = format!("http://127.0.0.1:{}", port.number());
+    let port = free_port();
+    let urls = format!("http://127.0.0.1:{}", port);
     let mut command = host.cfgstored_command();
     command.args(["--listen-client-urls", &urls, "--log-level", "debug"]);
     let member = host.start_cfgstored(&mut command);
@@ -97,7 +101,7 @@ fn traces(seal: bool) -> Traces {
         ));
     }
     assert_eq!(php(&read), "read");
-    // What others see, and every kind of copy.
+    // Collect the view of a client without the keyring, and every kind of copy.
     traces.push((
         "output of etcdctl".into(),
         host.etcdctl(&["get", "--prefix", ""]).into_bytes(),
@@ -113,22 +117,22 @@ fn traces(seal: bool) -> Traces {
             .expect("php")
             .stdout,
     ));
-    let metrics = HttpConnection::get_once(port.number(), "/metrics").expect("metrics");
+    let metrics = HttpConnection::get_once(port, "/metrics").expect("metrics");
     assert!(metrics.body.contains("etcd_"), "{}", metrics.body);
     traces.push(("metrics".into(), metrics.body.into_bytes()));
     collect(&host, &mut traces);
-    // Ended in order, it writes its checkpoint; and its log is whole.
+    // A graceful shutdown writes a checkpoint and completes the log.
     host.signal_servers(libc::SIGTERM);
     assert!(member.wait().success());
     collect(&host, &mut traces);
     traces
 }
 
-/// Every file of the host and of its mirror; not the keyring, which is the one secret that may lie there.
+/// Adds every file of the host and its mirror to `traces`.
 fn collect(host: &Host, traces: &mut Traces) {
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("the mirror");
-    for (name, folder) in [("host", host.path("")), ("mirror", mirror)] {
-        walk(&folder, &mut |path| {
+    for (name, directory) in [("host", host.path("")), ("mirror", mirror)] {
+        walk(&directory, &mut |path| {
             if let Ok(content) = std::fs::read(path) {
                 traces.push((format!("{name}: {}", path.display()), content));
             }
@@ -136,8 +140,8 @@ fn collect(host: &Host, traces: &mut Traces) {
     }
 }
 
-fn walk(folder: &Path, each: &mut impl FnMut(&Path)) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+fn walk(directory: &Path, each: &mut impl FnMut(&Path)) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => walk(&entry.path(), each),
             Ok(kind) if kind.is_file() => each(&entry.path()),
@@ -146,7 +150,7 @@ fn walk(folder: &Path, each: &mut impl FnMut(&Path)) {
     }
 }
 
-/// The forms in which a text is often written.
+/// Returns common encodings of a text.
 fn forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
     let bytes = text.as_bytes();
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -165,7 +169,7 @@ fn forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         ("hexadecimal", hex.into_bytes()),
         ("backwards", bytes.iter().rev().copied().collect()),
     ];
-    // In base64, what three bytes look like depends on where they begin.
+    // The base64 encoding depends on the offset modulo 3.
     for skipped in 0..3 {
         let whole = &bytes[skipped..];
         forms.push(("base64", base64(&whole[..whole.len() / 3 * 3])));
@@ -183,7 +187,7 @@ fn base64(bytes: &[u8]) -> Vec<u8> {
         .collect()
 }
 
-fn holds(content: &[u8], needle: &[u8]) -> bool {
+fn contains(content: &[u8], needle: &[u8]) -> bool {
     let (first, rest) = (needle[0], &needle[1..]);
     let mut from = 0;
     while let Some(at) = content[from..].iter().position(|&byte| byte == first) {

@@ -1,26 +1,26 @@
-//! php-fpm under load, with changes, for long: memory and descriptors stay as they are.
+//! Memory and file descriptors stay constant while php-fpm is under sustained load.
 //!
-//! `make test` runs it for some seconds, which a leak with each request does not survive; `make soak` for half an hour, for what
-//! leaks seldom.
+//! `make test` runs for 20 seconds, which detects a leak in every request. `make soak` runs for half an hour
+//! to detect rare leaks.
 
 use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Remote, descriptors, memory_kib};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 const WORKERS: usize = 4;
-/// All together; a pool that can't keep up serves less.
+/// Target rate of all workers together. The test also passes at a lower rate.
 const REQUESTS_PER_SECOND: u32 = 1000;
-/// What is to be found: so many bytes lost with each request.
+/// The smallest leak per request that the test must detect.
 const LEAK_BYTES: u64 = 300;
-/// What the memory of one worker may grow by without a leak: values that a change has replaced wait a minute to be freed.
+/// Tolerated growth of a worker. Replaced values are freed only after a minute.
 const WORKER_NOISE_KIB: u64 = 512;
-/// The same of a server: what its allocator and its checkpoint keep, and history until the next compaction.
+/// Tolerated growth of a server: allocator caches, checkpoints, and history before the next compaction.
 const SERVER_NOISE_KIB: u64 = 12 << 10;
-/// What may come and go: a connection, the log's next file.
+/// Tolerated growth in descriptors, such as a connection or the next log file.
 const DESCRIPTORS_NOISE: usize = 6;
 const SAMPLES: u32 = 90;
 
-/// What one process used, over time.
+/// Samples of one process's resource usage.
 struct Process {
     name: String,
     pid: i32,
@@ -45,23 +45,24 @@ impl Process {
         self.descriptors.push(descriptors(self.pid));
     }
 
-    /// Says what it used at first and at last, and what is wrong with that, if anything is.
+    /// Prints the initial and final usage, and returns that summary if the usage grew or was not measured.
     fn fault(&self) -> Option<String> {
         let (memory, descriptors) = (
             first_and_last(&self.memory_kib),
             first_and_last(&self.descriptors),
         );
-        let told = format!(
+        let summary = format!(
             "{} ({}): memory {} -> {} KiB, descriptors {} -> {}",
             self.name, self.pid, memory.0, memory.1, descriptors.0, descriptors.1
         );
-        println!("{told}");
+        println!("{summary}");
         let grown = memory.1 > memory.0 + self.noise_kib || descriptors.1 > descriptors.0 + DESCRIPTORS_NOISE;
-        (grown || memory.0 == 0 || descriptors.0 == 0).then_some(told)
+        (grown || memory.0 == 0 || descriptors.0 == 0).then_some(summary)
     }
 }
 
-/// The medians of the first and the last third of what was sampled after the warm-up, which is a quarter.
+/// Skips the first quarter of the samples as warm-up. Returns the medians of the first and last third of the
+/// rest.
 fn first_and_last<T: Copy + Ord>(samples: &[T]) -> (T, T) {
     let warm = &samples[samples.len() / 4..];
     let third = warm.len() / 3;
@@ -105,15 +106,14 @@ fn memory_and_descriptors_stay_flat_under_load() {
         WORKER_NOISE_KIB,
     ));
 
-    // Between the first and the last third lie so many requests of each worker that the leak shows beyond the noise.
-    let shown_by = (WORKER_NOISE_KIB << 10).div_ceil(LEAK_BYTES) * 2 * WORKERS as u64;
+    // The number of requests at which a leak exceeds the tolerance between the first and last third.
+    let min_requests = (WORKER_NOISE_KIB << 10).div_ceil(LEAK_BYTES) * 2 * WORKERS as u64;
     let (served, end) = (AtomicU64::new(0), Instant::now() + soak_time());
-    let is_over = || Instant::now() >= end && served.load(Ordering::Relaxed) >= shown_by;
+    let is_over = || Instant::now() >= end && served.load(Ordering::Relaxed) >= min_requests;
     std::thread::scope(|scope| {
         let load: Vec<_> = (0..WORKERS)
             .map(|_| scope.spawn(|| request_until(&fpm, &served, is_over)))
             .collect();
-        // Spread over requests, so that a slow machine takes as many.
         let every = soak_time() / SAMPLES;
         while !load.iter().any(|thread| thread.is_finished()) {
             processes.iter_mut().for_each(Process::sample);
@@ -131,7 +131,7 @@ fn memory_and_descriptors_stay_flat_under_load() {
     assert_eq!(fpm.workers(), workers, "no worker has died");
     assert_eq!(remote.host.servers(), agents, "nor the agent");
     let faults: Vec<_> = processes.iter().filter_map(Process::fault).collect();
-    assert!(faults.is_empty(), "what grows: {faults:#?}");
+    assert!(faults.is_empty(), "resource usage grew: {faults:#?}");
 }
 
 fn request_until(fpm: &Fpm, served: &AtomicU64, is_over: impl Fn() -> bool) {
@@ -142,7 +142,7 @@ fn request_until(fpm: &Fpm, served: &AtomicU64, is_over: impl Fn() -> bool) {
         let n = served.fetch_add(1, Ordering::Relaxed);
         let response = connection.get(&format!("/soak.php?n={n}")).expect("request");
         assert_eq!((response.status, &response.body[..]), (200, "ok"), "request {n}");
-        // What a delay took is not made up for.
+        // Do not catch up after a delay.
         next = (next + every).max(Instant::now());
         std::thread::sleep(next - Instant::now());
     }

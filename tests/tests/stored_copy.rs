@@ -1,12 +1,12 @@
-//! A host that starts while no member answers serves what it has: its last copy, or a seed that was made elsewhere. It says so,
-//! and the members take over when they come.
+//! A host that starts while no member is reachable serves its last copy or a seed, and reports this in its
+//! status. It switches to live data when a member responds.
 
 use cfgstore_client::PutOptions;
 use cfgstore_tests::{Fpm, FpmOptions, Remote, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Reads the key `a` and the status as JSON, or says what is thrown.
+/// Prints the key `a` and the status as JSON, or the exception.
 const READ: &str = "try { $c = new Cfgstore\\Client(timeout: 20); $a = $c->get('a'); $s = $c->status(); \
      echo json_encode([$a, $s->restored, $s->agentAlive]); } catch (Throwable $e) { echo get_class($e), ': ', $e->getMessage(); }";
 
@@ -30,16 +30,16 @@ fn write(remote: &Remote, value: u64) {
     put.expect("a put");
 }
 
-/// The agent ends, and with it all that is in shared memory.
+/// Simulates a reboot by stopping the agent and removing the mirror.
 fn reboot(remote: &Remote, signal: i32) {
     remote.host.signal_servers(signal);
-    wait_until("the agent's end", || remote.host.servers().is_empty());
+    wait_until("the agent to exit", || remote.host.servers().is_empty());
     if let Ok(mirror) = std::fs::read_link(remote.agent_dir().join("mirror")) {
-        std::fs::remove_dir_all(mirror).expect("the mirror's folder");
+        std::fs::remove_dir_all(mirror).expect("the mirror's directory");
     }
 }
 
-/// Makes a seed of the member's store, as on a machine that builds a container.
+/// Saves a seed of the member's store, as a container build would.
 fn save_seed(remote: &Remote, name: &str) -> PathBuf {
     let file = remote.host.path(name);
     let saved = Command::new(remote.host.path("cfgctl"))
@@ -55,13 +55,13 @@ fn save_seed(remote: &Remote, name: &str) -> PathBuf {
         String::from_utf8_lossy(&saved.stderr)
     );
     assert!(String::from_utf8_lossy(&saved.stdout).starts_with("saved revision "));
-    // The machine goes, with the agent that was started on it.
+    // Remove the build machine's agent and mirror.
     remote.host.signal_servers(libc::SIGKILL);
-    wait_until("its end", || remote.host.servers().is_empty());
+    wait_until("the process to exit", || remote.host.servers().is_empty());
     if let Ok(agents) = std::fs::read_dir(remote.host.data_dir().join("builder/agents")) {
         for agent in agents.flatten() {
             let mirror = std::fs::read_link(agent.path().join("mirror")).expect("its mirror");
-            std::fs::remove_dir_all(mirror).expect("the mirror's folder");
+            std::fs::remove_dir_all(mirror).expect("the mirror's directory");
         }
     }
     file
@@ -77,7 +77,7 @@ fn after_a_reboot_the_last_copy_is_served_until_a_member_answers() {
 
     assert_eq!(read(&remote, None), "[1,true,true]");
     let code = "$c = new Cfgstore\\Client(timeout: 1); echo json_encode([$c->has('b'), $c->get('b', 7), $c->all(), $c->entry('a')->version, \
-         isset($c['a']), $c->status()->synced, is_string($c->status()->last_error)]); \
+         isset($c['a']), $c->status()->synced, is_string($c->status()->lastError)]); \
          try { $c->put('a', 2); } catch (Cfgstore\\Exception\\UnavailableException $e) { echo $e->mayHaveHappened() ? '?' : ' not written'; }";
     assert_eq!(
         php(&remote, code, None),
@@ -89,13 +89,13 @@ fn after_a_reboot_the_last_copy_is_served_until_a_member_answers() {
     wait_until("the member to take over", || {
         read(&remote, None) == "[2,false,true]"
     });
-    // What was served meanwhile has not become the last copy: it is what the member said.
+    // The last copy now holds the member's newer data.
     remote.kill_member();
     reboot(&remote, libc::SIGTERM);
     assert_eq!(read(&remote, None), "[2,true,true]");
 }
 
-/// The one variable that an image sets, also for php-fpm, which clears the environment of its workers.
+/// `CFGSTORE_SEED` must work even though php-fpm clears the environment of its workers.
 #[test]
 fn a_container_reads_its_seed_until_a_member_answers() {
     let mut remote = Remote::start();
@@ -123,7 +123,7 @@ fn a_container_reads_its_seed_until_a_member_answers() {
 }
 
 #[test]
-fn members_and_the_last_copy_count_more_than_a_seed() {
+fn members_and_the_last_copy_take_precedence_over_a_seed() {
     let mut remote = Remote::start();
     write(&remote, 1);
     let old = save_seed(&remote, "old.snap");
@@ -138,7 +138,7 @@ fn members_and_the_last_copy_count_more_than_a_seed() {
         kept
     };
 
-    // A seed of another cluster is served, and the members that come are followed all the same.
+    // A seed from another cluster is served, but does not stop the agent from following its own members.
     remote.kill_member();
     assert_eq!(read(&remote, Some(&other)), "[100,true,true]");
     reboot(&remote, libc::SIGTERM);
@@ -158,11 +158,11 @@ fn members_and_the_last_copy_count_more_than_a_seed() {
         reboot(&remote, libc::SIGTERM);
         assert_eq!(read(&remote, Some(seed)), expected, "{}", seed.display());
     }
-    // The same store, later: an image that was built after this host's last copy.
+    // A seed from the same cluster wins if it is newer than the last copy.
     remote.start_member();
     write(&remote, 3);
     let newest = {
-        // On a machine of its own, so that this host's agent does not see the write.
+        // Restore the last copy afterwards, as if this host's agent had not seen the write.
         let last = remote.agent_dir().join("last.snap");
         let kept = std::fs::read(&newer).expect("a copy");
         let newest = save_seed(&remote, "newest.snap");
@@ -175,18 +175,18 @@ fn members_and_the_last_copy_count_more_than_a_seed() {
 }
 
 #[test]
-fn a_damaged_seed_is_told_of_and_in_nobodys_way() {
+fn a_damaged_seed_is_reported_and_does_not_block_syncing() {
     let mut remote = Remote::start();
     write(&remote, 1);
     let seed = save_seed(&remote, "seed.snap");
     remote.kill_member();
     let bytes = std::fs::read(&seed).expect("the seed");
     std::fs::write(&seed, &bytes[..bytes.len() / 2]).expect("half of it");
-    let said = read(&remote, Some(&seed));
+    let output = read(&remote, Some(&seed));
     assert!(
-        said.starts_with("Cfgstore\\Exception\\NotSyncedException: ")
-            && said.contains("the seed cannot be read"),
-        "{said}"
+        output.starts_with("Cfgstore\\Exception\\NotSyncedException: ")
+            && output.contains("the seed cannot be read"),
+        "{output}"
     );
     remote.start_member();
     wait_until("the member to be followed", || {

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Members, endpoints, maintenance and what is refused, by etcdctl against all members of a fresh cluster.
+# Tests members, endpoints, maintenance and errors with etcdctl, against all members of a new cluster.
 . "$(dirname "$0")/lib.sh"
 
-# The addresses of a member are its own.
+# Addresses differ between members.
 members() { ctl "$@" | sed -E 's#http://[0-9.]+:[0-9]+#<url>#g' | sort; }
 
 # Newer members add the revision of the hash, and newer versions of etcdctl print it.
@@ -33,7 +33,7 @@ ctl endpoint health | sort
 ctl endpoint health --cluster 2>&1 | sort
 echo "members that say who leads: $(leader | wc -l)"
 echo "learners: $(status IsLearner | sort | uniq -c)"
-# The same history has the same hash, whoever keeps it: members can be compared, and one kind of store with the other.
+# The same history has the same hash on every member, in both etcd and cfgstore.
 hashes endpoint hashkv
 hashes endpoint hashkv --rev=2
 
@@ -45,9 +45,9 @@ echo "== defragmentation"
 ctl defrag | sort
 
 echo "== snapshot"
-# (Members older than 3.6 don't say their version with it.)
-at "${endpoint[0]}" snapshot save "$FOLDER/snapshot" | sed "s#$FOLDER#<folder>#; /^Server version/d"
-echo "a hash follows the pages: $(($(stat -c %s "$FOLDER/snapshot") % 512))"
+# Members older than 3.6 do not report their version here.
+at "${endpoint[0]}" snapshot save "$WORK_DIR/snapshot" | sed "s#$WORK_DIR#<folder>#; /^Server version/d"
+echo "a hash follows the pages: $(($(stat -c %s "$WORK_DIR/snapshot") % 512))"
 
 echo "== leadership"
 old=$(leader)
@@ -63,17 +63,17 @@ echo "== changes of the membership"
 peer=http://127.0.0.1:1
 members member add
 # Members that have been connected for less than five seconds count as unhealthy, and nothing may change meanwhile.
-added() { quiet member add learner --learner "--peer-urls=$peer" >"$FOLDER/added"; }
+added() { quiet member add learner --learner "--peer-urls=$peer" >"$WORK_DIR/added"; }
 until_true added
-sed -E 's/ID +: [0-9]+//; s/ +[0-9a-f]{12,16}\b/ <id>/g; /^ETCD_INITIAL_CLUSTER=/d' "$FOLDER/added"
+sed -E 's/ID +: [0-9]+//; s/ +[0-9a-f]{12,16}\b/ <id>/g; /^ETCD_INITIAL_CLUSTER=/d' "$WORK_DIR/added"
 learner=$(quiet member list | awk -F', ' -v url="$peer" '$4 == url { print $1 }')
 members member list
-# 3.4 says one or the other, by the time of day its ids are made of.
+# etcd 3.4 returns either message, depending on its ids, which are derived from the time.
 members member add another "--peer-urls=$peer" | sed -E 's/(member ID already exist|Peer URLs already exists)/it is there already/'
 members member promote "$learner"
 members member promote "$(hex "$new")"
 members member update "$learner" --peer-urls=http://127.0.0.1:2
-# (3.4 forgets on an update that the member is a learner.)
+# etcd 3.4 loses the learner flag on an update.
 members member list | sed -E 's/(true|false)$/<any>/'
 members member remove "$learner"
 members member remove "$learner"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Keys, history, transactions, watches, leases, locks, elections and mirrors by etcdctl. The store is fresh: revisions count.
+# Tests keys, history, transactions, watches, leases, locks, elections and mirrors with etcdctl. The store
+# must be new, because revisions are compared.
 . "$(dirname "$0")/lib.sh"
 
 echo "== put and get"
@@ -96,7 +97,7 @@ get greeting
 TXN
 
 echo "== watch"
-# From a revision: what happened and nothing else, however late the watch comes.
+# With a start revision, the output does not depend on when the watch starts.
 start=$(quiet get greeting -w json | sed -E 's/.*"revision":([0-9]+).*/\1/')
 ctl put watched/a 1
 ctl put watched/b 2
@@ -146,7 +147,7 @@ ctl compaction $((now - 1)) --physical
 ctl compaction $((now - 1))
 ctl get greeting --rev=$((now - 2))
 ctl get compacted --rev=$((now - 1))
-# A member that has come to a later revision has compacted, too.
+# A member that has reached a later revision has also applied the compaction.
 ctl put compacted 3
 until_true all_applied
 ctl watch compacted --rev=2

@@ -1,12 +1,12 @@
-# What the scenarios of etcdctl share. Each prints a transcript: every command, what it printed, how it ended. A transcript
-# holds nothing that may differ between two stores that behave the same, so it can be compared byte for byte.
+# Helpers for the etcdctl scenarios. Each scenario prints a transcript with every command, its output and its
+# exit status. Transcripts are normalized so that they can be compared byte for byte.
 #
-# Taken from the environment: ETCDCTL (the program), ENDPOINTS (addresses, separated by commas), FOLDER (an empty one).
+# Taken from the environment: ETCDCTL (the program), ENDPOINTS (addresses, separated by commas), WORK_DIR (an empty directory).
 set -uo pipefail
-: "${ETCDCTL:?}" "${ENDPOINTS:?}" "${FOLDER:?}"
+: "${ETCDCTL:?}" "${ENDPOINTS:?}" "${WORK_DIR:?}"
 IFS=, read -ra endpoint <<<"$ENDPOINTS"
 
-# What differs from run to run: ids, addresses, times, sizes, the consensus log's position.
+# Replaces values that differ between runs: ids, addresses, times, sizes and Raft indexes.
 normalize() {
     local i script=""
     for i in "${!endpoint[@]}"; do
@@ -21,18 +21,18 @@ normalize() {
         s/([0-9.]+(ns|µs|us|ms|s|m)){1,3}\b$/<time>/; s/took [0-9.]+(µs|ms|s)/took <time>/; s/took = [0-9.]+(µs|ms|s)/took = <time>/'
 }
 
-# The transcript line of a command, and the command itself, its two streams merged in a fixed order.
+# Prints a command, runs it, and prints its two output streams in a fixed order.
 ctl() {
     printf '$ etcdctl %s\n' "$*" | normalize
     local status=0
-    timeout -k 1 30 "$ETCDCTL" --endpoints "$ENDPOINTS" "$@" >"$FOLDER/out" 2>"$FOLDER/err" || status=$?
-    normalize <"$FOLDER/out"
+    timeout -k 1 30 "$ETCDCTL" --endpoints "$ENDPOINTS" "$@" >"$WORK_DIR/out" 2>"$WORK_DIR/err" || status=$?
+    normalize <"$WORK_DIR/out"
     # 3.4 prints an error of the server as a structured line and as text; both versions end with the text.
-    normalize <"$FOLDER/err" | grep -E '^Error:|etcdserver:|is (un)?healthy' | sed -E 's/.*(etcdserver: [^")]*).*/error: \1/'
+    normalize <"$WORK_DIR/err" | grep -E '^Error:|etcdserver:|is (un)?healthy' | sed -E 's/.*(etcdserver: [^")]*).*/error: \1/'
     [ "$status" -eq 0 ] || echo "exit $status"
 }
 
-# Prepares or looks without a line in the transcript.
+# Runs a command without adding it to the transcript.
 quiet() {
     timeout -k 1 30 "$ETCDCTL" --endpoints "$ENDPOINTS" "$@" 2>/dev/null
 }
@@ -42,13 +42,13 @@ first() {
     local count=$1 line seen=0 pid
     shift
     printf '$ etcdctl %s\n' "$*" | normalize
-    rm -f "$FOLDER/pipe" && mkfifo "$FOLDER/pipe"
-    timeout -k 1 30 "$ETCDCTL" --endpoints "$ENDPOINTS" "$@" >"$FOLDER/pipe" 2>/dev/null </dev/null &
+    rm -f "$WORK_DIR/pipe" && mkfifo "$WORK_DIR/pipe"
+    timeout -k 1 30 "$ETCDCTL" --endpoints "$ENDPOINTS" "$@" >"$WORK_DIR/pipe" 2>/dev/null </dev/null &
     pid=$!
     while [ "$seen" -lt "$count" ] && IFS= read -r line; do
         printf '%s\n' "$line" | normalize
         seen=$((seen + 1))
-    done <"$FOLDER/pipe"
+    done <"$WORK_DIR/pipe"
     kill "$pid" 2>/dev/null
     wait "$pid" 2>/dev/null
     [ "$seen" -eq "$count" ] || echo "ended after $seen lines"

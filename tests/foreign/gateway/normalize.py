@@ -5,7 +5,7 @@ import json
 import re
 import sys
 
-# Fields that stand for a run, a version or a machine, not for what was asked.
+# Fields that depend on the run, the version or the machine.
 REPLACED = {
     "cluster_id", "member_id", "raft_term", "raftTerm", "raftIndex", "raftAppliedIndex", "dbSize", "dbSizeInUse", "leader",
     "version", "storageVersion", "dbSizeQuota", "downgradeInfo", "name", "peerURLs", "clientURLs",
@@ -32,7 +32,7 @@ def clean(value, inside=""):
 def line(text):
     if not text or text.startswith(("$ ", "== ")):
         return text
-    # Version 1 of the gateway says 412 of a failed precondition, version 2 says 400.
+    # For a failed precondition, version 1 of the gateway returns 412 and version 2 returns 400.
     if re.match(r"\d{3} ", text):
         return text.replace("412 ", "400 ", 1)
     try:
@@ -41,7 +41,7 @@ def line(text):
         return text
     if isinstance(body, dict) and "code" in body:
         body = {"code": body["code"], "message": body["message"]}
-        # The words in which two JSON libraries refuse a document are their own.
+        # JSON libraries word their parse errors differently.
         if body["code"] == 3 and not body["message"].startswith("etcdserver:"):
             body["message"] = "<not JSON>"
     return json.dumps(clean(body), sort_keys=True)

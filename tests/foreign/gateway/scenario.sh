@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# curl on the JSON gateway: a line for every request, the status and the body of its answer. The store is fresh. What differs
-# from run to run (ids, terms, sizes) is replaced, and of an error only what every version of the gateway says is kept.
+# Tests the JSON gateway of a new store with curl, and prints each request with the status and body of its
+# response. Ids, terms and sizes are replaced. Errors keep only the fields that all gateway versions return.
 #
-# Taken from the environment: ENDPOINTS (addresses, separated by commas), FOLDER (an empty one).
+# Taken from the environment: ENDPOINTS (addresses, separated by commas), WORK_DIR (an empty directory).
 set -uo pipefail
-: "${ENDPOINTS:?}" "${FOLDER:?}"
+: "${ENDPOINTS:?}" "${WORK_DIR:?}"
 endpoint=${ENDPOINTS%%,*}
 if [ -z "${RAW:-}" ]; then
     RAW=1 "$0" | "$(dirname "$0")/normalize.py"
@@ -16,25 +16,25 @@ b64() { printf %s "$1" | base64 -w0; }
 # post PATH BODY: one call
 post() {
     printf '$ POST %s %s\n' "$1" "$2"
-    curl -sS -m 30 -o "$FOLDER/body" -w '%{http_code} %{content_type}\n' -X POST "$endpoint$1" -d "$2"
-    cat "$FOLDER/body"
+    curl -sS -m 30 -o "$WORK_DIR/body" -w '%{http_code} %{content_type}\n' -X POST "$endpoint$1" -d "$2"
+    cat "$WORK_DIR/body"
     echo
 }
 
 # field NAME: a field of the body of the last answer, wherever it is
-field() { sed -E 's/.*"'"$1"'":"?([^",}]*)"?.*/\1/' "$FOLDER/body"; }
+field() { sed -E 's/.*"'"$1"'":"?([^",}]*)"?.*/\1/' "$WORK_DIR/body"; }
 
-# stream COUNT PATH BODY: the first lines of a call that goes on, after which curl is ended
+# stream COUNT PATH BODY: prints the first lines of a streaming response, then stops curl
 stream() {
     local count=$1 line seen=0 pid
     printf '$ POST %s %s\n' "$2" "$3"
-    rm -f "$FOLDER/pipe" && mkfifo "$FOLDER/pipe"
-    curl -sS -N -m 30 -X POST "$endpoint$2" -d "$3" >"$FOLDER/pipe" &
+    rm -f "$WORK_DIR/pipe" && mkfifo "$WORK_DIR/pipe"
+    curl -sS -N -m 30 -X POST "$endpoint$2" -d "$3" >"$WORK_DIR/pipe" &
     pid=$!
     while [ "$seen" -lt "$count" ] && IFS= read -r line; do
         printf '%s\n' "$line"
         seen=$((seen + 1))
-    done <"$FOLDER/pipe"
+    done <"$WORK_DIR/pipe"
     kill "$pid" 2>/dev/null
     wait "$pid" 2>/dev/null
     [ "$seen" -eq "$count" ] || echo "ended after $seen lines"
@@ -113,7 +113,7 @@ echo "== cluster and maintenance"
 post /v3/cluster/member/list '{}'
 post /v3/maintenance/status '{}'
 # 3.4 leaves out the header of this one, so its body is not compared.
-curl -sS -m 30 -o "$FOLDER/body" -w 'alarms: %{http_code}\n' -X POST "$endpoint/v3/maintenance/alarm" -d '{"action":"GET"}'
+curl -sS -m 30 -o "$WORK_DIR/body" -w 'alarms: %{http_code}\n' -X POST "$endpoint/v3/maintenance/alarm" -d '{"action":"GET"}'
 post /v3/maintenance/defragment '{}'
 
 echo "== not a call"

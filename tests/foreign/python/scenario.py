@@ -1,4 +1,4 @@
-"""What python-etcd3 does against a store: prints the same text for every store that speaks etcd.
+"""Exercises python-etcd3. The output is the same for every etcd-compatible store.
 
     scenario.py 127.0.0.1:2379,127.0.0.1:22379
 """
@@ -67,7 +67,7 @@ def watch(client):
     client.cancel_watch(watch_id)
     for event in seen:
         print(event)
-    # From a revision of the past: the iterator first yields what was.
+    # With a past start revision, the iterator first yields the history.
     revision = int(client.put(PREFIX + "watched/b", "1").header.revision)
     client.put(PREFIX + "watched/b", "2")
     events, cancel = client.watch_prefix(PREFIX + "watched/", start_revision=revision)
@@ -77,10 +77,12 @@ def watch(client):
 
 
 def once(client):
+    # The start revision ensures that the watch sees the put, whichever reaches the server first.
+    start = client.get_response(PREFIX + "once").header.revision + 1
     timer = threading.Timer(0.2, lambda: client.put(PREFIX + "once", "now"))
     timer.start()
     try:
-        return client.watch_once(PREFIX + "once", timeout=30).value
+        return client.watch_once(PREFIX + "once", timeout=30, start_revision=start).value
     finally:
         timer.join()
 
@@ -151,7 +153,7 @@ def failure(call):
     try:
         call()
         return "succeeded"
-    except Exception as error:  # the scenario is what clients see, whatever it is
+    except Exception as error:  # every kind of error belongs in the transcript
         return repr_error(error)
 
 

@@ -1,4 +1,4 @@
-//! Calls to one member alone, with no retry and no other member tried: what is tested is the member.
+//! Clients of a single member. They neither retry nor fail over, so tests see the member's own behaviour.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use pb::request_op::Request;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-/// Longer than a member may take to answer that it cannot: twice five seconds and two election timeouts, since a
-/// linearizable read may wait for the end of the round before its own.
+/// Exceeds the time after which a member reports a timeout itself. That is twice the sum of five seconds and
+/// two election timeouts, because a linearizable read may wait for the previous read round.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Asynchronous calls over one connection, made again when it breaks.
+/// An asynchronous client with one connection, which reconnects when necessary.
 #[derive(Debug, Clone)]
 pub struct Calls {
     channel: Channel,
     timeout: Duration,
 }
 
-/// What a read answered.
+/// The result of a read.
 #[derive(Debug, Clone)]
 pub struct Read {
     /// The revision of the store when it was read.
@@ -33,19 +33,19 @@ pub struct Read {
 }
 
 impl Calls {
-    /// Of the member at `url`; nothing is connected yet. No call takes longer than `timeout`.
+    /// Creates a client that connects to `url` on first use. `timeout` limits each call.
     ///
     /// # Panics
-    /// When `url` is none.
+    /// Panics if `url` is invalid.
     pub fn new(url: &str, timeout: Duration) -> Calls {
         let endpoint = Endpoint::from_shared(url.to_owned()).expect("a URL");
         Calls {
-            channel: endpoint.connect_timeout(Duration::from_secs(1)).connect_lazy(),
+            channel: endpoint.connect_timeout(Duration::from_secs(10)).connect_lazy(),
             timeout,
         }
     }
 
-    /// Its connection.
+    /// Returns the underlying channel.
     pub fn channel(&self) -> Channel {
         self.channel.clone()
     }
@@ -55,12 +55,12 @@ impl Calls {
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
         match tokio::time::timeout(self.timeout, call).await {
-            Ok(answer) => answer.map(tonic::Response::into_inner),
+            Ok(response) => response.map(tonic::Response::into_inner),
             Err(_) => Err(Status::deadline_exceeded("the test's own deadline passed")),
         }
     }
 
-    /// Writes; answers the revision.
+    /// Writes a key and returns the new revision.
     pub async fn put(&self, key: Bytes, value: Bytes) -> Result<i64, Status> {
         let request = pb::PutRequest {
             key,
@@ -68,11 +68,11 @@ impl Calls {
             ..Default::default()
         };
         let mut kv = pb::kv_client::KvClient::new(self.channel());
-        let answer = self.within(kv.put(request)).await?;
-        Ok(answer.header.unwrap_or_default().revision)
+        let response = self.within(kv.put(request)).await?;
+        Ok(response.header.unwrap_or_default().revision)
     }
 
-    /// Writes `value` if the one that is there is smaller, byte by byte. Answers whether it did.
+    /// Writes `value` if the stored value is bytewise smaller. Returns whether it was written.
     pub async fn put_if_greater(&self, key: Bytes, value: Bytes) -> Result<bool, Status> {
         let compare = pb::Compare {
             result: CompareResult::Less.into(),
@@ -107,18 +107,18 @@ impl Calls {
         self.range(request).await
     }
 
-    /// Reads.
+    /// Reads a range of keys.
     pub async fn range(&self, request: pb::RangeRequest) -> Result<Read, Status> {
         let mut kv = pb::kv_client::KvClient::new(self.channel()).max_decoding_message_size(64 << 20);
-        let answer = self.within(kv.range(request)).await?;
+        let response = self.within(kv.range(request)).await?;
         Ok(Read {
-            revision: answer.header.unwrap_or_default().revision,
-            kvs: answer.kvs,
-            more: answer.more,
+            revision: response.header.unwrap_or_default().revision,
+            kvs: response.kvs,
+            more: response.more,
         })
     }
 
-    /// All keys with this prefix, page by page, as of one revision.
+    /// Reads all keys with this prefix in pages, at one revision.
     pub async fn prefix(&self, prefix: &str) -> Result<Read, Status> {
         let mut request = pb::RangeRequest {
             key: Bytes::copy_from_slice(prefix.as_bytes()),
@@ -139,23 +139,23 @@ impl Calls {
     }
 }
 
-/// The end of the range of all keys with this prefix, which must not end in 0xff.
+/// Returns the end of the range of all keys with this prefix, which must not end in 0xff.
 pub fn prefix_end(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     *end.last_mut().expect("a prefix") += 1;
     end.into()
 }
 
-/// The same calls, and those on the cluster, for tests that wait for each.
+/// A blocking version of [`Calls`] that also has the membership and maintenance calls.
 #[derive(Debug)]
 pub struct MemberClient {
-    // Before the runtime, which its connection runs on.
+    // Declared first so that the connection is dropped before its runtime.
     calls: Calls,
     runtime: tokio::runtime::Runtime,
 }
 
 impl MemberClient {
-    /// Of the member at `url`.
+    /// Creates a client of the member at `url`.
     pub fn new(url: &str) -> MemberClient {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -168,7 +168,7 @@ impl MemberClient {
         MemberClient { calls, runtime }
     }
 
-    /// Writes; answers the revision.
+    /// Writes a key and returns the new revision.
     pub fn put(&self, key: &[u8], value: &[u8]) -> Result<i64, Status> {
         let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
         self.runtime.block_on(self.calls.put(key, value))
@@ -180,24 +180,24 @@ impl MemberClient {
         self.runtime.block_on(self.calls.get(key, serializable))
     }
 
-    /// The value of a key, by a linearizable read.
+    /// Returns the value of a key, by a linearizable read.
     pub fn value(&self, key: &[u8]) -> Result<Option<Bytes>, Status> {
         Ok(self.get(key, false)?.kvs.pop().map(|kv| kv.value))
     }
 
-    /// All keys with this prefix, as of one revision.
+    /// Returns all keys with this prefix, as of one revision.
     pub fn prefix(&self, prefix: &str) -> Result<Read, Status> {
         self.runtime.block_on(self.calls.prefix(prefix))
     }
 
-    /// What the member says of itself.
+    /// Returns the member's status.
     pub fn status(&self) -> Result<pb::StatusResponse, Status> {
         let mut maintenance = pb::maintenance_client::MaintenanceClient::new(self.calls.channel());
         let call = maintenance.status(pb::StatusRequest::default());
         self.runtime.block_on(self.calls.within(call))
     }
 
-    /// Makes another member lead, by its id; the member called must lead.
+    /// Transfers leadership to `target_id`. This client's member must be the leader.
     pub fn move_leader(&self, target_id: u64) -> Result<(), Status> {
         let mut maintenance = pb::maintenance_client::MaintenanceClient::new(self.calls.channel());
         let request = pb::MoveLeaderRequest { target_id };
@@ -216,14 +216,14 @@ impl MemberClient {
         self.runtime.block_on(self.calls.within(call)).map(|_| ())
     }
 
-    /// The members the cluster has.
+    /// Lists the members of the cluster.
     pub fn members(&self) -> Result<Vec<pb::Member>, Status> {
         let mut cluster = pb::cluster_client::ClusterClient::new(self.calls.channel());
         let call = cluster.member_list(pb::MemberListRequest::default());
         Ok(self.runtime.block_on(self.calls.within(call))?.members)
     }
 
-    /// Adds a member; that it is there already counts as done. Answers its id, 0 in that case.
+    /// Adds a member and returns its id, or 0 if it was already added.
     pub fn member_add(&self, peer_url: &str, learner: bool) -> Result<u64, Status> {
         let mut cluster = pb::cluster_client::ClusterClient::new(self.calls.channel());
         let request = pb::MemberAddRequest {
@@ -232,14 +232,14 @@ impl MemberClient {
         };
         let call = cluster.member_add(request);
         match self.runtime.block_on(self.calls.within(call)) {
-            Ok(answer) => Ok(answer.member.unwrap_or_default().id),
-            // From an earlier try whose answer was lost.
+            Ok(response) => Ok(response.member.unwrap_or_default().id),
+            // An earlier attempt succeeded, but its response was lost.
             Err(error) if error.message() == "etcdserver: Peer URLs already exists" => Ok(0),
             Err(error) => Err(error),
         }
     }
 
-    /// Removes a member; that it is gone already counts as done.
+    /// Removes a member. Also succeeds if it was already removed.
     pub fn member_remove(&self, id: u64) -> Result<(), Status> {
         let mut cluster = pb::cluster_client::ClusterClient::new(self.calls.channel());
         let call = cluster.member_remove(pb::MemberRemoveRequest { id });

@@ -1,44 +1,40 @@
-//! Where a member runs: on this host's loopback, or in a network namespace of its own.
+//! The network location of a member: the loopback interface or its own network namespace.
 
 use std::path::Path;
 use std::process::Command;
 
-use super::ports::Port;
+use crate::free_port::free_port;
 use crate::netns::Namespace;
 
-/// The addresses of one member, and what keeps them its own.
+/// The addresses of one member. They stay reserved while the member is down.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub client_url: String,
     pub peer_url: String,
-    /// Kept from others as long as the member exists, also while it is down.
-    _ports: Vec<Port>,
     namespace: Option<Namespace>,
 }
 
-impl Place {
+impl Location {
     /// Two free ports of 127.0.0.1.
-    pub fn loopback() -> Place {
-        let (client, peer) = (Port::free(), Port::free());
-        Place {
-            client_url: format!("http://127.0.0.1:{}", client.number()),
-            peer_url: format!("http://127.0.0.1:{}", peer.number()),
-            _ports: vec![client, peer],
+    pub fn loopback() -> Location {
+        let (client, peer) = (free_port(), free_port());
+        Location {
+            client_url: format!("http://127.0.0.1:{}", client),
+            peer_url: format!("http://127.0.0.1:{}", peer),
             namespace: None,
         }
     }
 
-    /// etcd's own ports at the address of a namespace.
-    pub fn within(namespace: Namespace) -> Place {
-        Place {
+    /// Uses etcd's default ports at the address of a namespace.
+    pub fn within(namespace: Namespace) -> Location {
+        Location {
             client_url: format!("http://{}:2379", namespace.address()),
             peer_url: format!("http://{}:2380", namespace.address()),
-            _ports: Vec::new(),
             namespace: Some(namespace),
         }
     }
 
-    /// `program`, to run there.
+    /// Builds a command that runs `program` at this location.
     pub fn command(&self, program: &Path) -> Command {
         match &self.namespace {
             None => Command::new(program),
@@ -46,10 +42,10 @@ impl Place {
         }
     }
 
-    /// The namespace.
+    /// Returns the namespace.
     ///
     /// # Panics
-    /// On loopback, which cannot be partitioned.
+    /// Panics for a loopback location.
     pub fn namespace(&self) -> &Namespace {
         self.namespace
             .as_ref()

@@ -1,69 +1,69 @@
-//! One member: its addresses, its folder, and its process while it runs.
+//! One member: its addresses, its directory, and its process while it runs.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::Kind;
-use super::place::Place;
+use super::location::Location;
 use crate::process::Process;
 
 /// One member of a cluster of processes.
 #[derive(Debug)]
 pub struct Member {
-    /// First, so that it ends before the namespace it runs in.
+    /// Declared first so that the process is killed before its namespace is removed.
     pub(super) process: Option<Process>,
     pub(super) name: String,
-    pub(super) place: Place,
-    pub(super) folder: PathBuf,
-    /// A member of the cluster; one that has not joined yet or was removed is skipped where "all members" is said.
+    pub(super) location: Location,
+    pub(super) directory: PathBuf,
+    /// False before the member has joined the cluster and after it was removed.
     pub(super) present: bool,
-    /// Stopped by SIGSTOP: it answers nothing.
+    /// Whether the process is paused by SIGSTOP.
     pub(super) paused: bool,
 }
 
 impl Member {
-    /// Its `--name`.
+    /// Returns the value of `--name`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where clients reach it: `http://address:port`.
+    /// Returns the client URL, `http://address:port`.
     pub fn client_url(&self) -> &str {
-        &self.place.client_url
+        &self.location.client_url
     }
 
-    /// Where other members reach it: `http://address:port`.
+    /// Returns the peer URL, `http://address:port`.
     pub fn peer_url(&self) -> &str {
-        &self.place.peer_url
+        &self.location.peer_url
     }
 
-    /// Its `--data-dir`.
+    /// Returns the value of `--data-dir`.
     pub fn data_dir(&self) -> PathBuf {
-        self.folder.join(format!("{}.data", self.name))
+        self.directory.join(format!("{}.data", self.name))
     }
 
-    /// What it printed, over all its starts.
+    /// Returns the log output of all runs of this member.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// Its process id; `None` while it is down.
+    /// Returns the process id, or `None` while the member is down.
     pub fn pid(&self) -> Option<i32> {
         self.process.as_ref().map(Process::pid)
     }
 
     pub(super) fn log_path(&self) -> PathBuf {
-        self.folder.join(format!("{}.log", self.name))
+        self.directory.join(format!("{}.log", self.name))
     }
 
-    /// The command that runs it, its output going to its log.
+    /// Builds the member's command, with standard error redirected to its log.
     pub(super) fn command(&self, kind: Kind, program: &Path, cluster: &ClusterFlags<'_>) -> Command {
-        let mut command = self.place.command(program);
+        let mut command = self.location.command(program);
         let log = File::options().create(true).append(true).open(self.log_path());
         command.stderr(log.expect("log file"));
         for (name, _) in std::env::vars_os() {
-            // Settings in the environment of whoever runs the tests would change what is tested.
+            // Settings inherited from the developer's environment would affect the test.
             if name.to_string_lossy().starts_with("ETCD_") {
                 command.env_remove(name);
             }
@@ -88,7 +88,7 @@ impl Member {
     }
 }
 
-/// What all members are started with.
+/// Flags that all members of a cluster share.
 pub(super) struct ClusterFlags<'a> {
     pub initial_cluster: &'a str,
     /// `new` or `existing`.

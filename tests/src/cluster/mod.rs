@@ -1,31 +1,25 @@
-//! Clusters of processes: members of `cfgstored`, or of Debian's etcd, which take the same flags. A scenario that
-//! passes against both says that cfgstored does what etcd does.
+//! Clusters of `cfgstored` or etcd processes, which accept the same flags. A scenario that passes against
+//! both shows that cfgstored behaves like etcd.
 
 mod client;
+mod location;
 mod member;
-mod place;
-mod ports;
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 pub(crate) use client::prefix_end;
 pub use client::{Calls, MemberClient, Read};
 pub use member::Member;
-pub use ports::Port;
 
 use crate::http::HttpConnection;
 use crate::netns::Bridge;
-use crate::process::Process;
+use crate::process::{Process, all_threads_in_state, wait_for, wait_until};
+use location::Location;
 use member::ClusterFlags;
-use place::Place;
 
-/// How long a cluster may take to do what is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Which server the members are.
+/// The server program that the members run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The `cfgstored` that `scripts/build.sh` built.
@@ -35,7 +29,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// What the scenarios run: cfgstored; etcd when `CFGSTORE_TEST_CLUSTER=etcd`, which proves the scenarios themselves.
+    /// Returns `Cfgstored`, or `Etcd` if `CFGSTORE_TEST_CLUSTER=etcd`, which validates the scenarios
+    /// themselves.
     pub fn under_test() -> Kind {
         match std::env::var("CFGSTORE_TEST_CLUSTER").as_deref() {
             Ok("etcd") => Kind::Etcd,
@@ -47,45 +42,45 @@ impl Kind {
     fn program(self) -> PathBuf {
         match self {
             Kind::Etcd => PathBuf::from("etcd"),
-            Kind::Cfgstored => crate::host::build_folder().join("cfgstored"),
+            Kind::Cfgstored => crate::host::build_dir().join("cfgstored"),
         }
     }
 }
 
-/// A cluster of processes, in a fresh folder. All end when it is dropped; after a panic, their logs are kept.
+/// A cluster in a temporary directory. Dropping it kills all members. Their logs are kept after a panic.
 #[derive(Debug)]
 pub struct Cluster {
     kind: Kind,
     token: String,
     flags: Vec<String>,
-    // Before the bridge, so that namespaces go before what they are attached to.
+    // Declared before the bridge so that the namespaces are removed first.
     members: Vec<Member>,
     bridge: Option<Bridge>,
-    /// `--initial-cluster` of members that start an existing data folder: it counts for nothing then.
+    /// The original `--initial-cluster`. Members that already have data ignore it.
     initial_cluster: String,
-    folder: Option<tempfile::TempDir>,
+    directory: Option<tempfile::TempDir>,
 }
 
 impl Cluster {
-    /// `count` members on loopback that have elected a leader, with default settings.
+    /// Starts `count` members on loopback with default settings and waits until they serve.
     ///
     /// # Panics
-    /// When they don't.
+    /// Panics if a member does not start.
     pub fn start(count: usize, kind: Kind) -> Cluster {
         Cluster::with_flags(count, kind, &[])
     }
 
-    /// The same, with more flags.
+    /// Like [`Cluster::start`], with additional flags.
     pub fn with_flags(count: usize, kind: Kind, flags: &[&str]) -> Cluster {
-        Cluster::make(count, kind, flags, None)
+        Cluster::launch(count, kind, flags, None)
     }
 
-    /// The same, each member in a network namespace of its own; they need root.
+    /// Like [`Cluster::with_flags`], with a network namespace for each member. Requires root.
     pub fn in_namespaces(count: usize, kind: Kind, flags: &[&str]) -> Cluster {
-        Cluster::make(count, kind, flags, Some(Bridge::new()))
+        Cluster::launch(count, kind, flags, Some(Bridge::new()))
     }
 
-    fn make(count: usize, kind: Kind, flags: &[&str], bridge: Option<Bridge>) -> Cluster {
+    fn launch(count: usize, kind: Kind, flags: &[&str], bridge: Option<Bridge>) -> Cluster {
         let mut cluster = Cluster::not_started(count, kind, flags, bridge);
         for index in 0..count {
             cluster.start_member(index);
@@ -96,15 +91,15 @@ impl Cluster {
         cluster
     }
 
-    /// The members with their addresses, none of them started.
+    /// Assigns addresses to `count` members without starting them.
     pub fn not_started(count: usize, kind: Kind, flags: &[&str], bridge: Option<Bridge>) -> Cluster {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("cfgstore-cluster-")
             .tempdir()
-            .expect("temporary folder");
+            .expect("temporary directory");
         let mut cluster = Cluster {
             kind,
-            token: folder
+            token: directory
                 .path()
                 .file_name()
                 .expect("a name")
@@ -114,7 +109,7 @@ impl Cluster {
             members: Vec::new(),
             bridge,
             initial_cluster: String::new(),
-            folder: Some(folder),
+            directory: Some(directory),
         };
         for _ in 0..count {
             let index = cluster.new_member();
@@ -124,41 +119,41 @@ impl Cluster {
         cluster
     }
 
-    /// Which server it is made of.
+    /// Returns which server program the members run.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Its `--initial-cluster-token`.
+    /// Returns the value of `--initial-cluster-token`.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// The folder that all data folders and logs are in.
-    pub fn folder(&self) -> &Path {
-        self.folder.as_ref().expect("until it is dropped").path()
+    /// Returns the directory that contains all data directories and logs.
+    pub fn directory(&self) -> &Path {
+        self.directory.as_ref().expect("until it is dropped").path()
     }
 
-    /// A member by its number, in the order they were made.
+    /// Returns a member by its index in order of creation.
     pub fn member(&self, index: usize) -> &Member {
         &self.members[index]
     }
 
-    /// The numbers of those that are in the cluster.
+    /// Returns the indexes of the members that belong to the cluster.
     pub fn present(&self) -> Vec<usize> {
         (0..self.members.len())
             .filter(|&index| self.members[index].present)
             .collect()
     }
 
-    /// The numbers of those that run and are not paused.
+    /// Returns the indexes of the members that are running and not paused.
     pub fn running(&self) -> Vec<usize> {
         let mut running = self.present();
         running.retain(|&index| self.members[index].process.is_some() && !self.members[index].paused);
         running
     }
 
-    /// The client addresses of all members that are in the cluster, running or not.
+    /// Returns the client addresses of all members that are in the cluster, running or not.
     pub fn endpoints(&self) -> Vec<String> {
         let present = self.present();
         present
@@ -177,30 +172,30 @@ impl Cluster {
         pairs.join(",")
     }
 
-    /// Makes a member with addresses and a name, neither started nor in the cluster; see [`Cluster::join`].
+    /// Assigns a name and addresses to a new member. Use [`Cluster::join`] to add and start it.
     pub fn new_member(&mut self) -> usize {
         let index = self.members.len();
-        let place = match &mut self.bridge {
-            None => Place::loopback(),
-            Some(bridge) => Place::within(bridge.namespace()),
+        let location = match &mut self.bridge {
+            None => Location::loopback(),
+            Some(bridge) => Location::within(bridge.namespace()),
         };
         self.members.push(Member {
             process: None,
             name: format!("m{index}"),
-            place,
-            folder: self.folder().to_owned(),
+            location,
+            directory: self.directory().to_owned(),
             present: false,
             paused: false,
         });
         index
     }
 
-    /// The command that starts a member of a new cluster, to be changed before it is run.
+    /// Builds the command that starts a member of a new cluster.
     pub fn command(&self, index: usize) -> Command {
         self.command_with(index, &self.initial_cluster, "new")
     }
 
-    /// The same with other bootstrap settings; `state` is `new` or `existing`.
+    /// Like [`Cluster::command`], with other bootstrap settings. `state` is `new` or `existing`.
     pub fn command_with(&self, index: usize, initial_cluster: &str, state: &str) -> Command {
         let flags = ClusterFlags {
             initial_cluster,
@@ -217,12 +212,12 @@ impl Cluster {
         self.run(index, command);
     }
 
-    /// Starts a member by this command. It ends with the thread that calls.
+    /// Starts a member with this command. The member is killed when the calling thread exits.
     ///
     /// # Panics
-    /// When it runs already.
+    /// Panics if the member is already running.
     pub fn run(&mut self, index: usize, mut command: Command) {
-        // A test that is killed ends its members so.
+        // Ensures that no member survives a killed test.
         let die_with_me = || {
             // SAFETY: PR_SET_PDEATHSIG takes a signal and touches no memory.
             unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
@@ -235,36 +230,39 @@ impl Cluster {
         member.process = Some(Process::spawn(&mut command));
     }
 
-    /// Ends a member with SIGKILL.
+    /// Kills a member with SIGKILL.
     pub fn kill(&mut self, index: usize) {
         self.members[index].paused = false;
         let process = self.members[index].process.take();
         process.expect("a running member").kill();
     }
 
-    /// Ends a member with SIGTERM, and waits for its end.
+    /// Sends SIGTERM to a member and waits for it to exit.
     pub fn stop(&mut self, index: usize) {
         let process = self.members[index].process.take().expect("a running member");
         process.signal(libc::SIGTERM);
         process.wait();
     }
 
-    /// Waits until the process of a member has ended by itself, and returns how.
+    /// Waits for a member to exit by itself and returns its exit status.
     ///
     /// # Panics
-    /// When it does not end within 30 seconds.
-    pub fn wait_ended(&mut self, index: usize) -> std::process::ExitStatus {
+    /// Panics on timeout.
+    pub fn wait_for_exit(&mut self, index: usize) -> std::process::ExitStatus {
         let process = self.members[index].process.take();
         process.expect("a running member").wait()
     }
 
-    /// Stops a member's process (SIGSTOP): its connections stay, and nothing moves.
+    /// Pauses a member with SIGSTOP. Its connections stay open.
     pub fn pause(&mut self, index: usize) {
         self.signal(index, libc::SIGSTOP);
+        // Signal delivery is asynchronous: on a busy machine, some threads can still serve a request.
+        let pid = self.members[index].pid().expect("a running member");
+        wait_until("the member to pause", || all_threads_in_state(pid, 'T'));
         self.members[index].paused = true;
     }
 
-    /// Lets a paused member go on.
+    /// Resumes a paused member.
     pub fn resume(&mut self, index: usize) {
         self.signal(index, libc::SIGCONT);
         self.members[index].paused = false;
@@ -275,18 +273,18 @@ impl Cluster {
         process.expect("a running member").signal(signal);
     }
 
-    /// Removes the data folder of a member that is down.
+    /// Removes the data directory of a member that is down.
     pub fn wipe(&self, index: usize) {
         let member = &self.members[index];
         assert!(member.process.is_none(), "{} runs", member.name);
-        std::fs::remove_dir_all(member.data_dir()).expect("data folder");
+        std::fs::remove_dir_all(member.data_dir()).expect("data directory");
     }
 
-    /// Loses all packets between these two, one way or both; see [`crate::Namespace::cut_to`].
+    /// Drops all packets between two members, in one or both directions. See [`crate::Namespace::cut_to`].
     pub fn cut(&self, from: usize, to: usize, both_ways: bool) {
         let (from, to) = (
-            self.members[from].place.namespace(),
-            self.members[to].place.namespace(),
+            self.members[from].location.namespace(),
+            self.members[to].location.namespace(),
         );
         from.cut_to(to);
         if both_ways {
@@ -294,7 +292,7 @@ impl Cluster {
         }
     }
 
-    /// Cuts a member from all others, both ways. Its clients still reach it.
+    /// Partitions a member from all other members. Clients can still reach it.
     pub fn isolate(&self, index: usize) {
         for other in self.present() {
             if other != index {
@@ -303,20 +301,20 @@ impl Cluster {
         }
     }
 
-    /// Heals every cut.
+    /// Removes all network partitions.
     pub fn heal(&self) {
         let present = self.present();
         for &from in &present {
             for &to in present.iter().filter(|&&to| to != from) {
                 self.members[from]
-                    .place
+                    .location
                     .namespace()
-                    .heal_to(self.members[to].place.namespace());
+                    .heal_to(self.members[to].location.namespace());
             }
         }
     }
 
-    /// A client of one member alone.
+    /// Returns a client that uses only this member.
     pub fn client(&self, index: usize) -> MemberClient {
         MemberClient::new(self.members[index].client_url())
     }
@@ -324,33 +322,27 @@ impl Cluster {
     /// Waits until a member answers a linearizable read.
     ///
     /// # Panics
-    /// When it doesn't in a minute.
+    /// Panics on timeout or if the member exits.
     pub fn wait_serving(&self, index: usize) {
         let client = self.client(index);
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        let member = &self.members[index];
+        wait_until(&format!("{} to serve", member.name), || {
             let Err(error) = client.get(b"\0", false) else {
-                return;
+                return true;
             };
-            let member = &self.members[index];
-            assert!(
-                Instant::now() < deadline,
-                "{} did not serve in a minute: {error}",
-                member.name
-            );
             let running = member
                 .process
                 .as_ref()
-                .is_some_and(|process| !process.has_ended());
-            assert!(running, "{} ended instead of serving", member.name);
-            std::thread::sleep(Duration::from_millis(20));
-        }
+                .is_some_and(|process| !process.has_exited());
+            assert!(running, "{} exited instead of serving: {error}", member.name);
+            false
+        });
     }
 
-    /// Waits until all running members have applied what any had when this was called.
+    /// Waits until all running members reach the highest revision that any of them has now.
     ///
     /// # Panics
-    /// When they haven't in a minute.
+    /// Panics on timeout.
     pub fn wait_caught_up(&self) {
         let running = self.running();
         let clients: Vec<MemberClient> = running.iter().map(|&index| self.client(index)).collect();
@@ -358,34 +350,27 @@ impl Cluster {
         let newest = clients.iter().map(revision).max().unwrap_or(0);
         for (client, index) in clients.iter().zip(running) {
             let what = format!("{} to reach revision {newest}", self.members[index].name);
-            self.wait_until(&what, || revision(client) >= newest);
+            wait_until(&what, || revision(client) >= newest);
         }
     }
 
-    /// The member that leads, as a majority of the running ones says; waits for one.
+    /// Waits until a majority agrees on a leader and returns its index.
     ///
     /// # Panics
-    /// When there is none in a minute.
+    /// Panics on timeout.
     pub fn leader(&self) -> usize {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(leader) = self.agreed_leader(self.running()) {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "no leader in a minute");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        wait_for("a leader", || self.agreed_leader(self.running()))
     }
 
-    /// The member that leads, if the members with these client addresses agree and it is one of them.
-    pub fn leader_of(&self, endpoints: &[String]) -> Option<usize> {
-        let mut asked = self.running();
-        asked.retain(|&index| {
+    /// Like [`Cluster::leader`], but considers only the members with these client URLs.
+    pub fn leader_of(&self, endpoints: &[String]) -> usize {
+        let mut candidates = self.running();
+        candidates.retain(|&index| {
             endpoints
                 .iter()
                 .any(|url| url == self.members[index].client_url())
         });
-        self.agreed_leader(asked)
+        wait_for("a leader", || self.agreed_leader(candidates.clone()))
     }
 
     fn agreed_leader(&self, running: Vec<usize>) -> Option<usize> {
@@ -405,15 +390,15 @@ impl Cluster {
         (agree * 2 > self.present().len()).then_some(found.1)
     }
 
-    /// The sum of a metric's values at a member's `/metrics`; 0 if there is none of this name.
+    /// Returns the sum of all samples of a member's metric, or 0 if the metric does not exist.
     ///
     /// # Panics
-    /// When the member does not answer.
+    /// Panics if the member does not respond.
     pub fn metric(&self, index: usize, name: &str) -> f64 {
         let address = self.members[index].client_url().trim_start_matches("http://");
         let connected = HttpConnection::open_at(address);
-        let answer = connected.and_then(|mut connection| connection.get("/metrics"));
-        let text = answer.expect("the member's metrics").body;
+        let response = connected.and_then(|mut connection| connection.get("/metrics"));
+        let text = response.expect("the member's metrics").body;
         let values = text.lines().filter_map(|line| {
             let rest = line.strip_prefix(name)?;
             matches!(rest.chars().next(), Some(' ' | '{'))
@@ -422,7 +407,7 @@ impl Cluster {
         values.sum()
     }
 
-    /// Any running member that does not lead.
+    /// Returns the index of a running follower.
     pub fn follower(&self) -> usize {
         let leader = self.leader();
         let running = self.running();
@@ -432,40 +417,40 @@ impl Cluster {
             .expect("a follower")
     }
 
-    /// The id of a member.
+    /// Returns the id of a member.
     pub fn id(&self, index: usize) -> u64 {
         let status = self.client(index).status().expect("status");
         status.header.expect("header").member_id
     }
 
-    /// Adds a member as the guide says: `member add` at a running member, then its start with
-    /// `--initial-cluster-state existing`; returns when it serves.
+    /// Adds a new member as documented: `member add`, then a start with `--initial-cluster-state existing`.
+    /// Waits until the member serves.
     pub fn add(&mut self) -> usize {
         let index = self.new_member();
         self.join(index);
         index
     }
 
-    /// The same for a member that was made, or wiped and removed.
+    /// Like [`Cluster::add`], for a member from [`Cluster::new_member`] or one that was wiped and removed.
     pub fn join(&mut self, index: usize) {
         self.add_and_run(index, false);
         self.wait_serving(index);
     }
 
-    /// The same for a learner; returns its id when it answers a serializable read.
+    /// Adds a member as a learner, waits until it serves serializable reads, and returns its id.
     pub fn join_learner(&mut self, index: usize) -> u64 {
         self.add_and_run(index, true);
         let client = self.client(index);
-        self.wait_until("the learner to serve", || client.get(b"\0", true).is_ok());
+        wait_until("the learner to serve", || client.get(b"\0", true).is_ok());
         self.id(index)
     }
 
     fn add_and_run(&mut self, index: usize, learner: bool) {
         let peer_url = self.members[index].peer_url().to_owned();
         let through = self.client(self.leader());
-        // Refused while the members are not all connected (etcd's strict reconfiguration check), or while an earlier
-        // change is still going on.
-        self.wait_until("the new member to be accepted", || {
+        // The call is refused while some members are disconnected (etcd's strict reconfiguration check) or an
+        // earlier change is in progress.
+        wait_until("the new member to be accepted", || {
             through.member_add(&peer_url, learner).is_ok()
         });
         self.members[index].present = true;
@@ -473,7 +458,7 @@ impl Cluster {
         self.run(index, command);
     }
 
-    /// Removes a member from the cluster by another one, and ends its process.
+    /// Removes a member from the cluster and kills its process.
     pub fn remove(&mut self, index: usize) {
         let id = self.id(index);
         self.remove_id(index, id);
@@ -482,43 +467,26 @@ impl Cluster {
         }
     }
 
-    /// The same for one that may be down, by its id; its process is left as it is.
+    /// Removes a member by id without touching its process. The member may be down.
     pub fn remove_id(&mut self, index: usize, id: u64) {
         let leader = self.leader();
         let through = if leader == index { self.follower() } else { leader };
         let client = self.client(through);
-        self.wait_until("the member to be removed", || client.member_remove(id).is_ok());
+        wait_until("the member to be removed", || client.member_remove(id).is_ok());
         self.members[index].present = false;
     }
 
-    /// Runs a stock `etcdctl` against all members, and returns what it printed.
+    /// Runs a stock `etcdctl` against all members and returns its output.
     ///
     /// # Panics
-    /// When it fails.
+    /// Panics if it fails.
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
         crate::host::succeed(self.etcdctl_command().args(arguments))
     }
 
-    /// `etcdctl` with these endpoints, not run.
+    /// Builds an `etcdctl` command with the endpoints of all members.
     pub fn etcdctl_command(&self) -> Command {
-        let mut command = Command::new("etcdctl");
-        command
-            .env("ETCDCTL_API", "3")
-            .arg("--endpoints")
-            .arg(self.endpoints().join(","));
-        command
-    }
-
-    /// Checks `done` until it holds.
-    ///
-    /// # Panics
-    /// When it doesn't in a minute.
-    pub fn wait_until(&self, what: &str, mut done: impl FnMut() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !done() {
-            assert!(Instant::now() < deadline, "waited a minute for {what}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        crate::host::etcdctl_command(&self.endpoints().join(","))
     }
 }
 
@@ -526,24 +494,24 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for member in &mut self.members {
             member.process = None;
-            // The mirror lives outside the folder, on the tmpfs its link names.
+            // The mirror lives outside the directory, on the tmpfs its link names.
             if let Ok(mirror) = std::fs::read_link(member.data_dir().join("mirror")) {
                 let _ = std::fs::remove_dir_all(mirror);
             }
         }
         if std::thread::panicking()
-            && let Some(folder) = self.folder.take()
+            && let Some(directory) = self.directory.take()
         {
             for member in &self.members {
                 eprintln!("the end of {}'s log:\n{}", member.name, tail(&member.log(), 5));
                 let _ = std::fs::remove_dir_all(member.data_dir());
             }
-            eprintln!("whole logs: {}", folder.keep().display());
+            eprintln!("whole logs: {}", directory.keep().display());
         }
     }
 }
 
-/// The last lines of a text.
+/// Returns the last lines of a text.
 fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text
         .lines()

@@ -1,4 +1,4 @@
-//! Whether the promises were kept, from what the clients know and what is in the store at the end.
+//! Checks the consistency guarantees by comparing the clients' records with the final content of the store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -8,17 +8,16 @@ use bytes::Bytes;
 use cfgstore_proto::mvccpb::KeyValue;
 
 use super::LoadReport;
-use super::shared::{END, Fate, PREFIX, Register, Shared};
+use super::shared::{END, Outcome, PREFIX, Register, Shared};
 use super::watcher::Seen;
 use crate::cluster::Calls;
 
-/// More faults than these are only counted.
+/// Maximum number of violations to print.
 const SHOWN: usize = 10;
 
 type Content = BTreeMap<Bytes, KeyValue>;
 
-/// # Panics
-/// With the first faults, when there are any.
+/// Panics with the first violations, if there are any.
 pub(super) fn check(shared: &Shared, seen: &[Seen]) -> LoadReport {
     let mut faults = shared.faults();
     let content = read_all(shared, &mut faults);
@@ -39,14 +38,14 @@ pub(super) fn check(shared: &Shared, seen: &[Seen]) -> LoadReport {
     }
     assert!(
         faults.is_empty(),
-        "{} promises broken, the first: {:#?}\n{report:?}",
+        "{} guarantees violated, the first: {:#?}\n{report:?}",
         faults.len(),
         &faults[..faults.len().min(SHOWN)]
     );
     report
 }
 
-/// The keys of the load at the end, which all members must agree on.
+/// Reads the final state of the load's keys and checks that all members agree.
 fn read_all(shared: &Shared, faults: &mut Vec<String>) -> Content {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -61,7 +60,7 @@ fn read_all(shared: &Shared, faults: &mut Vec<String>) -> Content {
         let content: Content = match read {
             Ok(read) => read.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect(),
             Err(error) => {
-                faults.push(format!("{endpoint} does not answer at the end: {error}"));
+                faults.push(format!("{endpoint} does not respond at the end: {error}"));
                 continue;
             }
         };
@@ -83,7 +82,7 @@ fn read_all(shared: &Shared, faults: &mut Vec<String>) -> Content {
 }
 
 fn check_uniques(shared: &Shared, content: &Content, report: &mut LoadReport, faults: &mut Vec<String>) {
-    for (key, fate) in shared.uniques.lock().expect("no panic").iter() {
+    for (key, outcome) in shared.uniques.lock().expect("not poisoned").iter() {
         let found = content.get(key);
         if let Some(kv) = found
             && kv.version != 1
@@ -93,15 +92,17 @@ fn check_uniques(shared: &Shared, content: &Content, report: &mut LoadReport, fa
                 kv.version
             ));
         }
-        match (fate, found) {
-            (Fate::Acknowledged(revision), None) => {
+        match (outcome, found) {
+            (Outcome::Acknowledged(revision), None) => {
                 faults.push(format!("{key:?}, acknowledged at revision {revision}, is lost"));
             }
-            (Fate::Acknowledged(revision), Some(kv)) if kv.mod_revision != *revision => faults.push(format!(
-                "{key:?}, acknowledged at revision {revision}, is at {}",
-                kv.mod_revision
-            )),
-            (Fate::Refused, Some(kv)) => {
+            (Outcome::Acknowledged(revision), Some(kv)) if kv.mod_revision != *revision => {
+                faults.push(format!(
+                    "{key:?}, acknowledged at revision {revision}, is at {}",
+                    kv.mod_revision
+                ))
+            }
+            (Outcome::Refused, Some(kv)) => {
                 faults.push(format!(
                     "{key:?} was refused and is there, at {}",
                     kv.mod_revision
@@ -109,10 +110,10 @@ fn check_uniques(shared: &Shared, content: &Content, report: &mut LoadReport, fa
             }
             _ => {}
         }
-        match fate {
-            Fate::Acknowledged(_) => {}
-            Fate::Refused => report.refused += 1,
-            Fate::Unknown => report.unknown += 1,
+        match outcome {
+            Outcome::Acknowledged(_) => {}
+            Outcome::Refused => report.refused += 1,
+            Outcome::Unknown => report.unknown += 1,
         }
     }
 }
@@ -130,7 +131,7 @@ fn check_registers(shared: &Shared, content: &Content, faults: &mut Vec<String>)
     }
 }
 
-/// All that is there must have been seen, and nothing that isn't: keys are never deleted.
+/// Checks that a watcher saw exactly the stored keys. The load never deletes a key.
 fn check_watcher(seen: &Seen, gone: bool, content: &Content, faults: &mut Vec<String>) {
     let mut fault = |what: String| faults.push(format!("watcher at {}: {what}", seen.endpoint));
     if !seen.complete && !gone {
@@ -164,7 +165,7 @@ fn check_watcher(seen: &Seen, gone: bool, content: &Content, faults: &mut Vec<St
                 kv.version
             ));
         } else if count == kv.version || (count > 0 && !seen.gaps.is_empty()) {
-            // With a notice, earlier changes of a register may be among what it named.
+            // A compaction notice may cover earlier changes of a register.
         } else if !noticed(kv.mod_revision) {
             fault(format!(
                 "saw {key:?} {count} times, and it changed {} times",
@@ -194,10 +195,10 @@ mod tests {
         (1..=count).map(|number| (key(number), kv(number))).collect()
     }
 
-    fn uniques(fates: &[Fate], content: &Content) -> Vec<String> {
+    fn uniques(outcomes: &[Outcome], content: &Content) -> Vec<String> {
         let shared = Shared::new(&[], LoadOptions::default());
-        for (fate, number) in fates.iter().zip(1..) {
-            shared.uniques.lock().unwrap().insert(key(number), *fate);
+        for (outcome, number) in outcomes.iter().zip(1..) {
+            shared.uniques.lock().unwrap().insert(key(number), *outcome);
         }
         let mut faults = Vec::new();
         check_uniques(&shared, content, &mut LoadReport::default(), &mut faults);
@@ -206,16 +207,16 @@ mod tests {
 
     #[test]
     fn writes_are_there_once_or_not_at_all() {
-        use Fate::{Acknowledged, Refused, Unknown};
+        use Outcome::{Acknowledged, Refused, Unknown};
         assert!(uniques(&[Acknowledged(11), Unknown], &content(1)).is_empty());
         assert!(uniques(&[Acknowledged(11), Unknown], &content(2)).is_empty());
         assert!(uniques(&[Refused], &content(0)).is_empty());
-        for (fates, content, text) in [
+        for (outcomes, content, text) in [
             (vec![Acknowledged(11), Acknowledged(12)], content(1), "is lost"),
             (vec![Acknowledged(12)], content(1), "is at 11"),
             (vec![Refused], content(1), "was refused and is there"),
         ] {
-            let faults = uniques(&fates, &content);
+            let faults = uniques(&outcomes, &content);
             assert!(faults.len() == 1 && faults[0].contains(text), "{faults:?}");
         }
         let mut twice = content(1);
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_goes_back_behind_nothing_that_was_known() {
+    fn stale_refused_and_unwritten_values_are_detected() {
         let register = Register::default();
         register.issued.store(5, Ordering::SeqCst);
         register.refused.lock().unwrap().insert(4);
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_misses_only_what_a_notice_names() {
+    fn a_watcher_may_miss_only_compacted_revisions() {
         assert!(watched(&[1, 2, 3], &[], false).is_empty());
         assert!(watched(&[1, 3], &[(12, 13)], false).is_empty());
         assert!(

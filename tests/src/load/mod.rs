@@ -1,13 +1,13 @@
-//! Load on a cluster while things happen to it, and the check that it kept its promises:
+//! Generates load on a cluster while a test injects faults, and checks these guarantees:
 //!
-//! - every write that was acknowledged is there, once; none that was refused is; of those whose fate is unknown, each is
-//!   there once or not at all;
-//! - a linearizable read is never older than what was acknowledged, or read, before it began;
-//! - a watcher sees every event once and in order, but for what a compaction notice names.
+//! - An acknowledged write is applied exactly once, a refused write never, and a write with an unknown
+//!   outcome at most once.
+//! - A linearizable read is never older than a write or read that completed before it began.
+//! - A watcher sees every event once and in order, except for revisions that a compaction notice covers.
 //!
-//! There are two sorts of keys. A *unique* key is written once, by a put. A *register* has one writer, which writes growing
-//! numbers, each by a transaction that refuses to go back; so a late write whose answer was lost can't undo a later one, and
-//! "older" means "smaller".
+//! There are two kinds of keys. A *unique* key is written once, by a put. A *register* has one writer, which
+//! writes increasing numbers with a transaction that never lowers the value. A delayed write therefore cannot
+//! undo a later one, and "older" means "smaller".
 
 mod check;
 mod reader;
@@ -27,14 +27,14 @@ use tokio::task::JoinSet;
 use shared::Shared;
 use watcher::{Seen, Watcher};
 
-/// How much load.
+/// Intensity of the load.
 #[derive(Debug, Clone, Copy)]
 pub struct LoadOptions {
-    /// Clients that write, each one call after another.
+    /// Number of clients that write sequentially.
     pub writers: usize,
     /// Clients that do linearizable reads.
     pub readers: usize,
-    /// Pause of each between two calls.
+    /// Time that each client sleeps between calls.
     pub pause: Duration,
 }
 
@@ -48,24 +48,24 @@ impl Default for LoadOptions {
     }
 }
 
-/// What the load did, when all its promises held.
+/// Statistics of a load that found no violations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LoadReport {
     /// Writes that were acknowledged.
     pub acknowledged: u64,
     /// Writes that were refused: certainly not done.
     pub refused: u64,
-    /// Writes of unknown fate.
+    /// Writes of unknown outcome.
     pub unknown: u64,
     /// Linearizable reads that were answered, by the first member asked or a later one.
     pub reads: u64,
-    /// Linearizable reads that no member answered within ten seconds.
+    /// Linearizable reads that failed on all retries until the timeout.
     pub failed_reads: u64,
     /// Events that all watchers together saw.
     pub events: u64,
     /// Compaction notices that watchers got.
     pub notices: u64,
-    /// Streams that watchers opened again.
+    /// Number of times that watchers reconnected.
     pub reconnects: u64,
 }
 
@@ -90,7 +90,7 @@ impl Load {
     /// Starts load over these members, with one watcher at each.
     ///
     /// # Panics
-    /// When the cluster does not take the first writes.
+    /// Panics if the cluster does not take the first writes.
     pub fn start(endpoints: &[String], options: LoadOptions) -> Load {
         let load = Load::without_watchers(endpoints, options);
         for endpoint in endpoints {
@@ -102,7 +102,7 @@ impl Load {
     /// Starts load over these members, and no watcher yet.
     ///
     /// # Panics
-    /// When the cluster does not take the first writes.
+    /// Panics if the cluster does not take the first writes.
     pub fn without_watchers(endpoints: &[String], options: LoadOptions) -> Load {
         let shared = Arc::new(Shared::new(endpoints, options));
         let (commands, received) = mpsc::unbounded_channel();
@@ -124,22 +124,22 @@ impl Load {
         }
     }
 
-    /// Spreads the load over other members from now on.
+    /// Directs all further calls to these members.
     pub fn set_endpoints(&self, endpoints: &[String]) {
         self.shared.set_endpoints(endpoints);
     }
 
-    /// Adds a watcher at this member, which is to see all events from the start of the load on.
+    /// Adds a watcher at this member. It must see all events since the start of the load.
     pub fn watch(&self, endpoint: &str) {
         let _ = self.commands.send(Command::Watch(endpoint.to_owned()));
     }
 
-    /// The watcher at a member that goes away for good need not see the end.
+    /// Marks a member as permanently removed, so its watcher does not have to see the last event.
     pub fn unwatch(&self, endpoint: &str) {
         self.shared.lock_gone().insert(endpoint.to_owned());
     }
 
-    /// How many writes have been acknowledged.
+    /// Returns how many writes have been acknowledged.
     pub fn acknowledged(&self) -> u64 {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
@@ -147,7 +147,7 @@ impl Load {
     /// Waits until `count` more writes, begun after this call, are acknowledged.
     ///
     /// # Panics
-    /// When they aren't in a minute.
+    /// Panics if that takes more than a minute.
     pub fn wait_for_writes(&self, count: u64) {
         self.wait_for(
             "writes",
@@ -156,7 +156,7 @@ impl Load {
         );
     }
 
-    /// The same for linearizable reads.
+    /// Like [`Load::wait_for_writes`], for linearizable reads.
     pub fn wait_for_reads(&self, count: u64) {
         self.wait_for(
             "reads",
@@ -178,10 +178,10 @@ impl Load {
         }
     }
 
-    /// Ends the load and checks all promises.
+    /// Stops the load and checks all guarantees.
     ///
     /// # Panics
-    /// When one was broken, or the cluster does not serve.
+    /// Panics if a guarantee was violated or the cluster is unavailable.
     pub fn finish(mut self) -> LoadReport {
         let _ = self.stop.send(true);
         let _ = self.commands.send(Command::Finish);
@@ -192,7 +192,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        // Without `finish`, as after a panic of the test, nobody waits for watchers.
+        // If the test did not call `finish`, for example after a panic, do not wait for the watchers.
         self.shared.abandoned.store(true, Ordering::Relaxed);
         let _ = self.stop.send(true);
         let _ = self.commands.send(Command::Finish);

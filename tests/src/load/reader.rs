@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use super::route::Route;
 use super::shared::{READ_TIMEOUT, Register, Shared};
 
-/// How long a read may take with all its retries.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Time limit for a read, including all retries.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(shared: Arc<Shared>, number: usize, stopped: watch::Receiver<bool>) {
     let mut route = Route::new(shared.clone(), number, READ_TIMEOUT);
@@ -24,7 +24,7 @@ pub(super) async fn run(shared: Arc<Shared>, number: usize, stopped: watch::Rece
 
 async fn read(shared: &Arc<Shared>, route: &mut Route, number: usize, stopped: &watch::Receiver<bool>) {
     let register = &shared.registers[number];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let (endpoint, calls) = route.member();
         let floor = register.floor.load(Ordering::SeqCst);

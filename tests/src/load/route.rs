@@ -1,4 +1,4 @@
-//! Which member a client calls: one until it fails, then the next.
+//! Selects the member that a client calls. The client moves to the next member after a failure.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Begins at the member with this number.
+    /// TlsMode at the member with this number.
     pub fn new(shared: Arc<Shared>, first: usize, timeout: Duration) -> Route {
         let mut route = Route {
             shared,
@@ -47,21 +47,21 @@ impl Route {
         }
     }
 
-    /// The member to call now, and its address.
+    /// Returns the member to call now, and its address.
     pub fn member(&mut self) -> (String, Calls) {
         self.refresh();
         let index = self.current % self.members.len();
         self.members[index].clone()
     }
 
-    /// The one called failed: takes the next.
+    /// Records a failure and moves to the next member.
     pub fn failed(&mut self, what: &str, endpoint: &str, error: &Status) {
         self.shared.failed(what, endpoint, error);
         self.current += 1;
     }
 }
 
-/// Whether a write that ended so was certainly not done, and never will be.
+/// Returns whether this error proves that the write was not applied and never will be.
 pub(super) fn certainly_refused(error: &Status) -> bool {
     match error.code() {
         Code::InvalidArgument
@@ -77,7 +77,7 @@ pub(super) fn certainly_refused(error: &Status) -> bool {
     }
 }
 
-/// Whether there was no connection to send it over.
+/// Returns whether the call failed while connecting.
 fn not_connected(error: &Status) -> bool {
     let mut source = std::error::Error::source(error);
     while let Some(error) = source {

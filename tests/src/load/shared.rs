@@ -1,4 +1,4 @@
-//! What the clients of one load share: where to send it, and what they know for the check.
+//! State that the clients of a load share: the endpoints and the records for the final check.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -9,14 +9,14 @@ use bytes::Bytes;
 
 use super::LoadOptions;
 
-/// All keys of a load begin so.
+/// Prefix of all keys of the load.
 pub(super) const PREFIX: &str = "load/";
-/// Written last.
+/// The last key that the load writes.
 pub(super) const END: &str = "load/~end";
 
-/// What is known of a write.
+/// The outcome of a write, as its client saw it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Outcome {
     /// Done, at this revision.
     Acknowledged(i64),
     /// Certainly not done.
@@ -29,7 +29,7 @@ pub(super) enum Fate {
 pub(super) struct Register {
     /// The last number that its writer sent.
     pub issued: AtomicU64,
-    /// The greatest number that was acknowledged, or that a read has answered.
+    /// The greatest number that was acknowledged or read.
     pub floor: AtomicU64,
     pub refused: Mutex<HashSet<u64>>,
 }
@@ -47,14 +47,15 @@ impl Register {
         std::str::from_utf8(value).ok()?.parse().ok()
     }
 
-    /// What makes `value`, read when `floor` was known at its begin, wrong.
+    /// Describes why `value` is an invalid result for a read that began at `floor`. Returns `None` if it is
+    /// valid.
     pub fn fault(&self, value: u64, floor: u64) -> Option<String> {
         let issued = self.issued.load(Ordering::SeqCst);
         if value < floor {
             Some(format!("read {value} after {floor} was acknowledged or read"))
         } else if value > issued {
             Some(format!("read {value}, and nothing above {issued} was written"))
-        } else if self.refused.lock().expect("no panic").contains(&value) {
+        } else if self.refused.lock().expect("not poisoned").contains(&value) {
             Some(format!("read {value}, whose write was refused"))
         } else {
             None
@@ -71,13 +72,13 @@ pub(super) struct Shared {
     /// One per writer.
     pub registers: Vec<Register>,
     /// The unique keys.
-    pub uniques: Mutex<BTreeMap<Bytes, Fate>>,
+    pub uniques: Mutex<BTreeMap<Bytes, Outcome>>,
     /// The revision before the first event.
     pub start_revision: AtomicI64,
     pub acknowledged: AtomicU64,
     pub reads: AtomicU64,
     pub failed_reads: AtomicU64,
-    /// Faults seen on the way.
+    /// Violations detected while the load was running.
     faults: Mutex<Vec<String>>,
     last_failure: Mutex<String>,
     /// Members whose watcher need not see the end.
@@ -108,32 +109,32 @@ impl Shared {
     }
 
     pub fn endpoints(&self) -> Vec<String> {
-        self.endpoints.lock().expect("no panic").clone()
+        self.endpoints.lock().expect("not poisoned").clone()
     }
 
     pub fn set_endpoints(&self, endpoints: &[String]) {
-        *self.endpoints.lock().expect("no panic") = endpoints.to_vec();
+        *self.endpoints.lock().expect("not poisoned") = endpoints.to_vec();
         self.endpoints_version.fetch_add(1, Ordering::Relaxed);
     }
 
     pub fn lock_gone(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.gone.lock().expect("no panic")
+        self.gone.lock().expect("not poisoned")
     }
 
     pub fn fault(&self, fault: String) {
-        self.faults.lock().expect("no panic").push(fault);
+        self.faults.lock().expect("not poisoned").push(fault);
     }
 
     pub fn faults(&self) -> Vec<String> {
-        self.faults.lock().expect("no panic").clone()
+        self.faults.lock().expect("not poisoned").clone()
     }
 
     pub fn failed(&self, what: &str, endpoint: &str, error: &tonic::Status) {
-        *self.last_failure.lock().expect("no panic") = format!("{what} at {endpoint}: {error}");
+        *self.last_failure.lock().expect("not poisoned") = format!("{what} at {endpoint}: {error}");
     }
 
     pub fn last_failure(&self) -> String {
-        self.last_failure.lock().expect("no panic").clone()
+        self.last_failure.lock().expect("not poisoned").clone()
     }
 
     pub async fn pause(&self) {
@@ -141,7 +142,7 @@ impl Shared {
     }
 }
 
-/// The bound of one read at one member; then another is asked.
+/// Time after which a read is retried at another member.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// The bound of one write: longer than a member takes to say that it can't.
+/// Timeout of a write. It exceeds the time after which a member reports a timeout itself.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(9);

@@ -1,4 +1,4 @@
-//! A watcher that stays with one member, whatever becomes of it, and resumes after the last event it saw.
+//! A watcher that always reconnects to the same member and resumes after the last event it saw.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,21 +15,21 @@ use super::shared::{END, PREFIX, Shared};
 use crate::cluster::{Calls, prefix_end};
 
 /// How long after the last event was written a watcher may take to see it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Pause before a stream is opened again.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// What a watcher saw.
+/// The events and notices that a watcher received.
 #[derive(Debug)]
 pub(super) struct Seen {
     pub endpoint: String,
     /// Revision and key of each event, as they came.
     pub events: Vec<(i64, Bytes)>,
-    /// Revisions that a compaction notice said are gone: first, and first that is there.
+    /// Half-open ranges of revisions that were reported as compacted.
     pub gaps: Vec<(i64, i64)>,
     pub reconnects: u64,
-    /// It saw the last event of the load.
+    /// Whether the watcher saw the last event of the load.
     pub complete: bool,
 }
 
@@ -56,8 +56,8 @@ impl Watcher {
     }
 
     pub async fn run(mut self) -> Seen {
-        let calls = Calls::new(&self.seen.endpoint, PATIENCE);
-        let mut patience = Patience {
+        let calls = Calls::new(&self.seen.endpoint, TIMEOUT);
+        let mut stop = StopCondition {
             shared: self.shared.clone(),
             endpoint: self.seen.endpoint.clone(),
             deadline: None,
@@ -65,9 +65,9 @@ impl Watcher {
         loop {
             let ended = tokio::select! {
                 ended = self.stream(&calls) => ended,
-                () = patience.over() => return self.seen,
+                () = stop.wait() => return self.seen,
             };
-            if self.seen.complete || patience.is_over() {
+            if self.seen.complete || stop.is_met() {
                 return self.seen;
             }
             if let Err(error) = ended {
@@ -78,7 +78,7 @@ impl Watcher {
         }
     }
 
-    /// One stream, until it ends or breaks.
+    /// Opens a stream and reads it until it ends or fails.
     async fn stream(&mut self, calls: &Calls) -> Result<(), Status> {
         let create = pb::WatchCreateRequest {
             key: Bytes::from(PREFIX),
@@ -90,7 +90,7 @@ impl Watcher {
         let create = pb::WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
-        requests.try_send(create).expect("room for one");
+        requests.try_send(create).expect("the channel is empty");
         let mut client =
             pb::watch_client::WatchClient::new(calls.channel()).max_decoding_message_size(64 << 20);
         let outgoing = tokio_stream::wrappers::ReceiverStream::new(outgoing);
@@ -131,24 +131,24 @@ impl Watcher {
     }
 }
 
-/// When a watcher need not go on: a while after the last event was written, at once at a member that is gone.
-struct Patience {
+/// Stops a watcher [`TIMEOUT`] after the last write, or right after that write if its member was removed.
+struct StopCondition {
     shared: Arc<Shared>,
     endpoint: String,
     deadline: Option<Instant>,
 }
 
-impl Patience {
-    fn is_over(&mut self) -> bool {
+impl StopCondition {
+    fn is_met(&mut self) -> bool {
         if !self.shared.ended.load(Ordering::Relaxed) {
             return false;
         }
-        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + TIMEOUT);
         Instant::now() >= deadline || self.shared.lock_gone().contains(&self.endpoint)
     }
 
-    async fn over(&mut self) {
-        while !self.is_over() {
+    async fn wait(&mut self) {
+        while !self.is_met() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

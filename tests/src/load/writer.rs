@@ -1,4 +1,4 @@
-//! Clients that write, in turn a unique key and their register.
+//! Clients that alternately write a unique key and their register.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::route::{Route, certainly_refused};
-use super::shared::{END, Fate, PREFIX, Register, Shared, WRITE_TIMEOUT};
+use super::shared::{END, Outcome, PREFIX, Register, Shared, WRITE_TIMEOUT};
 
-/// The first value of all registers, and the revision before it.
+/// Records the start revision and initializes all registers.
 pub(super) async fn prepare(shared: &Arc<Shared>) {
     let mut route = Route::new(shared.clone(), 0, WRITE_TIMEOUT);
     let (_, calls) = route.member();
@@ -34,56 +34,56 @@ pub(super) async fn run(shared: Arc<Shared>, number: usize, stopped: watch::Rece
         count += 1;
         let key = Bytes::from(format!("{PREFIX}u/{number}/{count:08}"));
         let (endpoint, calls) = route.member();
-        let answer = calls.put(key.clone(), Register::value(count)).await;
-        let fate = match answer {
-            Ok(revision) => Fate::Acknowledged(revision),
+        let response = calls.put(key.clone(), Register::value(count)).await;
+        let outcome = match response {
+            Ok(revision) => Outcome::Acknowledged(revision),
             Err(error) => failed(&mut route, &endpoint, &error),
         };
-        acknowledge(&shared, fate);
-        shared.uniques.lock().expect("no panic").insert(key, fate);
+        acknowledge(&shared, outcome);
+        shared.uniques.lock().expect("not poisoned").insert(key, outcome);
 
         let (endpoint, calls) = route.member();
         register.issued.store(count, Ordering::SeqCst);
-        let answer = calls
+        let response = calls
             .put_if_greater(Register::key(number), Register::value(count))
             .await;
-        let fate = match answer {
+        let outcome = match response {
             Ok(true) => {
                 register.floor.fetch_max(count, Ordering::SeqCst);
-                Fate::Acknowledged(0)
+                Outcome::Acknowledged(0)
             }
             Ok(false) => {
                 shared.fault(format!(
                     "register {number} held {count} or more before {count} was written"
                 ));
-                Fate::Refused
+                Outcome::Refused
             }
             Err(error) => failed(&mut route, &endpoint, &error),
         };
-        if fate == Fate::Refused {
-            register.refused.lock().expect("no panic").insert(count);
+        if outcome == Outcome::Refused {
+            register.refused.lock().expect("not poisoned").insert(count);
         }
-        acknowledge(&shared, fate);
+        acknowledge(&shared, outcome);
         shared.pause().await;
     }
 }
 
-fn failed(route: &mut Route, endpoint: &str, error: &Status) -> Fate {
+fn failed(route: &mut Route, endpoint: &str, error: &Status) -> Outcome {
     route.failed("write", endpoint, error);
     if certainly_refused(error) {
-        Fate::Refused
+        Outcome::Refused
     } else {
-        Fate::Unknown
+        Outcome::Unknown
     }
 }
 
-fn acknowledge(shared: &Shared, fate: Fate) {
-    if matches!(fate, Fate::Acknowledged(_)) {
+fn acknowledge(shared: &Shared, outcome: Outcome) {
+    if matches!(outcome, Outcome::Acknowledged(_)) {
         shared.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// Writes what watchers wait for, through whichever member takes it.
+/// Writes the end marker that the watchers wait for, retrying at other members if necessary.
 pub(super) async fn mark_end(shared: &Arc<Shared>) {
     let mut route = Route::new(shared.clone(), 0, WRITE_TIMEOUT);
     let deadline = Instant::now() + Duration::from_secs(60);

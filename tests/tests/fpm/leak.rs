@@ -1,20 +1,21 @@
-//! A worker for each request leaves nothing behind, neither in the pool nor in the store.
+//! Replacing the worker after every request leaks nothing in the pool or the store.
 
 use crate::pair::write_first_pair;
 use cfgstore_tests::{
-    Fpm, FpmOptions, Host, descriptors, mappings, processes_in_group, processes_matching, sockets, wait_until,
+    Fpm, FpmOptions, Host, all_threads_in_state, descriptors, mappings, processes_in_group,
+    processes_matching, sockets, wait_until,
 };
 use std::path::Path;
 
 const WORKERS: usize = 4;
 const REQUESTS: usize = 1000;
-/// One request in so many writes: it makes a connection, and a generation of the mirror.
+/// Every nth request writes, which creates a connection and a mirror generation.
 const WRITES_ONE_IN: usize = 10;
-/// What may come and go by itself: the store prepares its log's next file in the background, the mirror's generation is one file or
-/// two. A leak would be one for each write or each request.
-const FEW: usize = 10;
+/// Normal fluctuation: the store prepares its next log file in the background, and a generation has one or
+/// two files. A leak would grow with every write or request.
+const TOLERANCE: usize = 10;
 
-/// What 1,000 workers could leave behind.
+/// Resources that could leak.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Counts {
     /// The pool's processes, zombies included.
@@ -23,9 +24,9 @@ struct Counts {
     master_mappings: usize,
     store_descriptors: usize,
     store_sockets: usize,
-    /// Files of the mirror that the store maps, with a name or without.
+    /// Mirror files that the store maps, including deleted ones.
     store_mappings: usize,
-    /// Files in the mirror's folder.
+    /// Files in the mirror's directory.
     mirror_files: usize,
 }
 
@@ -40,7 +41,7 @@ impl Counts {
             store_descriptors: descriptors(store),
             store_sockets: sockets(store),
             store_mappings: mappings(store, &named),
-            mirror_files: std::fs::read_dir(mirror).expect("mirror folder").count(),
+            mirror_files: std::fs::read_dir(mirror).expect("mirror directory").count(),
         }
     }
 
@@ -48,10 +49,10 @@ impl Counts {
         self.pool_processes <= before.pool_processes
             && self.master_descriptors <= before.master_descriptors
             && self.master_mappings <= before.master_mappings
-            && self.store_descriptors <= before.store_descriptors + FEW
+            && self.store_descriptors <= before.store_descriptors + TOLERANCE
             && self.store_sockets <= before.store_sockets
-            && self.store_mappings <= before.store_mappings + FEW
-            && self.mirror_files <= before.mirror_files + FEW
+            && self.store_mappings <= before.store_mappings + TOLERANCE
+            && self.mirror_files <= before.mirror_files + TOLERANCE
     }
 }
 
@@ -59,8 +60,8 @@ impl Counts {
 fn a_worker_per_request_leaks_nothing() {
     const {
         assert!(
-            REQUESTS / WRITES_ONE_IN > 3 * FEW,
-            "a leak is told from what comes and goes"
+            REQUESTS / WRITES_ONE_IN > 3 * TOLERANCE,
+            "a leak must clearly exceed the tolerance"
         )
     };
     let host = Host::new();
@@ -77,15 +78,17 @@ fn a_worker_per_request_leaks_nothing() {
     let store = host.servers()[0];
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("the mirror's link");
     let counts = || Counts::of(&fpm, store, &mirror);
-    // Lets the first workers go, then counts; the store's side of a closed connection is gone a moment later.
+    // Warm up before taking the baseline. The store closes its side of a connection with a short delay.
     for _ in 0..20 {
         assert_eq!(fpm.get("/put-get.php").status, 200);
     }
     let mut before = counts();
     wait_until("the counts to settle", || {
-        // One look, since a worker may go between two.
+        // While the master is replacing a worker, its counts are too low for a baseline.
+        let pool = processes_in_group(fpm.master().pid());
+        let idle = pool.iter().all(|&pid| all_threads_in_state(pid, 'S'));
         let now = counts();
-        let settled = now == before && now.pool_processes == 1 + WORKERS;
+        let settled = idle && now == before && now.pool_processes == 1 + WORKERS;
         before = now;
         settled
     });
@@ -111,6 +114,6 @@ fn a_worker_per_request_leaks_nothing() {
     assert_eq!(
         processes_matching(&data_dir),
         [store],
-        "only cfgstored knows the data folder"
+        "only cfgstored knows the data directory"
     );
 }

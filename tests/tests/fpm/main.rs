@@ -1,4 +1,4 @@
-//! What an application sees in php-fpm behind nginx, under load and while everything around it changes.
+//! Tests of the extension in php-fpm behind nginx: load, reloads, forks, opcache and shutdown.
 
 mod fork;
 mod fresh;

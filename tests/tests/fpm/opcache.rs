@@ -1,53 +1,51 @@
-//! opcache in the forms it takes, while the values change and opcache is emptied.
+//! Reads stay correct in each opcache mode while values change and opcache is reset.
 
-use crate::pair::StopAtEnd;
 use cfgstore_client::PutOptions;
 use cfgstore_client::blocking::Client;
-use cfgstore_tests::{Fpm, FpmOptions, Host, HttpConnection, wait_until};
+use cfgstore_tests::{Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, wait_until};
 use serde_json::{Value, json};
-use std::os::unix::fs::PermissionsExt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 const WORKERS: usize = 4;
+/// Each test runs until it has done at least this many requests and concurrent writes.
 const REQUESTS: usize = 600;
-/// One request in so many empties opcache.
+const WRITES: i64 = 21;
+/// Every nth request resets opcache.
 const RESETS_ONE_IN: usize = 20;
-/// To be completed with a folder. opcache keeps no files of code that it compiles.
+/// The test appends a directory. opcache does not use the file cache for JIT-compiled code.
 const FILE_CACHE: &str = "opcache.file_cache=";
 
 #[test]
 fn values_change_under_protected_memory_compiled_code_and_resets() {
-    let answer = requests_while_values_change(&[
+    let response = requests_while_values_change(&[
         "opcache.protect_memory=1",
         "opcache.jit=tracing",
         "opcache.jit_buffer_size=16M",
     ]);
     assert_eq!(
-        (&answer["protects"], &answer["compiles"]),
+        (&response["protects"], &response["compiles"]),
         (&json!("1"), &json!(true)),
-        "{answer}"
+        "{response}"
     );
 }
 
 #[test]
 fn values_change_under_protected_memory_that_is_filled_from_files() {
-    let answer = requests_while_values_change(&["opcache.protect_memory=1", FILE_CACHE]);
-    assert_eq!(answer["protects"], "1", "{answer}");
+    let response = requests_while_values_change(&["opcache.protect_memory=1", FILE_CACHE]);
+    assert_eq!(response["protects"], "1", "{response}");
 }
 
 #[test]
 fn values_change_under_scripts_that_are_cached_in_files_only() {
-    let answer = requests_while_values_change(&["opcache.file_cache_only=1", FILE_CACHE]);
-    assert_eq!(answer["file_cache"], "1", "{answer}");
+    let response = requests_while_values_change(&["opcache.file_cache_only=1", FILE_CACHE]);
+    assert_eq!(response["file_cache"], "1", "{response}");
 }
 
-/// The last answer.
+/// Runs the load with these settings and returns the last response.
 fn requests_while_values_change(settings: &[&str]) -> Value {
     let host = Host::new();
-    let cache = host.path("opcache");
-    std::fs::create_dir(&cache).expect("folder");
-    std::fs::set_permissions(&cache, std::fs::Permissions::from_mode(0o777)).expect("chmod");
+    let cache = host.create_dir("opcache", 0o777);
     let keeps_files = settings.contains(&FILE_CACHE);
     let mut settings: Vec<String> = settings
         .iter()
@@ -73,24 +71,25 @@ fn requests_while_values_change(settings: &[&str]) -> Value {
     put_document(&client, 0);
     wait_until("the document", || fpm.get("/values.php").status == 200);
     let (answered, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let written = AtomicI64::new(0);
     std::thread::scope(|scope| {
-        let _stop = StopAtEnd(&stop);
+        let _stop = StopOnDrop(&stop);
         let writer = scope.spawn(|| {
-            let mut number = 0;
+            // The readers must not wait for a writer that has failed.
+            let _stop = StopOnDrop(&stop);
             while !stop.load(Ordering::Relaxed) {
-                number += 1;
-                put_document(&client, number);
+                put_document(&client, written.load(Ordering::Relaxed) + 1);
+                written.fetch_add(1, Ordering::Relaxed);
                 std::thread::sleep(Duration::from_millis(2));
             }
-            number
         });
         let readers: Vec<_> = (0..WORKERS)
             .map(|_| {
                 scope.spawn(|| {
                     let mut connection = HttpConnection::open(fpm.port()).expect("connect");
-                    loop {
+                    while !stop.load(Ordering::Relaxed) {
                         let turn = answered.fetch_add(1, Ordering::Relaxed);
-                        if turn >= REQUESTS {
+                        if turn >= REQUESTS && written.load(Ordering::Relaxed) >= WRITES {
                             return;
                         }
                         let path = if turn % RESETS_ONE_IN == 0 {
@@ -108,13 +107,12 @@ fn requests_while_values_change(settings: &[&str]) -> Value {
             reader.join().expect("no failed request");
         }
         stop.store(true, Ordering::Relaxed);
-        let written = writer.join().expect("the load of writes");
-        println!("{REQUESTS} requests, {written} changes");
-        assert!(written > 20, "it changed {written} times only");
+        writer.join().expect("the writer thread");
+        println!("{answered:?} requests, {written:?} changes");
     });
-    let files = std::fs::read_dir(&cache).expect("folder").count();
+    let files = std::fs::read_dir(&cache).expect("directory").count();
     assert_eq!(files > 0, keeps_files, "opcache keeps scripts in files");
-    serde_json::from_str(&fpm.get("/values.php").body).expect("an answer")
+    serde_json::from_str(&fpm.get("/values.php").body).expect("a response")
 }
 
 fn put_document(client: &Client, n: i64) {

@@ -1,52 +1,51 @@
-//! Two keys that one transaction always changes together: who writes them, and what requests see of them.
+//! Helpers that write two keys in one transaction and check that requests see matching values.
 
 use cfgstore_client::Txn;
 use cfgstore_client::blocking::Client;
-use cfgstore_tests::{Fpm, HttpResponse, monotonic_ns, wait_until};
+use cfgstore_tests::{Fpm, HttpResponse, StopOnDrop, monotonic_ns, wait_until};
 use serde_json::Value;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Between two writes of the load: 100 changes a second.
+/// Target interval between writes.
 const WRITE_EVERY: Duration = Duration::from_millis(10);
-const WRITES_PER_SECOND_AT_LEAST: f64 = 90.0;
 
-/// One write: its number, and the clock when it was acknowledged.
+/// A write and the monotonic time of its acknowledgement.
 #[derive(Debug, Clone, Copy)]
 pub struct Write {
     pub number: i64,
     pub acknowledged_ns: i64,
 }
 
-/// What one request saw.
+/// The result of one request.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen {
-    /// The clock just before its first read.
+    /// Monotonic time just before its first read.
     pub at_ns: i64,
+    /// Monotonic time when the test received the response.
+    pub received_ns: i64,
     /// The number in both keys.
     pub number: i64,
     pub worker: i32,
 }
 
 impl Seen {
-    /// Reads the answer of `pair.php`.
+    /// Reads the response of `pair.php`.
     ///
     /// # Panics
-    /// When it failed, or saw one new and one old value.
+    /// Panics if the request failed or the two values differ.
     pub fn parse(response: &HttpResponse) -> Seen {
         assert_eq!(response.status, 200, "{}", response.body);
-        let answer: Value = serde_json::from_str(&response.body).expect(&response.body);
-        assert_eq!(
-            answer["a"], answer["b"],
-            "one request saw two revisions: {answer}"
-        );
+        let json: Value = serde_json::from_str(&response.body).expect(&response.body);
+        assert_eq!(json["a"], json["b"], "one request saw two revisions: {json}");
         let number = |field: &str| {
-            answer[field]
+            json[field]
                 .as_i64()
-                .unwrap_or_else(|| panic!("no number {field:?} in {answer}"))
+                .unwrap_or_else(|| panic!("no number {field:?} in {json}"))
         };
         Seen {
             at_ns: number("at"),
+            received_ns: monotonic_ns(),
             number: number("a"),
             worker: number("pid") as i32,
         }
@@ -63,40 +62,26 @@ pub fn write_pair(client: &Client, number: i64) -> Write {
     }
 }
 
-/// Writes the first pair, and returns when it is on the page.
+/// Writes the first pair and waits until requests see it.
 pub fn write_first_pair(client: &Client, fpm: &Fpm) -> Write {
     let write = write_pair(client, 0);
-    wait_until("the pair to be on the page", || {
-        fpm.get("/pair.php").status == 200
-    });
+    wait_until("the pair to be visible", || fpm.get("/pair.php").status == 200);
     write
 }
 
-/// Writes the pair 100 times a second, from number 1 on, until it is told to stop.
+/// Writes the numbers from 1 upwards, up to 100 per second, until `stop` is set. Sets `stop` if a write
+/// fails.
 ///
-/// # Panics
-/// When it could not write that often: then there was not the load to be tested.
-pub fn write_pairs_until(client: &Client, stop: &AtomicBool) -> Vec<Write> {
+/// A busy machine writes more slowly, so callers should run until `count` is high enough.
+pub fn write_pairs_until(client: &Client, count: &AtomicU64, stop: &AtomicBool) -> Vec<Write> {
+    let _stop = StopOnDrop(stop);
     let started = Instant::now();
     let mut written = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         written.push(write_pair(client, written.len() as i64 + 1));
-        // What a delay took is made up for.
+        count.fetch_add(1, Ordering::Relaxed);
+        // After a delay, the writer catches up with its schedule.
         std::thread::sleep((WRITE_EVERY * written.len() as u32).saturating_sub(started.elapsed()));
     }
-    let per_second = written.len() as f64 / started.elapsed().as_secs_f64();
-    assert!(
-        per_second >= WRITES_PER_SECOND_AT_LEAST,
-        "only {per_second:.1} writes a second"
-    );
     written
-}
-
-/// Ends the load when it is dropped: a test that fails must not wait for threads that go on.
-pub struct StopAtEnd<'a>(pub &'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

@@ -1,12 +1,12 @@
-//! SIGQUIT: the requests in flight are answered, whole, and the pool ends.
+//! After SIGQUIT, the requests in flight complete and the pool exits.
 
 use crate::pair::{Seen, write_first_pair, write_pair};
-use cfgstore_tests::{Fpm, FpmOptions, Held, Host, processes_in_group, wait_until};
+use cfgstore_tests::{Fpm, FpmOptions, Host, PausedRequests, processes_in_group, wait_until};
 
 const WORKERS: usize = 8;
 
 #[test]
-fn requests_in_flight_end_well() {
+fn requests_in_flight_complete() {
     let host = Host::new();
     let fpm = Fpm::start(
         &host,
@@ -19,17 +19,17 @@ fn requests_in_flight_end_well() {
     let client = host.client();
     write_first_pair(&client, &fpm);
     let workers = fpm.workers();
-    let held = Held::start(&host, fpm.port(), WORKERS);
+    let paused = PausedRequests::start(&host, fpm.port(), WORKERS);
     let pool = fpm.master().pid();
     fpm.quit();
     write_pair(&client, 1);
-    for response in held.go_on() {
-        assert_eq!(Seen::parse(&response).number, 0, "as the request began");
+    for response in paused.resume() {
+        assert_eq!(Seen::parse(&response).number, 0, "the request keeps its revision");
     }
     assert!(fpm.wait().success());
     wait_until("the workers to be gone", || {
         let left = processes_in_group(pool);
         workers.iter().all(|worker| !left.contains(worker))
     });
-    assert_eq!(host.servers().len(), 1, "the store goes on");
+    assert_eq!(host.servers().len(), 1, "the store is still running");
 }

@@ -1,13 +1,14 @@
-//! SIGUSR2: all workers are replaced in mid-load.
+//! SIGUSR2 replaces all workers under load.
 
-use crate::pair::{Seen, StopAtEnd, write_first_pair, write_pairs_until};
-use cfgstore_tests::{Fpm, FpmOptions, Host, HttpConnection, wait_until};
+use crate::pair::{Seen, write_first_pair, write_pairs_until};
+use cfgstore_tests::{Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, wait_until};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 const WORKERS: usize = 8;
 const RELOADS: usize = 5;
-const ANSWERS_BETWEEN_RELOADS: u64 = 200;
+const RESPONSES_BETWEEN_RELOADS: u64 = 200;
+const WRITES_BETWEEN_RELOADS: u64 = 10;
 
 #[test]
 fn a_reload_under_load_fails_no_request() {
@@ -23,10 +24,10 @@ fn a_reload_under_load_fails_no_request() {
     let client = host.client();
     write_first_pair(&client, &fpm);
     let answered = AtomicU64::new(0);
-    let stop = AtomicBool::new(false);
+    let (writes, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop_all = StopAtEnd(&stop);
-        let writer = scope.spawn(|| write_pairs_until(&client, &stop));
+        let _stop_all = StopOnDrop(&stop);
+        let writer = scope.spawn(|| write_pairs_until(&client, &writes, &stop));
         let readers: Vec<_> = (0..WORKERS)
             .map(|_| {
                 scope.spawn(|| {
@@ -38,28 +39,31 @@ fn a_reload_under_load_fails_no_request() {
                 })
             })
             .collect();
-        let a_part_has_ended = || writer.is_finished() || readers.iter().any(|reader| reader.is_finished());
+        let a_thread_has_exited =
+            || writer.is_finished() || readers.iter().any(|reader| reader.is_finished());
         for _ in 0..RELOADS {
             let before: HashSet<i32> = fpm.workers().into_iter().collect();
             let answered_before = answered.load(Ordering::Relaxed);
+            let writes_before = writes.load(Ordering::Relaxed);
             fpm.master().signal(libc::SIGUSR2);
-            wait_until("new workers, and answers from them", || {
+            wait_until("new workers, and responses from them", || {
                 let now = fpm.workers();
                 let replaced = now.len() == WORKERS && now.iter().all(|pid| !before.contains(pid));
-                let answers = answered.load(Ordering::Relaxed) - answered_before;
-                (replaced && answers > ANSWERS_BETWEEN_RELOADS) || a_part_has_ended()
+                let responses = answered.load(Ordering::Relaxed) - answered_before;
+                let changed = writes.load(Ordering::Relaxed) - writes_before >= WRITES_BETWEEN_RELOADS;
+                (replaced && changed && responses > RESPONSES_BETWEEN_RELOADS) || a_thread_has_exited()
             });
         }
         stop.store(true, Ordering::Relaxed);
         for reader in readers {
             reader.join().expect("no failed request");
         }
-        let written = writer.join().expect("the load of writes");
+        let written = writer.join().expect("the writer thread");
         println!(
             "{RELOADS} reloads, {} requests, {} transactions",
             answered.load(Ordering::Relaxed),
             written.len()
         );
     });
-    assert_eq!(host.servers().len(), 1, "one store all along");
+    assert_eq!(host.servers().len(), 1, "exactly one store is running");
 }

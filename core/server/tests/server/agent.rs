@@ -1,7 +1,7 @@
-//! The agent of the host: Status, and locks bound to a stream.
+//! The Agent service: Status, and locks that are bound to a stream.
 
-use agent::hold_request::Request as Ask;
-use agent::hold_response::Response as Answer;
+use agent::hold_request::Request;
+use agent::hold_response::Response;
 use cfgstore_proto::cfgstore::v1 as agent;
 use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
 use cfgstore_proto::etcdserverpb as pb;
@@ -15,43 +15,46 @@ use crate::common::{TestServer, assert_status, eventually, prefix, soon};
 
 /// One Hold stream.
 struct Hold {
-    asks: mpsc::UnboundedSender<agent::HoldRequest>,
-    answers: Streaming<agent::HoldResponse>,
+    requests: mpsc::UnboundedSender<agent::HoldRequest>,
+    responses: Streaming<agent::HoldResponse>,
 }
 
 impl Hold {
     async fn open(channel: Channel, name: &str, ttl_ms: u64, wait_ms: u64) -> Hold {
-        let (asks, stream) = mpsc::unbounded_channel();
-        let hold = |ask| agent::HoldRequest { request: Some(ask) };
-        asks.send(hold(Ask::Acquire(agent::Acquire {
-            name: name.to_owned().into(),
-            ttl_ms,
-            wait_ms,
-        })))
-        .unwrap();
+        let (requests, stream) = mpsc::unbounded_channel();
+        let hold = |request| agent::HoldRequest {
+            request: Some(request),
+        };
+        requests
+            .send(hold(Request::Acquire(agent::Acquire {
+                name: name.to_owned().into(),
+                ttl_ms,
+                wait_ms,
+            })))
+            .unwrap();
         let stream = UnboundedReceiverStream::new(stream);
-        let answers = AgentClient::new(channel).hold(stream).await.unwrap().into_inner();
-        Hold { asks, answers }
+        let responses = AgentClient::new(channel).hold(stream).await.unwrap().into_inner();
+        Hold { requests, responses }
     }
 
-    async fn next(&mut self) -> Answer {
-        soon(self.answers.message())
+    async fn next(&mut self) -> Response {
+        soon(self.responses.message())
             .await
             .unwrap()
-            .expect("the stream goes on")
+            .expect("the stream is open")
             .response
             .unwrap()
     }
 
     async fn acquired(&mut self) -> agent::Acquired {
         match self.next().await {
-            Answer::Acquired(acquired) => acquired,
+            Response::Acquired(acquired) => acquired,
             other => panic!("{other:?}"),
         }
     }
 
     async fn ended(&mut self) {
-        assert!(soon(self.answers.message()).await.unwrap().is_none());
+        assert!(soon(self.responses.message()).await.unwrap().is_none());
     }
 }
 
@@ -66,7 +69,7 @@ async fn leases(server: &TestServer) -> usize {
         .len()
 }
 
-async fn places(server: &TestServer) -> usize {
+async fn queue_len(server: &TestServer) -> usize {
     server
         .kv()
         .range(prefix("l/"))
@@ -78,7 +81,7 @@ async fn places(server: &TestServer) -> usize {
 }
 
 #[tokio::test]
-async fn status_says_where_everything_is() {
+async fn status_reports_paths_and_revisions() {
     let server = TestServer::start().await;
     let revision = server.put("k", "v").await;
     let status = || async {
@@ -112,42 +115,42 @@ async fn a_held_lock_is_released_when_asked_to() {
     let acquired = hold.acquired().await;
     assert_eq!(acquired.key, format!("l/{:x}", acquired.lease));
     assert_eq!(acquired.token, 2);
-    hold.asks
+    hold.requests
         .send(agent::HoldRequest {
-            request: Some(Ask::Release(agent::Release {})),
+            request: Some(Request::Release(agent::Release {})),
         })
         .unwrap();
-    assert!(matches!(hold.next().await, Answer::Released(_)));
+    assert!(matches!(hold.next().await, Response::Released(_)));
     hold.ended().await;
-    assert_eq!((places(&server).await, leases(&server).await), (0, 0));
+    assert_eq!((queue_len(&server).await, leases(&server).await), (0, 0));
 }
 
 #[tokio::test]
-async fn a_lock_is_said_to_be_released_when_it_is() {
+async fn a_release_is_confirmed_only_after_it_succeeded() {
     let server = TestServer::start().await;
     let mut hold = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
     hold.acquired().await;
     server.corrupt(AlarmAction::Activate).await;
-    hold.asks
+    hold.requests
         .send(agent::HoldRequest {
-            request: Some(Ask::Release(agent::Release {})),
+            request: Some(Request::Release(agent::Release {})),
         })
         .unwrap();
-    server.is_refused().await;
+    server.assert_writes_refused().await;
     server.corrupt(AlarmAction::Deactivate).await;
-    assert!(matches!(hold.next().await, Answer::Released(_)));
-    assert_eq!((places(&server).await, leases(&server).await), (0, 0));
+    assert!(matches!(hold.next().await, Response::Released(_)));
+    assert_eq!((queue_len(&server).await, leases(&server).await), (0, 0));
 }
 
 #[tokio::test]
 async fn a_lock_is_freed_at_once_when_its_client_goes_away() {
     let server = TestServer::start().await;
-    // A connection of its own over the socket, cut as the kernel cuts it when the client is killed.
+    // Use a separate connection, so that dropping it looks like a killed client.
     let channel = server.connect_socket().await;
     let mut hold = Hold::open(channel, "l", 3_600_000, 0).await;
     let first = hold.acquired().await;
     let mut next = Hold::open(server.channel.clone(), "l", 3_600_000, 60_000).await;
-    eventually("the other waits", async || places(&server).await == 2).await;
+    eventually("the other waits", async || queue_len(&server).await == 2).await;
     drop(hold);
     let second = next.acquired().await;
     assert!(second.token > first.token, "the fencing token grows");
@@ -155,15 +158,15 @@ async fn a_lock_is_freed_at_once_when_its_client_goes_away() {
 }
 
 #[tokio::test]
-async fn a_wait_has_an_end() {
+async fn a_wait_times_out() {
     let server = TestServer::start().await;
     let mut holder = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
     holder.acquired().await;
     for wait_ms in [0, 50] {
         let mut other = Hold::open(server.channel.clone(), "l", 60_000, wait_ms).await;
-        assert!(matches!(other.next().await, Answer::TimedOut(_)));
+        assert!(matches!(other.next().await, Response::TimedOut(_)));
         other.ended().await;
-        assert_eq!((places(&server).await, leases(&server).await), (1, 1));
+        assert_eq!((queue_len(&server).await, leases(&server).await), (1, 1));
     }
 }
 
@@ -173,37 +176,37 @@ async fn a_waiter_that_goes_away_leaves_nothing_behind() {
     let mut holder = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
     holder.acquired().await;
     let other = Hold::open(server.channel.clone(), "l", 60_000, 60_000).await;
-    eventually("it waits", async || places(&server).await == 2).await;
+    eventually("it waits", async || queue_len(&server).await == 2).await;
     drop(other);
     eventually("it is gone", async || leases(&server).await == 1).await;
-    assert_eq!(places(&server).await, 1);
+    assert_eq!(queue_len(&server).await, 1);
 }
 
 #[tokio::test]
 async fn a_lock_outlives_its_ttl_as_long_as_its_stream() {
     let server = TestServer::start().await;
-    // The shortest there is: 2 s.
+    // The server raises the TTL to its minimum of 2 s.
     let mut hold = Hold::open(server.channel.clone(), "l", 1, 0).await;
     let acquired = hold.acquired().await;
-    let ask = pb::LeaseTimeToLiveRequest {
+    let request = pb::LeaseTimeToLiveRequest {
         id: acquired.lease,
         keys: false,
     };
     let granted = server
         .leases()
-        .lease_time_to_live(ask)
+        .lease_time_to_live(request)
         .await
         .unwrap()
         .into_inner();
     assert_eq!(granted.granted_ttl, 2);
-    // Nothing may happen for longer than that; time is what is tested.
-    let quiet = tokio::time::timeout(std::time::Duration::from_millis(3_500), hold.answers.message()).await;
+    // The lock must outlive the TTL, so real time has to pass.
+    let quiet = tokio::time::timeout(std::time::Duration::from_millis(3_500), hold.responses.message()).await;
     assert!(quiet.is_err(), "{quiet:?}");
-    assert_eq!(places(&server).await, 1);
+    assert_eq!(queue_len(&server).await, 1);
 }
 
 #[tokio::test]
-async fn a_lost_lock_is_told() {
+async fn a_lost_lock_is_reported() {
     let server = TestServer::start().await;
     let mut hold = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
     let acquired = hold.acquired().await;
@@ -212,13 +215,13 @@ async fn a_lost_lock_is_told() {
         .lease_revoke(pb::LeaseRevokeRequest { id: acquired.lease })
         .await
         .unwrap();
-    assert!(matches!(hold.next().await, Answer::Lost(_)));
+    assert!(matches!(hold.next().await, Response::Lost(_)));
     hold.ended().await;
 
     let mut hold = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
     let acquired = hold.acquired().await;
     server.delete(std::str::from_utf8(&acquired.key).unwrap()).await;
-    assert!(matches!(hold.next().await, Answer::Lost(_)));
+    assert!(matches!(hold.next().await, Response::Lost(_)));
     hold.ended().await;
     eventually("its lease is revoked", async || leases(&server).await == 0).await;
 }
@@ -226,44 +229,45 @@ async fn a_lost_lock_is_told() {
 #[tokio::test]
 async fn the_first_request_must_acquire_a_name() {
     let server = TestServer::start().await;
-    let (asks, stream) = mpsc::unbounded_channel();
-    asks.send(agent::HoldRequest {
-        request: Some(Ask::Release(agent::Release {})),
-    })
-    .unwrap();
-    let mut answers = server
+    let (requests, stream) = mpsc::unbounded_channel();
+    requests
+        .send(agent::HoldRequest {
+            request: Some(Request::Release(agent::Release {})),
+        })
+        .unwrap();
+    let mut responses = server
         .agent()
         .hold(UnboundedReceiverStream::new(stream))
         .await
         .unwrap()
         .into_inner();
     assert_eq!(
-        soon(answers.message()).await.unwrap_err().code(),
+        soon(responses.message()).await.unwrap_err().code(),
         Code::InvalidArgument
     );
     let mut nameless = Hold::open(server.channel.clone(), "", 1, 0).await;
     assert_eq!(
-        soon(nameless.answers.message()).await.unwrap_err().message(),
+        soon(nameless.responses.message()).await.unwrap_err().message(),
         "etcdserver: key is not provided"
     );
     assert_eq!(leases(&server).await, 0);
 }
 
 #[tokio::test]
-async fn a_lock_is_refused_when_the_quota_has_no_room_for_it() {
+async fn a_lock_that_exceeds_the_quota_is_refused() {
     const QUOTA: usize = 60_000;
     let server = TestServer::start_with(|config| {
         config.max_request_bytes = QUOTA;
         config.quota_backend_bytes = QUOTA as u64;
     })
     .await;
-    // What is left is enough for the next lease and its key, and not for one more.
+    // This leaves space for exactly one lease and its key.
     server.put("k", &"x".repeat(QUOTA - 600)).await;
     let mut first = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
     first.acquired().await;
     let mut second = Hold::open(server.channel.clone(), "other", 60_000, 0).await;
     assert_status(
-        soon(second.answers.message()).await,
+        soon(second.responses.message()).await,
         Code::ResourceExhausted,
         "etcdserver: mvcc: database space exceeded",
     );

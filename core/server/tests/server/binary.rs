@@ -20,12 +20,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts one and waits for its line.
+    /// Starts the server and waits for its startup line.
     pub fn start(dir: &TempDir, arguments: &[&str]) -> Process {
         Process::of(command(dir, arguments))
     }
 
-    /// The same with a command of its own.
+    /// Like [`Process::start`], with a custom command.
     pub fn of(mut command: Command) -> Process {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
@@ -62,12 +62,12 @@ impl Drop for Process {
 }
 
 fn wait(child: &mut Child) -> ExitStatus {
-    let give_up = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         if let Some(status) = child.try_wait().unwrap() {
             return status;
         }
-        assert!(Instant::now() < give_up, "the process does not end");
+        assert!(Instant::now() < deadline, "the process does not end");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -80,7 +80,7 @@ pub fn command(dir: &TempDir, arguments: &[&str]) -> Command {
     command
 }
 
-/// What a `cfgstored` says that refuses to start.
+/// Runs a `cfgstored` that must fail to start, and returns its error output.
 pub fn refusal(mut command: Command) -> String {
     let mut child = command
         .stdout(Stdio::piped())
@@ -97,7 +97,7 @@ pub fn refusal(mut command: Command) -> String {
 }
 
 #[test]
-fn one_line_says_that_it_serves_and_sigterm_ends_it_cleanly() {
+fn prints_one_startup_line_and_exits_cleanly_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     let mut process = Process::start(&dir, &["--listen-client-urls", "http://127.0.0.1:0"]);
     let data = dir.path().join("data").display().to_string();
@@ -125,7 +125,7 @@ fn without_addresses_only_the_socket_is_served() {
 }
 
 #[test]
-fn a_second_process_is_refused_and_told_of_the_first() {
+fn a_second_process_is_refused_with_the_pid_of_the_first() {
     let dir = tempfile::tempdir().unwrap();
     let first = Process::start(&dir, &[]);
     let text = refusal(command(&dir, &[]));
@@ -134,7 +134,7 @@ fn a_second_process_is_refused_and_told_of_the_first() {
 }
 
 #[test]
-fn a_killed_process_leaves_nothing_in_the_way() {
+fn restarts_after_sigkill() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = Process::start(&dir, &[]);
     first.signal("-KILL");
@@ -172,7 +172,7 @@ fn wrong_flags_are_refused_with_their_name() {
 }
 
 #[test]
-fn logs_are_json_on_request_and_say_when_it_serves() {
+fn json_logs_include_the_ready_message() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = command(&dir, &["--log-format=json"])
         .stdout(Stdio::null())
@@ -195,7 +195,7 @@ fn logs_are_json_on_request_and_say_when_it_serves() {
 }
 
 #[test]
-fn the_data_folder_of_an_etcd_is_refused() {
+fn the_data_directory_of_an_etcd_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(dir.path().join("data/member/snap")).unwrap();
     let text = refusal(command(&dir, &[]));
@@ -228,9 +228,9 @@ async fn idle_connections_leave_files_for_the_log() {
     drop(idle);
 }
 
-/// As in a container with a limit on processes, where others have used it up.
+/// Simulates a container that has reached its process limit.
 #[tokio::test]
-async fn without_further_threads_it_goes_on() {
+async fn keeps_serving_when_no_thread_can_be_created() {
     // For root there is no such limit.
     const USER: u32 = 61_234;
     let dir = tempfile::tempdir().unwrap();
@@ -242,7 +242,7 @@ async fn without_further_threads_it_goes_on() {
     limit.args(["--nproc=1", "--pid", &process.child.id().to_string()]);
     assert!(limit.uid(USER).gid(USER).status().unwrap().success());
     let revision = crate::members::put(&crate::members::client(process.url()), "k", "v").await;
-    // Work that runs on another thread.
+    // This call runs on a worker thread.
     let mut history = HistoryClient::connect(process.url().to_owned()).await.unwrap();
     let at = AtRequest {
         key: "k".into(),

@@ -1,4 +1,4 @@
-//! A store that nobody looks after: its history is bounded, and never in the way of a write.
+//! An embedded store compacts itself, so its history never causes a write to be refused.
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_server::AutoCompaction;
@@ -7,7 +7,7 @@ use tonic::Code;
 use crate::common::{TestServer, Watches, assert_status, get, put, watch_prefix};
 
 const QUOTA: usize = 200_000;
-/// One of these fits beside the live ones and a little history.
+/// One more value of this size fits next to the live values and a little history.
 const VALUE_BYTES: usize = 10_000;
 
 async fn start() -> TestServer {
@@ -24,12 +24,12 @@ fn value(round: usize) -> String {
 
 async fn alarms(server: &TestServer) -> usize {
     let all = pb::AlarmRequest::default();
-    let answer = server.maintenance().alarm(all).await.unwrap();
-    answer.into_inner().alarms.len()
+    let response = server.maintenance().alarm(all).await.unwrap();
+    response.into_inner().alarms.len()
 }
 
-/// What a watch from `start_revision` is told first, after that it was made.
-async fn first_word(watches: &mut Watches, start_revision: i64) -> pb::WatchResponse {
+/// Creates a watch at `start_revision` and returns the first response after `created`.
+async fn first_response(watches: &mut Watches, start_revision: i64) -> pb::WatchResponse {
     let request = pb::WatchCreateRequest {
         start_revision,
         ..watch_prefix("k")
@@ -44,26 +44,26 @@ async fn a_store_is_overwritten_for_ever() {
     let first = server.put("k0", &value(0)).await;
     let mut watching = server.watches().await;
     watching.create(watch_prefix("k")).await;
-    // Five live keys, ten times the quota.
+    // Write ten times the quota to five keys.
     const ROUNDS: usize = 10 * QUOTA / VALUE_BYTES;
     let mut last = first;
     for round in 1..=ROUNDS {
         last = server.put(&format!("k{}", round % 5), &value(round)).await;
-        // One that keeps up is told of everything, and of no compaction.
+        // A watch that keeps up receives every event and no compaction notice.
         let event = watching.events(1).await;
         assert_eq!(event, [format!("PUT k{}={}@{last}", round % 5, value(round))]);
     }
     assert_eq!(alarms(&server).await, 0);
     assert_eq!(server.get("k0").await.unwrap(), value(ROUNDS));
 
-    // One that asks for what is forgotten is told so, and where history begins.
+    // A watch of a compacted revision is cancelled with the oldest available revision.
     let mut late = server.watches().await;
-    let told = first_word(&mut late, first).await;
-    assert!(told.canceled && told.events.is_empty(), "{told:?}");
-    let begins = told.compact_revision;
-    assert!(first < begins && begins < last, "{told:?}");
-    let told = first_word(&mut late, begins).await;
-    assert_eq!(told.events.len() as i64, last - begins + 1);
+    let response = first_response(&mut late, first).await;
+    assert!(response.canceled && response.events.is_empty(), "{response:?}");
+    let begins = response.compact_revision;
+    assert!(first < begins && begins < last, "{response:?}");
+    let response = first_response(&mut late, begins).await;
+    assert_eq!(response.events.len() as i64, last - begins + 1);
 
     let old = pb::RangeRequest {
         revision: first,
@@ -82,7 +82,7 @@ async fn live_data_that_nearly_fills_the_quota_is_overwritten_too() {
     for round in 0..200 {
         server.put(&format!("k{:02}", round % 17), &value(round)).await;
     }
-    // At once, as many clients do.
+    // Concurrent writes succeed too.
     let writes: Vec<_> = (0..50)
         .map(|round| {
             let mut kv = server.kv();
@@ -94,7 +94,7 @@ async fn live_data_that_nearly_fills_the_quota_is_overwritten_too() {
     }
     assert_eq!(alarms(&server).await, 0);
 
-    // What does not fit is refused, as ever.
+    // Live data that exceeds the quota is still refused.
     let large = put("l", &"x".repeat(QUOTA / 2));
     assert_status(
         server.kv().put(large).await,
@@ -105,7 +105,7 @@ async fn live_data_that_nearly_fills_the_quota_is_overwritten_too() {
 }
 
 #[tokio::test]
-async fn where_history_is_kept_for_ever_it_counts() {
+async fn without_auto_compaction_history_counts_towards_the_quota() {
     let server = TestServer::start_with(|config| {
         config.max_request_bytes = QUOTA;
         config.quota_backend_bytes = QUOTA as u64;

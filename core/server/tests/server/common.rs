@@ -1,4 +1,4 @@
-//! A server in a temporary folder, and clients of it.
+//! A server in a temporary directory, and clients of it.
 
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
@@ -23,18 +23,17 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-/// Longer than anything here takes; only a failure waits for it.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Time limit for an expected event. It is generous because only a failing test waits this long.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A server on a thread of its own: when a test ends, however it ends, the server ends in order before its
-/// folder goes.
+/// A server on its own thread. On drop, it shuts down gracefully before its directory is removed.
 pub struct TestServer {
     pub server: ServerThread,
     pub channel: Channel,
     pub dir: TempDir,
 }
 
-/// Settings for a server in `dir`, whose mirror is there too rather than in the host's shared memory.
+/// Returns settings that keep both the data and the mirror in `dir`.
 pub fn config_in(dir: &TempDir) -> Config {
     let mut config = Config::new(dir.path().join("data"));
     config.mirror_dir = Some(dir.path().join("mirror"));
@@ -43,7 +42,7 @@ pub fn config_in(dir: &TempDir) -> Config {
     config
 }
 
-/// A connection over a unix socket.
+/// Returns a connection over a unix socket.
 pub async fn connect_socket(path: &Path) -> Channel {
     let path = path.to_path_buf();
     let connector = tower::service_fn(move |_| {
@@ -75,7 +74,7 @@ impl TestServer {
         TestServer { server, channel, dir }
     }
 
-    /// Another connection, over TCP.
+    /// Returns another connection, over TCP.
     pub async fn connect(&self) -> Channel {
         Endpoint::new(self.server.urls()[0].clone())
             .unwrap()
@@ -84,7 +83,7 @@ impl TestServer {
             .unwrap()
     }
 
-    /// Another connection, over the host's socket.
+    /// Returns another connection, over the host's socket.
     pub async fn connect_socket(&self) -> Channel {
         connect_socket(self.server.socket()).await
     }
@@ -151,7 +150,7 @@ impl TestServer {
             .unwrap();
     }
 
-    /// Raises the alarm of members that differ, during which every write is refused, or lowers it.
+    /// Activates or deactivates the CORRUPT alarm, which makes the server refuse all writes.
     pub async fn corrupt(&self, action: pb::alarm_request::AlarmAction) {
         let request = pb::AlarmRequest {
             action: action.into(),
@@ -161,8 +160,9 @@ impl TestServer {
         self.maintenance().alarm(request).await.unwrap();
     }
 
-    /// Writes are refused, and so is what was asked for before on this connection.
-    pub async fn is_refused(&self) {
+    /// Asserts that writes are refused. The repetitions give earlier requests on this connection time to fail
+    /// too.
+    pub async fn assert_writes_refused(&self) {
         for _ in 0..20 {
             self.kv().put(put("refused", "")).await.unwrap_err();
         }
@@ -197,7 +197,7 @@ pub fn get(key: &str) -> pb::RangeRequest {
     }
 }
 
-/// The keys that begin with `prefix`, none of whose bytes is 255.
+/// Returns a request for all keys with `prefix`, which must not end in 0xff.
 pub fn prefix(prefix: &str) -> pb::RangeRequest {
     pb::RangeRequest {
         range_end: prefix_end(prefix),
@@ -219,34 +219,34 @@ pub fn watch_prefix(prefix: &str) -> pb::WatchCreateRequest {
     }
 }
 
-/// Waits for `future`, with a bound.
+/// Waits for `future`. Panics after [`TIMEOUT`].
 pub async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
+    tokio::time::timeout(TIMEOUT, future)
         .await
         .expect("it took too long")
 }
 
-/// Looks again and again until `found` is so; for what has no event to wait for.
+/// Polls `found` until it returns true. Panics after [`TIMEOUT`].
 pub async fn eventually(what: &str, mut found: impl AsyncFnMut() -> bool) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !found().await {
-        assert!(tokio::time::Instant::now() < give_up, "never happened: {what}");
+        assert!(tokio::time::Instant::now() < deadline, "never happened: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Notes the order in which a process leaves the files of a folder: removes them, or closes those it could write.
-pub struct Left(OwnedFd);
+/// Records the order in which the files of a directory are released: deleted, or closed after writing.
+pub struct ReleasedFiles(OwnedFd);
 
-impl Left {
-    pub fn behind(folder: &Path) -> Left {
+impl ReleasedFiles {
+    pub fn record(directory: &Path) -> ReleasedFiles {
         let events = inotify::init(CreateFlags::NONBLOCK).unwrap();
         let wanted = WatchFlags::DELETE | WatchFlags::CLOSE_WRITE;
-        inotify::add_watch(&events, folder, wanted).unwrap();
-        Left(events)
+        inotify::add_watch(&events, directory, wanted).unwrap();
+        ReleasedFiles(events)
     }
 
-    /// Fails unless `first` was left before `last` was left for the last time.
+    /// Asserts that `first` was released before the final release of `last`.
     #[track_caller]
     pub fn assert_order(self, first: &str, last: &str) {
         let mut buffer = [MaybeUninit::uninit(); 4096];
@@ -291,7 +291,7 @@ impl Watches {
             .unwrap();
     }
 
-    pub fn ask(&self, request: pb::WatchCreateRequest) {
+    pub fn request(&self, request: pb::WatchCreateRequest) {
         self.send(pb::watch_request::RequestUnion::CreateRequest(request));
     }
 
@@ -301,7 +301,7 @@ impl Watches {
         ));
     }
 
-    pub fn ask_progress(&self) {
+    pub fn request_progress(&self) {
         self.send(pb::watch_request::RequestUnion::ProgressRequest(
             pb::WatchProgressRequest {},
         ));
@@ -311,12 +311,12 @@ impl Watches {
         soon(self.responses.message())
             .await
             .unwrap()
-            .expect("the stream goes on")
+            .expect("the stream is open")
     }
 
-    /// Creates a watch and answers its id.
+    /// Creates a watch and returns its id.
     pub async fn create(&mut self, request: pb::WatchCreateRequest) -> i64 {
-        self.ask(request);
+        self.request(request);
         let response = self.next().await;
         assert!(
             response.created && !response.canceled && response.events.is_empty(),
@@ -325,7 +325,7 @@ impl Watches {
         response.watch_id
     }
 
-    /// The next `count` events of whatever watch, as text.
+    /// Returns the next `count` events of any watch as text.
     pub async fn events(&mut self, count: usize) -> Vec<String> {
         let mut events = Vec::new();
         while events.len() < count {
@@ -337,9 +337,9 @@ impl Watches {
         events
     }
 
-    /// Checks that nothing is waiting: asks for what is answered at once, and gets that first.
+    /// Asserts that no response is pending, by sending an invalid request and expecting its rejection next.
     pub async fn assert_quiet(&mut self) {
-        self.ask(pb::WatchCreateRequest {
+        self.request(pb::WatchCreateRequest {
             key: "b".into(),
             range_end: "a".into(),
             ..Default::default()
@@ -349,7 +349,7 @@ impl Watches {
     }
 }
 
-/// An event as `PUT key=value@revision` or `DELETE key@revision`, with what it replaced.
+/// Formats an event as `PUT key=value@revision` or `DELETE key@revision`, plus the previous value if present.
 pub fn text(event: &cfgstore_proto::mvccpb::Event) -> String {
     let kv = event.kv.as_ref().unwrap();
     let string = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();

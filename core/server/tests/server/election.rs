@@ -51,7 +51,7 @@ async fn candidates(server: &TestServer) -> i64 {
     found.into_inner().count
 }
 
-/// A candidate that waits for its turn.
+/// Starts a campaign and waits until the candidate is queued.
 async fn wait_in_line(
     server: &TestServer,
     lease: i64,
@@ -102,7 +102,7 @@ async fn leaders_follow_each_other_and_are_observed() {
     let next = soon(waiting).await.unwrap().unwrap().leader.unwrap();
     assert_eq!(observed(&mut observing).await, "two");
     assert_eq!(leader(&server).await.unwrap(), "two");
-    // Who leads no more may not speak; to resign again is no error.
+    // A former leader cannot proclaim, but may resign again.
     assert_status(
         elections(&server).proclaim(proclaim).await,
         Code::Unknown,
@@ -138,7 +138,7 @@ async fn an_observer_sees_every_leader_of_a_quick_succession() {
             resign(&server, key).await;
         }
     }
-    // Whoever was gone before the observer looked may be left out, as in etcd, but never the last.
+    // As in etcd, the observer may skip leaders that have already resigned, but never the last one.
     let mut seen = Vec::new();
     while seen.last().is_none_or(|last| last != "three") {
         seen.push(observed(&mut observing).await);
@@ -154,16 +154,16 @@ async fn an_observer_sees_every_leader_of_a_quick_succession() {
 async fn a_candidate_without_a_lease_gets_one_of_a_minute() {
     let server = TestServer::start().await;
     let lease = campaign(&server, 0, "v").await.unwrap().leader.unwrap().lease;
-    let ask = pb::LeaseTimeToLiveRequest {
+    let request = pb::LeaseTimeToLiveRequest {
         id: lease,
         keys: false,
     };
-    let found = server.leases().lease_time_to_live(ask).await.unwrap();
+    let found = server.leases().lease_time_to_live(request).await.unwrap();
     assert_eq!(found.into_inner().granted_ttl, 60);
 }
 
 #[tokio::test]
-async fn a_candidate_whose_lease_ends_is_told() {
+async fn a_campaign_fails_when_its_lease_is_revoked() {
     let server = TestServer::start().await;
     campaign(&server, server.grant(60).await, "one").await.unwrap();
     let lease = server.grant(60).await;
@@ -178,7 +178,7 @@ async fn a_candidate_whose_lease_ends_is_told() {
 }
 
 #[tokio::test]
-async fn a_candidate_that_goes_away_leaves_the_line() {
+async fn a_cancelled_campaign_leaves_the_queue() {
     let server = TestServer::start().await;
     campaign(&server, server.grant(60).await, "one").await.unwrap();
     let waiting = wait_in_line(&server, server.grant(60).await, "two").await;

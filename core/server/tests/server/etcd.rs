@@ -1,13 +1,14 @@
 //! A real etcd, as Debian ships it (3.4), to compare with.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
-/// Lets the system choose.
+use crate::free_port::free_port;
+
+/// Port 0 lets the kernel choose a free port.
 const ANY: &str = "http://127.0.0.1:0";
 
 /// A running etcd; killed when dropped.
@@ -19,28 +20,10 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Starts one on ports that the system chooses. What can't run proves nothing, so without it the test fails.
+    /// Starts etcd and waits until it serves. Panics if etcd is not installed.
     pub async fn start() -> Etcd {
-        Etcd::start_on(ANY).await.expect("etcd ended before it served")
-    }
-
-    /// The same on a port chosen here, since etcd's JSON gateway calls the address as it was given.
-    pub async fn start_with_gateway() -> Etcd {
-        // The port can be taken in between: then another is tried.
-        for _ in 0..5 {
-            let port = TcpListener::bind("127.0.0.1:0")
-                .unwrap()
-                .local_addr()
-                .unwrap()
-                .port();
-            if let Some(etcd) = Etcd::start_on(&format!("http://127.0.0.1:{port}")).await {
-                return etcd;
-            }
-        }
-        panic!("etcd ended before it served, five times");
-    }
-
-    async fn start_on(clients: &str) -> Option<Etcd> {
+        // The JSON gateway connects to the configured address, so the client port cannot be 0.
+        let clients = &format!("http://127.0.0.1:{}", free_port());
         let dir = tempfile::tempdir().unwrap();
         let mut child = Command::new("etcd")
             .arg("--data-dir")
@@ -63,22 +46,22 @@ impl Etcd {
             let mut line = String::new();
             if log.read_line(&mut line).unwrap() == 0 {
                 child.wait().unwrap();
-                return None;
+                panic!("etcd exited before it served");
             }
             if let Some((_, rest)) = line.split_once("serving insecure client requests on ") {
                 break rest.split(',').next().unwrap().to_owned();
             }
         };
-        // Or it would wait for somebody to read its log.
+        // Drain the log, or etcd would block on a full pipe.
         std::thread::spawn(move || log.read_to_end(&mut Vec::new()));
         let url = format!("http://{address}");
         let channel = Endpoint::new(url.clone()).unwrap().connect().await.unwrap();
-        Some(Etcd {
+        Etcd {
             child,
             url,
             channel,
             _dir: dir,
-        })
+        }
     }
 }
 

@@ -18,7 +18,7 @@ impl Etcdctl {
         command
     }
 
-    /// Runs one command and answers its output, trimmed.
+    /// Runs one command and returns its trimmed output.
     #[track_caller]
     fn run(&self, arguments: &[&str]) -> String {
         self.run_with_input(arguments, "")
@@ -47,7 +47,7 @@ impl Etcdctl {
         String::from_utf8(output.stderr).unwrap()
     }
 
-    /// Starts a command that goes on, and reads its lines.
+    /// Starts a long-running command whose output can be read line by line.
     fn start(&self, arguments: &[&str]) -> Running {
         let mut child = self
             .command(arguments)
@@ -90,7 +90,7 @@ impl Drop for Running {
     }
 }
 
-/// What can't run proves nothing, so without it the tests fail.
+/// Fails the test, rather than skipping it, if etcdctl is missing.
 fn require_etcdctl() {
     let version = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")
@@ -102,7 +102,7 @@ fn require_etcdctl() {
     );
 }
 
-/// A server, an etcdctl for its TCP port, and one for its socket.
+/// Returns a server, an etcdctl for its TCP port, and one for its socket.
 fn start() -> (tempfile::TempDir, Process, Etcdctl, Etcdctl) {
     require_etcdctl();
     let dir = tempfile::tempdir().unwrap();
@@ -132,10 +132,10 @@ fn a_schema_refuses_a_put() {
         client.bind_schema(&schema, false).await.unwrap();
     });
     for ctl in [&ctl, &socket] {
-        let told = ctl.fails(&["put", "db/a", r#"{"user": "x"}"#]);
-        assert!(told.contains("cfgstore: db/a: /password is required"), "{told}");
+        let error = ctl.fails(&["put", "db/a", r#"{"user": "x"}"#]);
+        assert!(error.contains("cfgstore: db/a: /password is required"), "{error}");
     }
-    // The whole transaction.
+    // One invalid value fails the whole transaction.
     let mut child = ctl
         .command(&["txn"])
         .stdin(Stdio::piped())
@@ -270,9 +270,9 @@ fn locks() {
             .filter(|line| !line.is_empty())
             .count()
     };
-    let give_up = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     while queued() < 2 {
-        assert!(std::time::Instant::now() < give_up);
+        assert!(std::time::Instant::now() < deadline);
     }
     first.interrupt();
     assert!(second.line().starts_with("deploy/"));
@@ -281,7 +281,7 @@ fn locks() {
 }
 
 #[test]
-fn the_server_itself() {
+fn endpoint_and_member_commands() {
     let (_dir, _process, ctl, _) = start();
     ctl.run(&["endpoint", "health"]);
     let status = ctl.run(&["endpoint", "status"]);
@@ -290,7 +290,7 @@ fn the_server_itself() {
 }
 
 #[test]
-fn what_operators_ask_for() {
+fn maintenance_commands() {
     let (dir, _process, ctl, _) = start();
     ctl.run(&["put", "k", "v"]);
     assert_eq!(ctl.run(&["alarm", "list"]), "");

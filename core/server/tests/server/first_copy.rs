@@ -16,19 +16,19 @@ use tonic::transport::{Channel, Endpoint};
 use tower::Service;
 
 use crate::common;
-use crate::members::{Host, Member, Road, mirrored, put, same, value};
+use crate::members::{Host, Member, Proxy, mirrored, put, same, value};
 
-/// Leads to a member, and has it change a key and forget all history before each read.
-async fn forgetful(member: SocketAddr) -> SocketAddr {
+/// Starts a proxy that changes a key and compacts all history before it forwards each read.
+async fn compacting_proxy(member: SocketAddr) -> SocketAddr {
     let channel = Endpoint::new(format!("http://{member}")).unwrap();
     let channel = channel.connect().await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let pass_on = move |request: Request<Incoming>| {
+    let forward = move |request: Request<Incoming>| {
         let mut channel = channel.clone();
         async move {
             if request.uri().path() == "/etcdserverpb.KV/Range" {
-                forget(channel.clone()).await;
+                write_and_compact(channel.clone()).await;
             }
             std::future::poll_fn(|cx| channel.poll_ready(cx)).await?;
             channel.call(request.map(Body::new)).await
@@ -38,13 +38,13 @@ async fn forgetful(member: SocketAddr) -> SocketAddr {
         // Ends with the test's runtime.
         while let Ok((stream, _)) = listener.accept().await {
             let server = http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(pass_on.clone())));
+            tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(forward.clone())));
         }
     });
     address
 }
 
-async fn forget(channel: Channel) {
+async fn write_and_compact(channel: Channel) {
     let mut kv = KvClient::new(channel);
     let changed = kv.put(common::put("k/0000", "changed")).await.unwrap();
     let request = pb::CompactionRequest {
@@ -55,7 +55,7 @@ async fn forget(channel: Channel) {
 }
 
 #[tokio::test]
-async fn gets_done_however_fast_history_is_compacted() {
+async fn completes_despite_continuous_compaction() {
     for member in [Member::cfgstored(), Member::etcd().await] {
         let direct = member.client();
         // More than a page.
@@ -64,7 +64,7 @@ async fn gets_done_however_fast_history_is_compacted() {
             let txn = keys.fold(Txn::new(), |txn, key| txn.put(key, "v"));
             direct.txn(txn).await.unwrap();
         }
-        let host = Host::start(&[&Road::to(forgetful(member.address()).await).await]).await;
+        let host = Host::start(&[&Proxy::to(compacting_proxy(member.address()).await).await]).await;
         let mut reader = host.reader();
         mirrored(&mut reader, "k/0000", Some("changed")).await;
         mirrored(&mut reader, "k/0599", Some("v")).await;

@@ -1,4 +1,4 @@
-//! The first members of a cluster: how they find and reach each other.
+//! How the initial members of a cluster discover and reach each other.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,14 +14,14 @@ use crate::common::put;
 use crate::etcd::Etcd;
 use crate::free_port::free_port;
 
-/// A member that can be started.
-struct Starter {
+/// The directory and flags of a member.
+struct MemberSetup {
     dir: TempDir,
     flags: Vec<String>,
 }
 
-impl Starter {
-    fn new(name: &str, peer_url: &str, flags: &[(&str, &str)]) -> Starter {
+impl MemberSetup {
+    fn new(name: &str, peer_url: &str, flags: &[(&str, &str)]) -> MemberSetup {
         let common = [
             ("name", name),
             ("listen-client-urls", "http://127.0.0.1:0"),
@@ -29,7 +29,7 @@ impl Starter {
             ("initial-advertise-peer-urls", peer_url),
         ];
         let flags = common.iter().chain(flags);
-        Starter {
+        MemberSetup {
             dir: tempfile::tempdir().unwrap(),
             flags: flags.map(|(flag, value)| format!("--{flag}={value}")).collect(),
         }
@@ -41,11 +41,11 @@ impl Starter {
     }
 }
 
-/// Starts both at once, in this folder: each serves only when there are two.
-fn start_both(folder: &Path, members: [&Starter; 2]) -> [Process; 2] {
-    let start = |member: &Starter| {
+/// Starts both members concurrently in this working directory, because neither serves without the other.
+fn start_both(directory: &Path, members: [&MemberSetup; 2]) -> [Process; 2] {
+    let start = |member: &MemberSetup| {
         let mut command = member.command();
-        command.current_dir(folder);
+        command.current_dir(directory);
         Process::of(command)
     };
     let [a, b] = members;
@@ -74,40 +74,40 @@ async fn names_of_members(process: &Process) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn members_find_each_other_in_a_store_and_need_it_no_more() {
+async fn the_discovery_store_is_needed_only_for_the_first_start() {
     let store = Etcd::start().await;
     let flags = [
         ("discovery-endpoints", store.url.as_str()),
         ("discovery-token", "token"),
     ];
-    let [a, b, c] =
-        ["a", "b", "c"].map(|name| Starter::new(name, &format!("http://127.0.0.1:{}", free_port()), &flags));
+    let [a, b, c] = ["a", "b", "c"]
+        .map(|name| MemberSetup::new(name, &format!("http://127.0.0.1:{}", free_port()), &flags));
     let text = refusal(a.command());
     assert!(text.contains("/_etcd/registry/token/_config/size"), "{text}");
 
     let size = put("/_etcd/registry/token/_config/size", "2");
     KvClient::new(store.channel.clone()).put(size).await.unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let both = start_both(folder.path(), [&a, &b]);
+    let directory = tempfile::tempdir().unwrap();
+    let both = start_both(directory.path(), [&a, &b]);
     assert_eq!(names_of_members(&both[0]).await, ["a", "b"]);
 
     let text = refusal(c.command());
     assert!(text.contains("has its 2 members already"), "{text}");
 
     drop((both, store));
-    let both = start_both(folder.path(), [&a, &b]);
+    let both = start_both(directory.path(), [&a, &b]);
     assert_eq!(names_of_members(&both[1]).await, ["a", "b"]);
 }
 
 #[tokio::test]
 async fn members_of_one_host_reach_each_other_at_unix_sockets() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let urls = ["unix://localhost:1", "unix://localhost:2"];
     let flags = [("initial-cluster", &*format!("a={},b={}", urls[0], urls[1]))];
-    let [a, b] = [("a", urls[0]), ("b", urls[1])].map(|(name, url)| Starter::new(name, url, &flags));
-    // What a member that was killed has left behind.
-    drop(std::os::unix::net::UnixListener::bind(folder.path().join("localhost:1")).unwrap());
-    let mut both = start_both(folder.path(), [&a, &b]);
+    let [a, b] = [("a", urls[0]), ("b", urls[1])].map(|(name, url)| MemberSetup::new(name, url, &flags));
+    // Simulate the stale socket of a killed member.
+    drop(std::os::unix::net::UnixListener::bind(directory.path().join("localhost:1")).unwrap());
+    let mut both = start_both(directory.path(), [&a, &b]);
     assert_eq!(names_of_members(&both[0]).await, ["a", "b"]);
     for process in &mut both {
         process.signal("-TERM");
@@ -115,5 +115,5 @@ async fn members_of_one_host_reach_each_other_at_unix_sockets() {
     for process in &mut both {
         assert_eq!(process.wait().code(), Some(0));
     }
-    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }

@@ -1,4 +1,4 @@
-//! The JSON gateway, by itself and next to that of the etcd that Debian ships.
+//! The JSON gateway. See `gateway_etcd.rs` for the comparison with etcd.
 
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ async fn keys_are_put_got_and_deleted() {
     );
     let missing = http.post("/v3beta/kv/range", r#"{"key":"Zm9v"}"#).await.json();
     let fields: Vec<_> = missing.as_object().unwrap().keys().collect();
-    assert_eq!(fields, ["header"], "what is zero is left out");
+    assert_eq!(fields, ["header"], "default values are omitted");
 }
 
 #[tokio::test]
@@ -64,19 +64,19 @@ async fn errors_have_grpcs_code_and_its_http_status() {
             "etcdserver: requested lease not found",
         ),
     ] {
-        let answer = http.post(path, body).await;
+        let response = http.post(path, body).await;
         let expected = json!({"error": message, "code": code, "message": message});
         assert_eq!(
-            (answer.status, answer.json()),
+            (response.status, response.json()),
             (status, expected),
             "{path} {body}"
         );
     }
     for (path, status, code) in [("/v3/kv/range", 400, 3), ("/v3/watch", 500, 2)] {
         for body in ["[]", "{\"key\":", "7"] {
-            let answer = http.post(path, body).await;
+            let response = http.post(path, body).await;
             assert_eq!(
-                (answer.status, &answer.json()["code"]),
+                (response.status, &response.json()["code"]),
                 (status, &json!(code)),
                 "{path} {body}"
             );
@@ -90,22 +90,22 @@ async fn bodies_have_a_limit() {
     let put = |bytes: usize| format!(r#"{{"key":"Zg==","value":"{}"}}"#, "AAAA".repeat(bytes / 3));
     let mut http = HttpClient::connect(&server).await;
     assert_eq!(http.post("/v3/kv/put", &put(900)).await.status, 200);
-    // Larger than a request may be, than a message may be, and than is read at all.
-    let answer = http.post("/v3/kv/put", &put(3_000)).await;
+    // Exceed the request limit, then the gRPC message limit, then the HTTP body limit.
+    let response = http.post("/v3/kv/put", &put(3_000)).await;
     assert_eq!(
-        (answer.status, &answer.json()["message"]),
+        (response.status, &response.json()["message"]),
         (400, &json!("etcdserver: request is too large"))
     );
-    let answer = http.post("/v3/kv/put", &put(600_000)).await;
-    assert_eq!((answer.status, &answer.json()["code"]), (429, &json!(8)));
-    let answer = http.post("/v3/kv/put", &put(3_000_000)).await;
-    assert_eq!((answer.status, &answer.json()["code"]), (413, &json!(8)));
-    // The same for a message of a stream, which ends before its end.
+    let response = http.post("/v3/kv/put", &put(600_000)).await;
+    assert_eq!((response.status, &response.json()["code"]), (429, &json!(8)));
+    let response = http.post("/v3/kv/put", &put(3_000_000)).await;
+    assert_eq!((response.status, &response.json()["code"]), (413, &json!(8)));
+    // An oversized message of a stream is rejected before it is complete.
     let mut http = HttpClient::connect(&server).await;
     let endless = format!(r#"{{"create_request":{{"key":"{}"#, "A".repeat(3_000_000));
-    let answer = http.post("/v3/watch", &endless).await;
-    assert_eq!(answer.status, 500);
-    assert!(answer.body.contains("--max-request-bytes"), "{}", answer.body);
+    let response = http.post("/v3/watch", &endless).await;
+    assert_eq!(response.status, 500);
+    assert!(response.body.contains("--max-request-bytes"), "{}", response.body);
 }
 
 #[tokio::test]
@@ -141,7 +141,7 @@ async fn a_watch_streams_lines_until_its_client_leaves() {
         );
     }
     drop((http, lines));
-    // The server notices, and forgets the watches.
+    // The server notices the disconnect and removes the watches.
     let mut http = HttpClient::connect(&server).await;
     crate::common::eventually("the watch ends", async || {
         let page = http.get("/metrics").await.body;

@@ -1,12 +1,12 @@
-//! The JSON gateway next to that of Debian's etcd (3.4): the same requests get the same answers, byte by byte.
+//! Checks that the JSON gateway returns the same bytes as Debian's etcd (3.4).
 
 use serde_json::Value;
 
 use crate::common::TestServer;
 use crate::etcd::Etcd;
-use crate::http_client::{Answer, HttpClient};
+use crate::http_client::{HttpClient, HttpResponse};
 
-/// In this order on a fresh store.
+/// These requests are sent in order to an empty store.
 const REQUESTS: &[(&str, &str)] = &[
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmF6","prev_kv":true}"#),
@@ -95,7 +95,7 @@ const REQUESTS: &[(&str, &str)] = &[
     ("/v4/kv/range", "{}"),
 ];
 
-/// What differs from one member to the next.
+/// Replaces the fields that differ between servers.
 fn normalized(text: &str) -> String {
     let mut text = text.to_owned();
     for field in ["cluster_id", "member_id", "raft_term"] {
@@ -108,30 +108,30 @@ fn normalized(text: &str) -> String {
     text
 }
 
-/// An error of 3.4 has the same fields in another order, and FailedPrecondition has another status there.
-fn comparable(path: &str, mut answer: Answer) -> (u16, Option<String>, String) {
-    if answer.status == 412 {
-        answer.status = 400;
+/// Hides known differences: etcd 3.4 orders error fields differently and returns 412 for FailedPrecondition.
+fn comparable(path: &str, mut response: HttpResponse) -> (u16, Option<String>, String) {
+    if response.status == 412 {
+        response.status = 400;
     }
-    let kind = answer.header("content-type").map(str::to_owned);
-    let body = match serde_json::from_str::<Value>(&answer.body) {
+    let kind = response.header("content-type").map(str::to_owned);
+    let body = match serde_json::from_str::<Value>(&response.body) {
         Ok(Value::Object(mut error)) if error.contains_key("error") => {
             error.sort_keys();
             Value::Object(error).to_string()
         }
-        // Only from 3.5 on have alarms a header.
-        Ok(Value::Object(mut answer)) if path.ends_with("/alarm") => {
-            answer.remove("header");
-            Value::Object(answer).to_string()
+        // Alarm responses have a header only since etcd 3.5.
+        Ok(Value::Object(mut response)) if path.ends_with("/alarm") => {
+            response.remove("header");
+            Value::Object(response).to_string()
         }
-        _ => answer.body,
+        _ => response.body,
     };
-    (answer.status, kind, normalized(&body))
+    (response.status, kind, normalized(&body))
 }
 
 #[tokio::test]
-async fn the_same_requests_get_the_same_answers() {
-    let etcd = Etcd::start_with_gateway().await;
+async fn the_same_requests_get_the_same_responses() {
+    let etcd = Etcd::start().await;
     let server = TestServer::start().await;
     let mut ours = HttpClient::connect(&server).await;
     let mut theirs = HttpClient::connect_to(&etcd.url).await;
@@ -162,7 +162,7 @@ async fn the_same_requests_get_the_same_answers() {
 
 #[tokio::test]
 async fn the_same_watches_see_the_same_lines() {
-    let etcd = Etcd::start_with_gateway().await;
+    let etcd = Etcd::start().await;
     let server = TestServer::start().await;
     let mut seen = Vec::new();
     for url in [&server.server.urls()[0], &etcd.url] {
@@ -180,7 +180,7 @@ async fn the_same_watches_see_the_same_lines() {
             text.push(normalized(&lines.next().await.unwrap().to_string()));
         }
         drop(lines);
-        // Without a watch there is nothing that could be missing.
+        // A stream without watches responds to a progress request immediately.
         let mut http = HttpClient::connect_to(url).await;
         let mut lines = http.stream("/v3/watch", r#"{"progress_request":{}}"#).await;
         text.push(normalized(&lines.next().await.unwrap().to_string()));

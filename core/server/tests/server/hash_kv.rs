@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 use crate::common::{TestServer, assert_status, prefix_end, put};
 use crate::etcd::Etcd;
 
-/// Both stores, which are given the same history.
+/// Applies each operation to both etcd and cfgstore.
 struct Both {
     channels: [Channel; 2],
 }
@@ -118,7 +118,7 @@ async fn the_hash_is_etcds() {
     both.put("b", "again").await;
     both.assert_same(1).await;
 
-    // Compacted at a revision with a tombstone; later ones replace and delete what was kept.
+    // Compact at a revision with a tombstone, then overwrite and delete the surviving keys.
     both.compact(7).await;
     both.assert_same(8).await;
     both.put("a", "4").await;
@@ -126,13 +126,13 @@ async fn the_hash_is_etcds() {
     both.assert_same(8).await;
     both.compact(9).await;
     both.delete("a", "z".into()).await;
-    // Nothing lives now, which etcd treats in a way of its own.
+    // No live keys remain, which is a special case in etcd.
     both.assert_same(10).await;
     both.put("z", "z").await;
     both.assert_same(10).await;
 }
 
-/// Debian's etcd has no memory of compactions. The numbers are what etcd 3.6 answers after the same history.
+/// Debian's etcd does not keep the hashes of compactions. The expected values come from etcd 3.6.
 #[tokio::test]
 async fn the_hash_of_a_compacted_revision_is_from_just_before_its_compaction() {
     let server = TestServer::start_with(|config| config.auto_compaction = AutoCompaction::Off).await;
@@ -147,7 +147,7 @@ async fn the_hash_of_a_compacted_revision_is_from_just_before_its_compaction() {
     server.delete("b").await;
     server.put("a", "3").await;
     server.put("c", "1").await;
-    // Forgets nothing, and is not what revision 0 stands for.
+    // Compacting at 0 discards nothing, and HashKV's revision 0 still means the latest revision.
     server.compact(0).await;
     assert_eq!(Both::hash(&server.channel, 0).await.hash_revision, 7);
     server.compact(5).await;
@@ -155,7 +155,7 @@ async fn the_hash_of_a_compacted_revision_is_from_just_before_its_compaction() {
     server.compact(6).await;
     server.delete("a").await;
     server.delete("c").await;
-    // Nothing lives at revision 9, and it has a tombstone: only the compaction counts that among what it keeps.
+    // Revision 9 has a tombstone and no live keys. Only the compaction's hash includes that tombstone.
     assert_eq!(hash(9).await, (931_536_914, 6));
     server.compact(9).await;
     let kept = [
@@ -167,7 +167,7 @@ async fn the_hash_of_a_compacted_revision_is_from_just_before_its_compaction() {
         assert_eq!(hash(revision).await, expected, "{revision}");
     }
 
-    // Ten are kept.
+    // Only the hashes of the last ten compactions are kept.
     for revision in 10..=19 {
         server.put("z", &revision.to_string()).await;
         server.compact(revision).await;
@@ -208,7 +208,7 @@ async fn a_revision_that_cannot_be_read_has_no_hash() {
 }
 
 #[tokio::test]
-async fn the_legacy_hash_changes_with_what_is_held() {
+async fn the_legacy_hash_covers_keys_and_leases() {
     let server = TestServer::start().await;
     let hash = async || {
         let hash = server.maintenance().hash(pb::HashRequest {}).await;

@@ -17,7 +17,7 @@ fn history(server: &TestServer) -> HistoryClient<Channel> {
     HistoryClient::new(server.channel.clone()).max_decoding_message_size(usize::MAX)
 }
 
-/// Every change of the keys with this prefix.
+/// Returns every change of the keys with this prefix.
 fn of(prefix: &str) -> ChangesRequest {
     ChangesRequest {
         key: prefix.to_owned().into(),
@@ -45,7 +45,7 @@ fn pruning(prefix: &str, wanted: &[(&str, &str)]) -> ApplyRequest {
     }
 }
 
-/// As `key=value@revision` or `-key@revision`, with what was before.
+/// Formats a change as `key=value@revision` or `-key@revision`, plus the previous value if present.
 fn text(change: &Change) -> String {
     let string = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let (key, revision) = (string(&change.key), change.revision);
@@ -86,21 +86,21 @@ async fn at(server: &TestServer, prefix: &str, revision: i64) -> Result<Vec<Stri
         range_end: prefix_end(prefix),
         revision,
     };
-    let answer = history(server).at(request).await?.into_inner();
+    let response = history(server).at(request).await?.into_inner();
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let key = |key: &cfgstore_proto::cfgstore::v1::KeyAt| {
         format!("{}={}@{}", text(&key.key), text(&key.value), key.mod_revision)
     };
-    Ok(answer.keys.iter().map(key).collect())
+    Ok(response.keys.iter().map(key).collect())
 }
 
-/// The revision it made, and what it changed.
+/// Returns the resulting revision and the changes.
 async fn apply(server: &TestServer, request: ApplyRequest) -> Result<(i64, Vec<String>), tonic::Status> {
-    let answer = history(server).apply(request).await?.into_inner();
-    Ok((answer.header.unwrap().revision, texts(&answer.changes)))
+    let response = history(server).apply(request).await?.into_inner();
+    Ok((response.header.unwrap().revision, texts(&response.changes)))
 }
 
-/// What is kept of the keys with a prefix.
+/// Sets how many changes are retained for keys with this prefix.
 async fn keep(server: &TestServer, prefix: &str, count: u32) {
     let request = SetRetentionRequest {
         retention: Some(Retention {
@@ -167,7 +167,7 @@ async fn changes_are_selected_and_outlive_compaction() {
     };
     assert_eq!(changes(&server, one).await, ["a/x=1@2", "a/x=2@4 was 1@2"]);
 
-    // Times are those of the changes.
+    // Changes can be filtered by time.
     let nothing = ChangesRequest::default();
     let batches = history(&server).changes(nothing).await;
     assert_eq!(batches.unwrap_err().code(), Code::InvalidArgument);
@@ -226,7 +226,7 @@ async fn a_follower_gets_each_revision_once_and_whole() {
     while !is_whole(&live) {
         live.push(soon(stream.message()).await.unwrap().unwrap());
     }
-    // A late one gets the same; one message may hold many revisions.
+    // A follower that starts later gets the same changes, with many revisions per message.
     let mut late = history(&server)
         .changes(ChangesRequest {
             from_revision: 2,
@@ -245,7 +245,7 @@ async fn a_follower_gets_each_revision_once_and_whole() {
     };
     assert_eq!(flat(found), flat(live));
 
-    // What is no longer kept can't be followed.
+    // Following from a pruned revision fails.
     keep(&server, "k/", 1).await;
     let gone = history(&server)
         .changes(ChangesRequest {
@@ -259,14 +259,14 @@ async fn a_follower_gets_each_revision_once_and_whole() {
 }
 
 #[tokio::test]
-async fn a_follower_that_is_too_slow_is_told_that_changes_are_gone() {
+async fn a_slow_follower_gets_an_error_when_changes_are_pruned() {
     let server = TestServer::start().await;
     let follow = ChangesRequest {
         follow: true,
         ..of("k/")
     };
     let mut stream = history(&server).changes(follow).await.unwrap().into_inner();
-    // More than the log holds, and far more than is on its way to a client that reads nothing.
+    // Write more than the change log retains and far more than the stream buffers.
     let value = "v".repeat(1_000_000);
     for i in 0..45 {
         server.put(&format!("k/{i}"), &value).await;
@@ -276,10 +276,7 @@ async fn a_follower_that_is_too_slow_is_told_that_changes_are_gone() {
         match soon(stream.message()).await {
             Ok(batch) => {
                 for change in batch.unwrap().changes {
-                    assert_eq!(
-                        change.revision, next_revision,
-                        "no change is left out without a word"
-                    );
+                    assert_eq!(change.revision, next_revision, "no change is skipped silently");
                     next_revision += 1;
                 }
             }
@@ -327,7 +324,7 @@ async fn keys_are_as_they_were_before_and_after_compaction() {
 }
 
 #[tokio::test]
-async fn apply_makes_a_range_what_it_is_to_be() {
+async fn apply_brings_a_range_to_the_desired_state() {
     let server = TestServer::start().await;
     some_changes(&server).await;
     let wanted = pruning("a/", &[("a/z", "1"), ("a/w", "1")]);
@@ -342,7 +339,7 @@ async fn apply_makes_a_range_what_it_is_to_be() {
     assert_eq!(apply(&server, wanted.clone()).await.unwrap(), (7, planned));
     assert_eq!(at(&server, "a/", 7).await.unwrap(), ["a/w=1@7", "a/z=1@7"]);
     assert_eq!(server.get("b").await.as_deref(), Some("1"));
-    // Nothing is left to be changed, and no revision made.
+    // Applying the same state again creates no revision.
     assert_eq!(apply(&server, wanted).await.unwrap(), (7, vec![]));
 
     server.put("a/z", "9").await;
@@ -426,9 +423,9 @@ async fn a_rollback_is_one_new_revision() {
             dry_run,
             ..request.clone()
         };
-        let answer = history(&server).rollback(request).await.unwrap().into_inner();
+        let response = history(&server).rollback(request).await.unwrap().into_inner();
         assert_eq!(
-            (answer.header.unwrap().revision, texts(&answer.changes)),
+            (response.header.unwrap().revision, texts(&response.changes)),
             (revision, planned.map(str::to_owned).to_vec())
         );
     }
@@ -457,7 +454,8 @@ async fn two_applies_at_once_never_mix() {
                 let mut wanted: Vec<(&str, &str)> = keys.iter().map(|key| (&key[..], &value[..])).collect();
                 let own = format!("k/{name}");
                 wanted.push((&own, &value));
-                // Each prunes the other's own key; giving up is no mixing.
+                // Each task prunes the other's key. An aborted apply is acceptable because it changes
+                // nothing.
                 match history.apply(pruning("k/", &wanted)).await {
                     Ok(_) => {}
                     Err(status) => assert_eq!(status.code(), Code::Aborted, "{status}"),
@@ -488,7 +486,7 @@ async fn two_applies_at_once_never_mix() {
 }
 
 #[tokio::test]
-async fn who_and_why_arrive() {
+async fn author_and_comment_are_recorded() {
     let server = TestServer::start().await;
     let with = |channel: Channel| async move {
         let mut request = Request::new(entries(&[("k", "1")]));
@@ -510,7 +508,7 @@ async fn who_and_why_arrive() {
             ("100% größer", "deploy", "")
         );
     }
-    // This process is both ends, and its files are its user's.
+    // The client is this process, so its uid is that of the temporary directory.
     let uid = std::os::unix::fs::MetadataExt::uid(&server.dir.path().metadata().unwrap());
     assert_eq!(author(0).address, format!("unix:uid={uid}"));
     for i in [2, 3] {

@@ -1,4 +1,4 @@
-//! Commands of the host that are run when keys change: how far they are is known across restarts.
+//! Hooks keep their position across restarts.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use serde_json::Value;
 
 use crate::common::{TestServer, eventually};
 
-/// Runs a command that writes down what it is told of keys below `app/`.
+/// Starts a hook for `app/` that appends its input to a file.
 fn start(server: &TestServer) -> Hooks {
     let hook = Hook {
         prefix: "app/".to_owned(),
-        command: ["tee", "-a", told(server).to_str().unwrap()]
+        command: ["tee", "-a", hook_log(server).to_str().unwrap()]
             .map(str::to_owned)
             .to_vec(),
         timeout: Duration::from_secs(20),
@@ -20,24 +20,24 @@ fn start(server: &TestServer) -> Hooks {
     Hooks::start(vec![hook], server.server.socket(), server.server.data_dir()).unwrap()
 }
 
-fn told(server: &TestServer) -> PathBuf {
-    server.dir.path().join("told")
+fn hook_log(server: &TestServer) -> PathBuf {
+    server.dir.path().join("hook_log")
 }
 
-/// What the command was told, one run after the other.
+/// Returns the input of each run of the hook.
 fn runs(server: &TestServer) -> Vec<Value> {
-    let text = std::fs::read(told(server)).unwrap_or_default();
+    let text = std::fs::read(hook_log(server)).unwrap_or_default();
     let runs = serde_json::Deserializer::from_slice(&text).into_iter();
     // The last one may still be being written.
     runs.map_while(Result::ok).collect()
 }
 
-/// The file that says how far the only hook is, once it is there.
+/// Waits for the hook's position file and returns its path.
 async fn position_file(server: &TestServer) -> PathBuf {
-    let folder = server.server.data_dir().join("hooks");
+    let directory = server.server.data_dir().join("hooks");
     let mut found = None;
     eventually("a position", async || {
-        let files = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+        let files = std::fs::read_dir(&directory).into_iter().flatten().flatten();
         found = files
             .map(|file| file.path())
             .find(|path| path.extension().is_some_and(|extension| extension == "json"));

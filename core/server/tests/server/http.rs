@@ -1,4 +1,4 @@
-//! HTTP and gRPC on one port: health, version, and what hostile clients send.
+//! HTTP and gRPC on one port: health, version and malformed requests.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::common::{TestServer, eventually, get, put, soon};
 use crate::http_client::{HttpClient, authority, raw};
 
 #[tokio::test]
-async fn a_healthy_member_says_so() {
+async fn health_and_version_endpoints() {
     let server = TestServer::start().await;
     let mut http = HttpClient::connect(&server).await;
     let health = http.get("/health").await;
@@ -26,9 +26,9 @@ async fn a_healthy_member_says_so() {
         "/livez/serializable_read",
         "/readyz/non_learner",
     ] {
-        let answer = http.get(path).await;
-        assert_eq!((answer.status, answer.body.as_str()), (200, "ok\n"), "{path}");
-        assert_eq!(answer.header("x-content-type-options"), Some("nosniff"));
+        let response = http.get(path).await;
+        assert_eq!((response.status, response.body.as_str()), (200, "ok\n"), "{path}");
+        assert_eq!(response.header("x-content-type-options"), Some("nosniff"));
     }
     let verbose = http
         .get("/readyz?verbose&exclude=data_corruption&exclude=no_such")
@@ -98,13 +98,13 @@ async fn methods_and_paths_that_are_not_there_are_refused_as_etcd_does() {
     let server = TestServer::start().await;
     let mut http = HttpClient::connect(&server).await;
     for path in ["/health", "/livez", "/readyz/serializable_read", "/version"] {
-        let answer = http.post(path, "").await;
+        let response = http.post(path, "").await;
         assert_eq!(
-            (answer.status, answer.header("allow")),
+            (response.status, response.header("allow")),
             (405, Some("GET")),
             "{path}"
         );
-        assert_eq!(answer.body, "Method Not Allowed\n");
+        assert_eq!(response.body, "Method Not Allowed\n");
     }
     for (method, path, status, body) in [
         (Method::GET, "/", 404, "404 page not found\n"),
@@ -113,13 +113,13 @@ async fn methods_and_paths_that_are_not_there_are_refused_as_etcd_does() {
         (Method::GET, "/v3/kv/range", 405, "Method Not Allowed\n"),
         (Method::OPTIONS, "/v3/kv/range", 200, ""),
     ] {
-        let answer = http.method(method.clone(), path).await;
+        let response = http.method(method.clone(), path).await;
         assert_eq!(
-            (answer.status, answer.body.as_str()),
+            (response.status, response.body.as_str()),
             (status, body),
             "{method} {path}"
         );
-        assert_eq!(answer.header("access-control-allow-origin"), Some("*"));
+        assert_eq!(response.header("access-control-allow-origin"), Some("*"));
     }
 }
 
@@ -132,22 +132,24 @@ async fn origins_and_hosts_can_be_restricted() {
     .await;
     let mut http = HttpClient::connect(&server).await;
     let ours = Request::get("/health").header("origin", "http://ours.example");
-    let answer = http.ask(ours, "").await;
+    let response = http.request(ours, "").await;
     assert_eq!(
-        answer.header("access-control-allow-origin"),
+        response.header("access-control-allow-origin"),
         Some("http://ours.example")
     );
     let theirs = Request::get("/health").header("origin", "http://evil.example");
     assert_eq!(
-        http.ask(theirs, "").await.header("access-control-allow-origin"),
+        http.request(theirs, "")
+            .await
+            .header("access-control-allow-origin"),
         None
     );
-    let answer = raw(
+    let response = raw(
         &server,
         b"GET /health HTTP/1.0\r\nHost: evil.example:2379\r\n\r\n",
     )
     .await;
-    assert!(answer.starts_with("HTTP/1.0 421 "), "{answer}");
+    assert!(response.starts_with("HTTP/1.0 421 "), "{response}");
 }
 
 #[tokio::test]
@@ -172,16 +174,19 @@ async fn grpc_and_http_share_the_port_and_the_socket() {
         .await
         .unwrap();
     socket.write_all(b"GET /health HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    soon(socket.read_to_string(&mut answer)).await.unwrap();
-    assert!(answer.ends_with(r#"{"health":"true","reason":""}"#), "{answer}");
+    let mut response = String::new();
+    soon(socket.read_to_string(&mut response)).await.unwrap();
+    assert!(
+        response.ends_with(r#"{"health":"true","reason":""}"#),
+        "{response}"
+    );
 }
 
 #[tokio::test]
 async fn http_is_served_over_http2_too_and_unknown_services_are_refused_in_grpcs_way() {
     let server = TestServer::start().await;
     let mut channel = server.channel.clone();
-    let mut ask = async |request: hyper::http::request::Builder| {
+    let mut request = async |request: hyper::http::request::Builder| {
         use tower::{Service, ServiceExt};
         let request = request.body(tonic::body::Body::empty()).unwrap();
         let response = soon(async { channel.ready().await.unwrap().call(request).await })
@@ -194,14 +199,15 @@ async fn http_is_served_over_http2_too_and_unknown_services_are_refused_in_grpcs
             .to_bytes();
         (head, String::from_utf8(body.to_vec()).unwrap())
     };
-    let (head, body) = ask(Request::get("/health")).await;
+    let (head, body) = request(Request::get("/health")).await;
     assert_eq!(
         (head.status.as_u16(), body.as_str()),
         (200, r#"{"health":"true","reason":""}"#)
     );
-    let (head, _) = ask(Request::get("/metrics")).await;
+    let (head, _) = request(Request::get("/metrics")).await;
     assert_eq!(head.status, 200);
-    let (head, _) = ask(Request::post("/no.Such/Method").header("content-type", "application/grpc")).await;
+    let (head, _) =
+        request(Request::post("/no.Such/Method").header("content-type", "application/grpc")).await;
     assert_eq!(
         (head.status.as_u16(), &head.headers["grpc-status"]),
         (200, &"12".parse().unwrap())
@@ -209,7 +215,7 @@ async fn http_is_served_over_http2_too_and_unknown_services_are_refused_in_grpcs
 }
 
 #[tokio::test]
-async fn requests_may_follow_each_other_without_waiting() {
+async fn requests_can_be_pipelined() {
     let server = TestServer::start().await;
     let body = r#"{"key":"YQ==","value":"MQ=="}"#;
     let one = format!(
@@ -217,20 +223,20 @@ async fn requests_may_follow_each_other_without_waiting() {
         body.len()
     );
     let last = "GET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
-    let answer = raw(&server, format!("{}{last}", one.repeat(20)).as_bytes()).await;
-    assert_eq!(answer.matches("HTTP/1.1 200 OK").count(), 21, "{answer}");
+    let response = raw(&server, format!("{}{last}", one.repeat(20)).as_bytes()).await;
+    assert_eq!(response.matches("HTTP/1.1 200 OK").count(), 21, "{response}");
     let found = server.kv().range(get("a")).await.unwrap().into_inner();
     assert_eq!(found.kvs[0].version, 20);
 }
 
 #[tokio::test]
-async fn malformed_requests_end_in_an_error_and_harm_nobody() {
+async fn malformed_requests_fail_without_affecting_other_clients() {
     let server = TestServer::start().await;
     let large_header = format!(
         "GET /health HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n",
         "x".repeat(100_000)
     );
-    for (request, answer) in [
+    for (request, response) in [
         (&b"nonsense\r\n\r\n"[..], "HTTP/1.1 400 "),
         (b"\0\0\0\0", "HTTP/1.1 400 "),
         (b"GET /health HTTP/1.1\r\nHost a\r\n\r\n", "HTTP/1.1 400 "),
@@ -243,12 +249,12 @@ async fn malformed_requests_end_in_an_error_and_harm_nobody() {
             "HTTP/1.1 400 ",
         ),
         (large_header.as_bytes(), "HTTP/1.1 431 "),
-        // HTTP/2 is begun, and not gone on with as it should be.
+        // An HTTP/2 preface followed by an HTTP/1 request.
         (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nGET / HTTP/1.1\r\n\r\n", ""),
     ] {
         let found = raw(&server, request).await;
         assert!(
-            found.starts_with(answer),
+            found.starts_with(response),
             "{}: {found}",
             String::from_utf8_lossy(&request[..request.len().min(60)])
         );
@@ -260,7 +266,7 @@ async fn malformed_requests_end_in_an_error_and_harm_nobody() {
 }
 
 #[tokio::test]
-async fn a_client_that_says_nothing_keeps_nobody_waiting() {
+async fn silent_clients_do_not_block_others() {
     let server = TestServer::start().await;
     let address = authority(&server.server.urls()[0]).to_owned();
     let mut silent = Vec::new();
@@ -273,29 +279,29 @@ async fn a_client_that_says_nothing_keeps_nobody_waiting() {
         HttpClient::connect(&server).await.get("/health").await.status,
         200
     );
-    // They do not hold up the end, either.
+    // They do not delay the shutdown either.
     tokio::task::spawn_blocking(|| server.server.shutdown())
         .await
         .unwrap();
 }
 
 #[tokio::test]
-async fn connections_beyond_the_limit_wait_for_a_place() {
+async fn connections_beyond_the_limit_wait_for_a_slot() {
     let server = TestServer::start_with(|config| config.max_connections = 2).await;
-    // One is the test server's own.
+    // `server.channel` uses one slot.
     let mut first = HttpClient::connect(&server).await;
     assert_eq!(first.get("/version").await.status, 200);
     let mut third = HttpClient::connect(&server).await;
-    // Whoever only asks how the process is needs no place.
+    // Health and metrics requests need no slot.
     assert_eq!(third.get("/health").await.status, 200);
     assert_eq!(third.get("/metrics").await.status, 200);
     let waiting = third.get("/version");
     tokio::pin!(waiting);
-    // The host's socket has places of its own, so whoever is there is served meanwhile.
+    // The local socket has separate slots, so it still serves.
     let mut local = cfgstore_proto::etcdserverpb::kv_client::KvClient::new(server.connect_socket().await);
     tokio::select! {
         biased;
-        answer = &mut waiting => panic!("there was no place: {answer:?}"),
+        response = &mut waiting => panic!("served without a free slot: {response:?}"),
         range = local.range(get("k")) => drop(range.unwrap()),
     }
     drop(first);
@@ -310,7 +316,7 @@ async fn http_can_have_sockets_of_its_own() {
         config.listen_metrics = any();
     })
     .await;
-    // gRPC alone.
+    // The client port now serves only gRPC.
     server.put("k", "v").await;
     assert_eq!(raw(&server, b"GET /health HTTP/1.0\r\n\r\n").await, "");
 
@@ -326,7 +332,7 @@ async fn http_can_have_sockets_of_its_own() {
 }
 
 #[tokio::test]
-async fn requests_under_way_are_answered_when_the_server_ends() {
+async fn open_streams_get_an_error_on_shutdown() {
     let server = TestServer::start_with(|config| config.shutdown_grace = Duration::from_secs(20)).await;
     let mut watching = HttpClient::connect(&server).await;
     let mut lines = watching

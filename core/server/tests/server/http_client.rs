@@ -1,4 +1,4 @@
-//! A client of HTTP/1 that shows everything as it came.
+//! An HTTP/1 client that exposes unmodified responses.
 
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
@@ -20,15 +20,15 @@ pub struct HttpClient {
     authority: String,
 }
 
-/// An answer, read to its end.
+/// A complete response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: hyper::HeaderMap,
     pub body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     #[track_caller]
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
@@ -61,29 +61,30 @@ impl HttpClient {
         soon(self.sender.send_request(request)).await.unwrap()
     }
 
-    pub async fn ask(&mut self, request: hyper::http::request::Builder, body: &str) -> Answer {
+    pub async fn request(&mut self, request: hyper::http::request::Builder, body: &str) -> HttpResponse {
         let (head, body) = self.send(request, body).await.into_parts();
         let body = soon(body.collect()).await.unwrap().to_bytes();
-        Answer {
+        HttpResponse {
             status: head.status.as_u16(),
             headers: head.headers,
             body: String::from_utf8(body.to_vec()).unwrap(),
         }
     }
 
-    pub async fn get(&mut self, path: &str) -> Answer {
-        self.ask(Request::get(path), "").await
+    pub async fn get(&mut self, path: &str) -> HttpResponse {
+        self.request(Request::get(path), "").await
     }
 
-    pub async fn post(&mut self, path: &str, body: &str) -> Answer {
-        self.ask(Request::post(path), body).await
+    pub async fn post(&mut self, path: &str, body: &str) -> HttpResponse {
+        self.request(Request::post(path), body).await
     }
 
-    pub async fn method(&mut self, method: Method, path: &str) -> Answer {
-        self.ask(Request::builder().method(method).uri(path), "").await
+    pub async fn method(&mut self, method: Method, path: &str) -> HttpResponse {
+        self.request(Request::builder().method(method).uri(path), "")
+            .await
     }
 
-    /// Sends and reads lines of the answer as they come.
+    /// Sends a POST request and returns the response as a stream of lines.
     pub async fn stream(&mut self, path: &str, body: &str) -> Lines {
         let response = self.send(Request::post(path), body).await;
         Lines {
@@ -94,7 +95,7 @@ impl HttpClient {
     }
 }
 
-/// An answer that goes on.
+/// A streaming response.
 pub struct Lines {
     pub status: u16,
     body: Incoming,
@@ -120,14 +121,14 @@ impl Lines {
     }
 }
 
-/// Sends bytes as they are, and answers what came until the server closed.
+/// Sends raw bytes and returns everything received until the server closes the connection.
 pub async fn raw(server: &TestServer, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(authority(&server.server.urls()[0]))
         .await
         .unwrap();
     stream.write_all(bytes).await.unwrap();
-    let mut answer = Vec::new();
-    // Closed in the middle is an answer, too.
-    let _ = soon(stream.read_to_end(&mut answer)).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    // A connection reset is an acceptable result.
+    let _ = soon(stream.read_to_end(&mut response)).await;
+    String::from_utf8_lossy(&response).into_owned()
 }

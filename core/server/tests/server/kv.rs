@@ -14,7 +14,7 @@ fn op(request: Request) -> pb::RequestOp {
 }
 
 #[tokio::test]
-async fn headers_tell_cluster_member_term_and_revision() {
+async fn headers_contain_cluster_member_term_and_revision() {
     let server = TestServer::start().await;
     let empty = server
         .kv()
@@ -347,7 +347,7 @@ async fn requests_have_a_limit_and_the_wire_a_higher_one() {
     let size = prost::Message::encoded_len(&oversize);
     let text = format!("grpc: received message larger than max ({size} vs. 2097152)");
     assert_status(kv.put(oversize).await, Code::ResourceExhausted, &text);
-    // The connection is still of use.
+    // The connection is still usable.
     assert_eq!(server.put("k", "small").await, 3);
 }
 

@@ -1,4 +1,4 @@
-//! A member without a leader: it reads what it has, and says what it lacks.
+//! A member without a leader serves local reads and reports that it has no leader.
 
 use cfgstore_mirror::Reader;
 use cfgstore_proto::etcdserverpb as pb;
@@ -11,10 +11,10 @@ use crate::common::{TestServer, Watches, assert_status, get, put, soon, watch_pr
 
 const NO_LEADER: &str = "etcdserver: no leader";
 
-/// The only one of three members that was started.
+/// Starts only one member of a three-member cluster.
 async fn start() -> TestServer {
     TestServer::start_with(|config| {
-        // Nobody listens on these ports.
+        // These ports are unused.
         let member = |name: &str| InitialMember {
             name: name.to_owned(),
             peer_urls: Vec::new(),
@@ -44,7 +44,7 @@ fn with_leader<T>(message: T) -> Request<T> {
 }
 
 #[tokio::test]
-async fn what_needs_no_leader_is_answered() {
+async fn requests_that_need_no_leader_succeed() {
     let server = start().await;
     let serializable = pb::RangeRequest {
         serializable: true,
@@ -61,14 +61,14 @@ async fn what_needs_no_leader_is_answered() {
     );
     assert!(!status.is_learner);
 
-    // A watch waits for better times.
+    // A watch is accepted and waits.
     let mut watches = Watches::open(server.channel.clone()).await;
     watches.create(watch_prefix("k")).await;
     watches.assert_quiet().await;
 }
 
 #[tokio::test]
-async fn who_insists_on_a_leader_is_told_at_once() {
+async fn requests_that_require_a_leader_fail_immediately() {
     let server = start().await;
     let serializable = pb::RangeRequest {
         serializable: true,
@@ -92,7 +92,7 @@ async fn who_insists_on_a_leader_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn leadership_cannot_be_given_away_by_who_does_not_have_it() {
+async fn only_the_leader_can_transfer_leadership() {
     let server = start().await;
     let mut maintenance = server.maintenance();
     let moved = maintenance.move_leader(pb::MoveLeaderRequest { target_id: 1 });
@@ -100,7 +100,7 @@ async fn leadership_cannot_be_given_away_by_who_does_not_have_it() {
 }
 
 #[tokio::test]
-async fn readers_of_the_mirror_are_not_told_that_it_is_current() {
+async fn the_mirror_has_no_heartbeat() {
     let server = start().await;
     let mut reader = Reader::open(server.server.mirror_dir().unwrap()).unwrap();
     assert_eq!(reader.snapshot().unwrap().revision(), 1);

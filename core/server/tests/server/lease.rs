@@ -17,14 +17,6 @@ async fn grant_chooses_an_id_and_raises_the_ttl() {
         .unwrap()
         .into_inner();
     assert!(chosen.id > 0 && chosen.ttl == 60 && chosen.error.is_empty());
-    for ttl in [1, 0, -5] {
-        let short = leases
-            .lease_grant(pb::LeaseGrantRequest { ttl, id: 0 })
-            .await
-            .unwrap()
-            .into_inner();
-        assert_eq!(short.ttl, 2);
-    }
     let given = leases
         .lease_grant(pb::LeaseGrantRequest { ttl: 60, id: 77 })
         .await
@@ -53,8 +45,14 @@ async fn grant_chooses_an_id_and_raises_the_ttl() {
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(listed.leases.len(), 5);
+    assert_eq!(listed.leases.len(), 2);
     assert!(listed.leases.iter().any(|lease| lease.id == 77));
+
+    // These leases are granted last because they could expire before they are listed.
+    for ttl in [1, 0, -5] {
+        let short = leases.lease_grant(pb::LeaseGrantRequest { ttl, id: 0 }).await;
+        assert_eq!(short.unwrap().into_inner().ttl, 2);
+    }
 }
 
 #[tokio::test]
@@ -71,13 +69,13 @@ async fn revoke_deletes_the_keys_in_one_revision() {
             .await
             .unwrap();
     }
-    let ask = pb::LeaseTimeToLiveRequest {
+    let request = pb::LeaseTimeToLiveRequest {
         id: lease,
         keys: true,
     };
     let alive = server
         .leases()
-        .lease_time_to_live(ask)
+        .lease_time_to_live(request)
         .await
         .unwrap()
         .into_inner();
@@ -101,13 +99,13 @@ async fn revoke_deletes_the_keys_in_one_revision() {
         .lease_revoke(pb::LeaseRevokeRequest { id: lease })
         .await;
     assert_status(unknown, Code::NotFound, "etcdserver: requested lease not found");
-    let ask = pb::LeaseTimeToLiveRequest {
+    let request = pb::LeaseTimeToLiveRequest {
         id: lease,
         keys: true,
     };
     let gone = server
         .leases()
-        .lease_time_to_live(ask)
+        .lease_time_to_live(request)
         .await
         .unwrap()
         .into_inner();
@@ -115,37 +113,37 @@ async fn revoke_deletes_the_keys_in_one_revision() {
 }
 
 #[tokio::test]
-async fn keep_alive_renews_and_answers_zero_for_the_unknown() {
+async fn keep_alive_renews_and_returns_zero_for_an_unknown_lease() {
     let server = TestServer::start().await;
-    let lease = server.grant(5).await;
+    let lease = server.grant(60).await;
     let (requests, stream) = mpsc::unbounded_channel();
-    let mut answers = server
+    let mut responses = server
         .leases()
         .lease_keep_alive(UnboundedReceiverStream::new(stream))
         .await
         .unwrap()
         .into_inner();
-    for (id, ttl) in [(lease, 5), (lease + 1, 0), (lease, 5)] {
+    for (id, ttl) in [(lease, 60), (lease + 1, 0), (lease, 60)] {
         requests.send(pb::LeaseKeepAliveRequest { id }).unwrap();
-        let answer = soon(answers.message()).await.unwrap().unwrap();
-        assert_eq!((answer.id, answer.ttl), (id, ttl));
-        assert_eq!(answer.header.unwrap().revision, 1);
+        let response = soon(responses.message()).await.unwrap().unwrap();
+        assert_eq!((response.id, response.ttl), (id, ttl));
+        assert_eq!(response.header.unwrap().revision, 1);
     }
     drop(requests);
-    assert!(soon(answers.message()).await.unwrap().is_none());
+    assert!(soon(responses.message()).await.unwrap().is_none());
 }
 
 #[tokio::test]
-async fn an_expired_lease_takes_its_keys_along() {
+async fn an_expired_lease_deletes_its_keys() {
     let server = TestServer::start().await;
-    let lease = server.grant(2).await;
-    server
-        .kv()
-        .put(pb::PutRequest {
-            lease,
+    // On a busy machine, the lease can expire before the put.
+    eventually("a key with a short lease", async || {
+        let request = pb::PutRequest {
+            lease: server.grant(2).await,
             ..put("k", "v")
-        })
-        .await
-        .unwrap();
+        };
+        server.kv().put(request).await.is_ok()
+    })
+    .await;
     eventually("the key is gone", async || server.get("k").await.is_none()).await;
 }

@@ -1,4 +1,4 @@
-//! Start and end of a server.
+//! Server startup and shutdown.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -7,7 +7,7 @@ use cfgstore_server::{ListenAddress, Server, ServerThread, StartError};
 use pb::kv_client::KvClient;
 use tonic::Code;
 
-use crate::common::{Left, TestServer, config_in, get, put, soon, watch_prefix};
+use crate::common::{ReleasedFiles, TestServer, config_in, get, put, soon, watch_prefix};
 
 #[tokio::test]
 async fn tcp_and_socket_serve_the_same() {
@@ -23,7 +23,7 @@ async fn tcp_and_socket_serve_the_same() {
 }
 
 #[tokio::test]
-async fn what_was_written_is_there_after_a_restart() {
+async fn data_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config_in(&dir);
     config.listen = ListenAddress::parse("http://127.0.0.1:0").unwrap();
@@ -48,7 +48,7 @@ async fn what_was_written_is_there_after_a_restart() {
 }
 
 #[tokio::test]
-async fn shutdown_ends_what_waits_and_says_so() {
+async fn shutdown_fails_waiting_calls_with_unavailable() {
     let server =
         TestServer::start_with(|config| config.shutdown_grace = std::time::Duration::from_secs(5)).await;
     let mut watches = server.watches().await;
@@ -104,7 +104,7 @@ async fn shutdown_ends_what_waits_and_says_so() {
 }
 
 #[tokio::test]
-async fn a_client_that_stays_does_not_keep_the_server() {
+async fn a_connected_client_does_not_block_shutdown() {
     let server = TestServer::start().await;
     let TestServer {
         server,
@@ -115,23 +115,23 @@ async fn a_client_that_stays_does_not_keep_the_server() {
     KvClient::new(channel).range(get("k")).await.unwrap_err();
 }
 
-/// The next process binds its socket as soon as the folder is free.
+/// The next process binds its socket as soon as the directory is free.
 #[tokio::test]
-async fn a_start_that_fails_removes_its_socket_before_the_folder_is_free() {
+async fn a_start_that_fails_removes_its_socket_before_the_directory_is_free() {
     let dir = tempfile::tempdir().unwrap();
     let config = config_in(&dir);
     std::fs::create_dir(&config.data_dir).unwrap();
     let mirror_dir = config.mirror_dir.clone().unwrap();
     std::fs::create_dir(&mirror_dir).unwrap();
     std::fs::write(mirror_dir.join("letter.txt"), "dear all").unwrap();
-    let left = Left::behind(&config.data_dir);
+    let left = ReleasedFiles::record(&config.data_dir);
     let error = Server::start(config).await.unwrap_err();
     assert!(matches!(error, StartError::Mirror(_)), "{error}");
     left.assert_order("cfgstore.sock~", "lock");
 }
 
 #[tokio::test]
-async fn what_is_in_the_way_is_named() {
+async fn startup_errors_name_their_cause() {
     let server = TestServer::start().await;
     let second = Server::start(config_in(&server.dir)).await.unwrap_err();
     assert!(
@@ -161,12 +161,12 @@ async fn what_is_in_the_way_is_named() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_dropped_gives_its_folder_back_once_it_has_ended() {
+async fn a_dropped_server_unlocks_its_directory_after_it_has_stopped() {
     let dir = tempfile::tempdir().unwrap();
     drop(Server::start(config_in(&dir)).await.unwrap());
     let second = Server::start(config_in(&dir)).await.unwrap_err();
     assert!(matches!(second, StartError::InUse { .. }), "{second}");
-    crate::common::eventually("the folder is free", async || {
+    crate::common::eventually("the directory is free", async || {
         match Server::start(config_in(&dir)).await {
             Ok(server) => {
                 server.shutdown().await;
@@ -179,8 +179,8 @@ async fn a_server_that_is_dropped_gives_its_folder_back_once_it_has_ended() {
 }
 
 #[tokio::test]
-async fn a_folder_without_rights_is_named() {
-    // The superuser has all rights; a folder inside a file nobody can make.
+async fn a_directory_without_rights_is_named() {
+    // Permissions do not stop root, so use a path below a regular file.
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("file"), b"").unwrap();
     let mut config = config_in(&dir);
@@ -215,9 +215,9 @@ fn a_thread_serves_a_program_without_a_runtime() {
     ServerThread::start(config).unwrap();
 }
 
-/// What a client with a path or a URL for its `:authority` sends first (see the server's module `authority`).
+/// Some clients send a path or a URL as `:authority`. See the server's module `authority`.
 #[tokio::test]
-async fn an_authority_that_is_none_is_let_in() {
+async fn an_invalid_authority_is_accepted() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     let server = TestServer::start().await;
@@ -250,8 +250,8 @@ async fn an_authority_that_is_none_is_let_in() {
         frame(0, 1, 1, message),
     ];
     socket.write_all(&sent.concat()).await.unwrap();
-    // The first frame of the answer is its headers, not a reset (3).
-    let answer = soon(async {
+    // The first frame of the response is its headers, not a reset (3).
+    let response = soon(async {
         loop {
             let mut header = [0; 9];
             socket.read_exact(&mut header).await.unwrap();
@@ -263,10 +263,10 @@ async fn an_authority_that_is_none_is_let_in() {
         }
     })
     .await;
-    assert_eq!(answer, 1);
+    assert_eq!(response, 1);
 }
 
-/// The first bytes of a client that speaks HTTP/2: preface and empty SETTINGS. It will answer nothing.
+/// The HTTP/2 client preface and an empty SETTINGS frame.
 const HTTP2_HELLO: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
 const HTTP2_PING: &[u8] = b"\x00\x00\x08\x06\x00\x00\x00\x00\x00cfgstore";
 
@@ -286,14 +286,14 @@ async fn a_silent_client_is_dropped_on_tcp_but_not_on_the_hosts_socket() {
     let mut tcp = tokio::net::TcpStream::connect(address).await.unwrap();
     tcp.write_all(HTTP2_HELLO).await.unwrap();
     let mut received = Vec::new();
-    // Ends, or is reset, once no ping was answered.
+    // The server closes or resets the connection after an unanswered ping.
     let _ = soon(tcp.read_to_end(&mut received)).await;
 
-    // As a PHP worker that was busy with something else for as long.
+    // The local connection was silent for just as long, like that of a busy PHP worker.
     unix.write_all(HTTP2_PING).await.unwrap();
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"cfgstore") {
-        let n = soon(unix.read_buf(&mut answer)).await.unwrap();
+    let mut response = Vec::new();
+    while !response.ends_with(b"cfgstore") {
+        let n = soon(unix.read_buf(&mut response)).await.unwrap();
         assert_ne!(n, 0, "the connection over the unix socket was closed");
     }
 }

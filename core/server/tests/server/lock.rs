@@ -46,7 +46,7 @@ async fn the_key_is_the_name_and_the_lease_in_hexadecimal() {
     let first = lock(&server, "deploy", lease).await.unwrap();
     assert_eq!(first.key, format!("deploy/{lease:x}"));
     assert_eq!(first.header.unwrap().revision, 2);
-    // The same lease again: the same lock.
+    // Locking again with the same lease returns the same key.
     let again = soon(lock(&server, "deploy", lease)).await.unwrap();
     assert_eq!(again.key, first.key);
     let kv = server
@@ -78,11 +78,11 @@ async fn without_a_lease_the_server_makes_one_of_a_minute() {
         .leases;
     let id = leases[0].id;
     assert_eq!(held.key, format!("l/{id:x}"));
-    let ask = pb::LeaseTimeToLiveRequest { id, keys: false };
+    let request = pb::LeaseTimeToLiveRequest { id, keys: false };
     assert_eq!(
         server
             .leases()
-            .lease_time_to_live(ask)
+            .lease_time_to_live(request)
             .await
             .unwrap()
             .into_inner()
@@ -148,7 +148,7 @@ async fn a_lock_is_freed_when_its_lease_ends() {
 }
 
 #[tokio::test]
-async fn a_waiter_whose_lease_ends_is_told() {
+async fn a_wait_fails_when_its_lease_is_revoked() {
     let server = TestServer::start().await;
     lock(&server, "l", server.grant(60).await).await.unwrap();
     let lease = server.grant(60).await;
@@ -190,7 +190,7 @@ async fn a_waiter_that_goes_away_leaves_the_queue() {
     });
     eventually("it waits", async || waiting(&server, "l/").await == 2).await;
     waiter.abort();
-    eventually("its place is given up", async || {
+    eventually("its queue entry is removed", async || {
         waiting(&server, "l/").await == 1
     })
     .await;
@@ -210,7 +210,7 @@ async fn a_waiter_that_goes_away_leaves_the_queue() {
 }
 
 #[tokio::test]
-async fn a_place_is_given_up_although_that_fails_at_first() {
+async fn removing_a_queue_entry_is_retried() {
     let server = TestServer::start().await;
     lock(&server, "l", server.grant(60).await).await.unwrap();
     let lease = server.grant(60).await;
@@ -222,9 +222,9 @@ async fn a_place_is_given_up_although_that_fails_at_first() {
     eventually("it waits", async || waiting(&server, "l/").await == 2).await;
     server.corrupt(AlarmAction::Activate).await;
     waiter.abort();
-    server.is_refused().await;
+    server.assert_writes_refused().await;
     server.corrupt(AlarmAction::Deactivate).await;
-    eventually("its place is given up", async || {
+    eventually("its queue entry is removed", async || {
         waiting(&server, "l/").await == 1
     })
     .await;
@@ -244,7 +244,7 @@ async fn a_deadline_ends_the_wait() {
         matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded),
         "{status}"
     );
-    eventually("its place is given up", async || {
+    eventually("its queue entry is removed", async || {
         waiting(&server, "l/").await == 1
     })
     .await;
@@ -260,7 +260,7 @@ async fn a_lock_below_anothers_name_is_another_lock() {
 #[tokio::test]
 async fn keys_below_a_locks_name_do_not_hold_it() {
     let server = TestServer::start().await;
-    // Neither configuration, nor what is attached to a lease and is no place.
+    // Keys that are not queue entries are ignored, even if they have a lease.
     server.put("l/setting", "v").await;
     server.put("l/1a", "v").await;
     let lease = server.grant(60).await;
@@ -276,7 +276,7 @@ async fn keys_below_a_locks_name_do_not_hold_it() {
 async fn refusals() {
     let server = TestServer::start().await;
     let unknown = lock(&server, "l", 4_711).await;
-    // etcd's service is a client of the others there, and passes their refusals on without a code.
+    // etcd's Lock service calls its other services as a client and forwards their errors without the code.
     assert_status(unknown, Code::Unknown, "etcdserver: requested lease not found");
     let nothing = server.locks().unlock(UnlockRequest::default()).await;
     assert_status(nothing, Code::Unknown, "etcdserver: key is not provided");
@@ -307,7 +307,7 @@ async fn locks_count_towards_the_quota() {
             break;
         }
     }
-    let refusal = refusal.expect("there is no room for so many");
+    let refusal = refusal.expect("the quota is exceeded");
     assert_eq!(refusal.message(), "etcdserver: mvcc: database space exceeded");
 }
 

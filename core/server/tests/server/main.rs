@@ -1,4 +1,4 @@
-//! The server as its clients see it. One binary, so that it links once.
+//! Tests of the server through its public interfaces. They share one binary to save link time.
 
 mod agent;
 mod binary;
@@ -26,13 +26,13 @@ mod lock;
 mod maintenance;
 mod members;
 mod metrics;
+mod minor_services;
 mod mirror;
-mod others;
+mod misbehaving_clients;
 mod remote;
-mod remote_trouble;
+mod remote_failures;
 mod schemas;
 mod streams;
-mod unfriendly;
 mod watch;
 mod watch_limits;
 mod watch_random;

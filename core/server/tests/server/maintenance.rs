@@ -1,4 +1,4 @@
-//! Alarms, the quota, and what else operators ask for.
+//! The Maintenance service and the storage quota.
 
 use cfgstore_proto::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;
@@ -68,15 +68,15 @@ async fn crossing_the_quota_raises_an_alarm_that_stays() {
     server.put("k", &"x".repeat(30_000)).await;
     let own = status(&server).await.header.unwrap().member_id;
     assert!(alarms(&server).await.is_empty());
-    // What would cross it is refused before it is written, not after.
+    // A write that would exceed the quota is refused before it is applied.
     let large = put("l", &"x".repeat(30_000));
     assert_status(server.kv().put(large).await, Code::ResourceExhausted, NO_SPACE);
     assert_eq!(alarms(&server).await, [member(own, pb::AlarmType::Nospace)]);
-    let told = status(&server).await;
-    assert_eq!(told.errors, [format!("memberID:{own} alarm:NOSPACE ")]);
-    assert_eq!(told.db_size_quota, 60_000);
+    let reported = status(&server).await;
+    assert_eq!(reported.errors, [format!("memberID:{own} alarm:NOSPACE ")]);
+    assert_eq!(reported.db_size_quota, 60_000);
 
-    // There would be room for these, but the alarm is raised.
+    // These writes would fit, but the alarm is still active.
     assert_status(
         server.kv().put(put("k", "v")).await,
         Code::ResourceExhausted,
@@ -118,7 +118,7 @@ async fn alarms_are_raised_by_hand_and_asked_for_by_kind() {
     let corrupt = alarm(&server, AlarmAction::Get, 0, pb::AlarmType::Corrupt).await;
     assert_eq!(corrupt.alarms, [member(7, pb::AlarmType::Corrupt)]);
 
-    // Nothing is written while members may hold different data; reads go on.
+    // Nothing is written while members may hold different data; reads continue.
     assert_status(server.kv().put(put("k", "w")).await, Code::DataLoss, CORRUPT);
     assert_status(put_in_txn(&server).await, Code::DataLoss, CORRUPT);
     assert_status(grant(&server).await, Code::DataLoss, CORRUPT);
@@ -156,7 +156,7 @@ async fn alarms_outlive_a_restart() {
 }
 
 #[tokio::test]
-async fn there_is_nothing_to_defragment_and_nowhere_to_go() {
+async fn defragment_move_leader_and_downgrade_change_nothing() {
     let server = TestServer::start().await;
     let own = status(&server).await.leader;
     let mut maintenance = server.maintenance();

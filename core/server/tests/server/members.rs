@@ -1,4 +1,5 @@
-//! Members for an agent to follow: a `cfgstored` or Debian's etcd, behind an address that can be cut and led elsewhere.
+//! Fixtures for agent tests: a `cfgstored` or etcd member, and a proxy that can be disconnected or
+//! redirected.
 
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
@@ -17,10 +18,10 @@ use tokio::io::{AsyncReadExt, copy, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Barrier, watch};
 
-use crate::common::{config_in, eventually, soon};
+use crate::common::{TIMEOUT, config_in, eventually, soon};
 use crate::free_port::free_port;
 
-/// A store of one member. It ends with the test, however that ends.
+/// A single-member cluster that stops on drop.
 pub enum Member {
     Cfgstored(Option<ServerThread>, TempDir),
     Etcd {
@@ -37,7 +38,7 @@ impl Member {
         Member::Cfgstored(Some(server), dir)
     }
 
-    /// A `cfgstored` whose data folder was restored from a backup.
+    /// Returns a `cfgstored` whose data directory was restored from a backup.
     pub fn restored(backup: &Store) -> Member {
         let dir = tempfile::tempdir().unwrap();
         cfgstore_replica::restore(&MemberConfig::new(dir.path().join("data")), backup).unwrap();
@@ -91,12 +92,12 @@ impl Member {
         }
     }
 
-    /// A client that goes there directly.
+    /// Returns a client that connects directly to the member.
     pub fn client(&self) -> Client {
         client(&format!("http://{}", self.address()))
     }
 
-    /// Ends a `cfgstored` in order; its folder stays.
+    /// Shuts down a `cfgstored` gracefully and keeps its directory.
     pub fn stop(&mut self) -> &TempDir {
         match self {
             Member::Cfgstored(server, dir) => {
@@ -107,7 +108,7 @@ impl Member {
         }
     }
 
-    /// Again, on another port.
+    /// Restarts a stopped `cfgstored` on another port.
     pub fn restart(&mut self) {
         if let Member::Cfgstored(server, dir) = self {
             *server = Some(start_cfgstored(dir));
@@ -140,59 +141,59 @@ pub fn client(address: &str) -> Client {
     Client::new(options).unwrap()
 }
 
-/// An address that leads to a member, to another one, or nowhere. Clones are the same one.
+/// A TCP proxy whose target can be changed or removed. Clones control the same proxy.
 #[derive(Clone)]
-pub struct Road {
+pub struct Proxy {
     port: u16,
     target: Arc<watch::Sender<Option<SocketAddr>>>,
 }
 
-impl Road {
-    pub async fn to(target: impl Into<Option<SocketAddr>>) -> Road {
-        Road::with_gate(target.into(), None).await
+impl Proxy {
+    pub async fn to(target: impl Into<Option<SocketAddr>>) -> Proxy {
+        Proxy::with_gate(target.into(), None).await
     }
 
-    /// As [`Road::to`], with a gate on the first connection that so much passes on.
-    pub async fn gated(target: SocketAddr, gate: &Arc<Gate>) -> Road {
-        Road::with_gate(Some(target), Some(gate.clone())).await
+    /// Like [`Proxy::to`], but `gate` pauses the first connection that reaches its byte count.
+    pub async fn gated(target: SocketAddr, gate: &Arc<Gate>) -> Proxy {
+        Proxy::with_gate(Some(target), Some(gate.clone())).await
     }
 
-    async fn with_gate(target: Option<SocketAddr>, gate: Option<Arc<Gate>>) -> Road {
+    async fn with_gate(target: Option<SocketAddr>, gate: Option<Arc<Gate>>) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let target = watch::Sender::new(target);
         let mut changes = target.subscribe();
         tokio::spawn(async move {
             // Ends with the test's runtime.
-            while let Ok((mut near, _)) = listener.accept().await {
+            while let Ok((mut downstream, _)) = listener.accept().await {
                 let Some(address) = *changes.borrow_and_update() else {
                     continue;
                 };
                 let mut changes = changes.clone();
                 let gate = gate.clone();
                 tokio::spawn(async move {
-                    if let Ok(mut far) = TcpStream::connect(address).await {
+                    if let Ok(mut upstream) = TcpStream::connect(address).await {
                         tokio::select! {
-                            () = pass(&mut near, &mut far, gate) => {}
+                            () = forward(&mut downstream, &mut upstream, gate) => {}
                             _ = changes.changed() => {}
                         }
                     }
                 });
             }
         });
-        Road {
+        Proxy {
             port,
             target: Arc::new(target),
         }
     }
 
-    /// Cuts every connection and leads new ones there; `None`: nowhere.
-    pub fn lead_to(&self, target: Option<SocketAddr>) {
+    /// Closes all connections and forwards new ones to `target`. If `None`, new ones are closed too.
+    pub fn redirect(&self, target: Option<SocketAddr>) {
         self.target.send_replace(target);
     }
 
-    /// Leads new connections there, and leaves those that are open.
-    pub fn lead_new_to(&self, target: SocketAddr) {
+    /// Forwards new connections to `target` and keeps the existing ones.
+    pub fn redirect_new_connections(&self, target: SocketAddr) {
         self.target.send_if_modified(|present| {
             *present = Some(target);
             false
@@ -204,7 +205,7 @@ impl Road {
     }
 }
 
-/// Holds up what a member answers on one connection, once `bytes` of it have passed.
+/// Pauses the member's responses on one connection after `bytes` bytes.
 pub struct Gate {
     bytes: u64,
     was_reached: AtomicBool,
@@ -220,67 +221,72 @@ impl Gate {
         })
     }
 
-    /// Waits until so much has passed.
+    /// Waits until a connection is paused.
     pub async fn reached(&self) {
         soon(self.barrier.wait()).await;
     }
 
-    /// Lets the rest pass.
+    /// Resumes the connection.
     pub async fn open(&self) {
         soon(self.barrier.wait()).await;
     }
 }
 
-async fn pass(near: &mut TcpStream, far: &mut TcpStream, gate: Option<Arc<Gate>>) {
+async fn forward(downstream: &mut TcpStream, upstream: &mut TcpStream, gate: Option<Arc<Gate>>) {
     let Some(gate) = gate else {
-        let _ = copy_bidirectional(near, far).await;
+        let _ = copy_bidirectional(downstream, upstream).await;
         return;
     };
-    let ((mut asks, mut to_near), (mut answers, mut to_far)) = (near.split(), far.split());
+    let ((mut requests, mut to_downstream), (mut responses, mut to_upstream)) =
+        (downstream.split(), upstream.split());
     let back = async {
-        let passed = copy(&mut (&mut answers).take(gate.bytes), &mut to_near).await?;
+        let passed = copy(&mut (&mut responses).take(gate.bytes), &mut to_downstream).await?;
         if passed == gate.bytes && !gate.was_reached.swap(true, Relaxed) {
             gate.barrier.wait().await;
             gate.barrier.wait().await;
         }
-        copy(&mut answers, &mut to_near).await
+        copy(&mut responses, &mut to_downstream).await
     };
-    let _ = tokio::join!(copy(&mut asks, &mut to_far), back);
+    let _ = tokio::join!(copy(&mut requests, &mut to_upstream), back);
 }
 
-pub fn members(roads: &[&Road]) -> Vec<MemberAddress> {
-    let urls: Vec<String> = roads.iter().map(|road| road.url()).collect();
+pub fn members(proxies: &[&Proxy]) -> Vec<MemberAddress> {
+    let urls: Vec<String> = proxies.iter().map(|proxy| proxy.url()).collect();
     AgentConfig::parse_members(&urls.join(",")).unwrap()
 }
 
-/// An agent in a temporary folder, its mirror with it.
+/// An agent with its data and mirror in a temporary directory.
 pub struct Host {
     pub agent: Option<Agent>,
-    /// They must outlive the statement that starts the host.
-    _roads: Vec<Road>,
+    /// Keeps proxies alive that the caller passed as temporaries.
+    _proxies: Vec<Proxy>,
     pub dir: TempDir,
 }
 
 impl Host {
-    pub fn config(dir: &TempDir, roads: &[&Road]) -> AgentConfig {
-        let mut config = AgentConfig::new(dir.path().join("agent"), members(roads));
+    pub fn config(dir: &TempDir, proxies: &[&Proxy]) -> AgentConfig {
+        let mut config = AgentConfig::new(dir.path().join("agent"), members(proxies));
         config.mirror_dir = Some(dir.path().join("mirror"));
         config.shutdown_grace = Duration::from_millis(500);
+        if proxies.iter().all(|proxy| proxy.target.borrow().is_some()) {
+            // Tests read the mirror right after the start, however long the first copy takes.
+            config.first_copy_timeout = TIMEOUT;
+        }
         config
     }
 
-    pub async fn start(roads: &[&Road]) -> Host {
-        Host::start_with(roads, |_| {}).await
+    pub async fn start(proxies: &[&Proxy]) -> Host {
+        Host::start_with(proxies, |_| {}).await
     }
 
-    pub async fn start_with(roads: &[&Road], change: impl FnOnce(&mut AgentConfig)) -> Host {
+    pub async fn start_with(proxies: &[&Proxy], change: impl FnOnce(&mut AgentConfig)) -> Host {
         let dir = tempfile::tempdir().unwrap();
-        let mut config = Host::config(&dir, roads);
+        let mut config = Host::config(&dir, proxies);
         change(&mut config);
         let agent = Agent::start(config).await.unwrap();
         Host {
             agent: Some(agent),
-            _roads: roads.iter().map(|road| (*road).clone()).collect(),
+            _proxies: proxies.iter().map(|proxy| (*proxy).clone()).collect(),
             dir,
         }
     }
@@ -289,15 +295,15 @@ impl Host {
         self.agent.take().expect("it runs").shutdown().await;
     }
 
-    pub async fn restart(&mut self, roads: &[&Road]) {
-        self.agent = Some(Agent::start(Host::config(&self.dir, roads)).await.unwrap());
+    pub async fn restart(&mut self, proxies: &[&Proxy]) {
+        self.agent = Some(Agent::start(Host::config(&self.dir, proxies)).await.unwrap());
     }
 
     pub fn agent(&self) -> &Agent {
         self.agent.as_ref().expect("it runs")
     }
 
-    /// A client on the host's socket.
+    /// Returns a client on the host's socket.
     pub fn client(&self) -> Client {
         client(&format!("unix://{}", self.agent().socket().display()))
     }
@@ -306,7 +312,7 @@ impl Host {
         Reader::open(&self.dir.path().join("mirror")).unwrap()
     }
 
-    /// Why the mirror does not follow.
+    /// Returns the agent's last sync error, which is empty while the mirror is in sync.
     pub async fn last_error(&self) -> String {
         self.client().agent_status().await.unwrap().unwrap().last_error
     }
@@ -332,7 +338,7 @@ pub async fn mirrored(reader: &mut Reader, key: &str, wanted: Option<&str>) {
     .await;
 }
 
-/// Whether the mirror holds exactly these keys.
+/// Returns whether the mirror holds exactly these keys.
 pub fn same(snapshot: &Snapshot, kvs: &[KeyValue]) -> bool {
     let mut entries = snapshot.iter().map(Result::unwrap);
     kvs.iter().all(|kv| {

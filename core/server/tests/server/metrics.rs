@@ -1,4 +1,4 @@
-//! `/metrics`: etcd's names and types, and that each moves when it should.
+//! `/metrics` uses etcd's names and types, and the values track the server's activity.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,11 +6,11 @@ use crate::common::{TestServer, eventually, get, put, watch_prefix};
 use crate::etcd::Etcd;
 use crate::http_client::HttpClient;
 
-/// A page, read with the rigour of Prometheus.
+/// A metrics page, parsed as strictly as Prometheus does.
 #[derive(Debug)]
 struct Page {
     types: BTreeMap<String, String>,
-    /// By name with labels, which are written in alphabetical order.
+    /// Values by metric name and alphabetically ordered labels.
     samples: HashMap<String, f64>,
 }
 
@@ -68,15 +68,15 @@ impl Page {
 }
 
 async fn page(http: &mut HttpClient) -> Page {
-    let answer = http.get("/metrics").await;
+    let response = http.get("/metrics").await;
     assert_eq!(
-        (answer.status, answer.header("content-type")),
+        (response.status, response.header("content-type")),
         (200, Some("text/plain; version=0.0.4; charset=utf-8"))
     );
-    Page::parse(&answer.body)
+    Page::parse(&response.body)
 }
 
-/// What dashboards, alerts and monitoring systems made for etcd look at.
+/// The expected metrics. Dashboards and alerts written for etcd depend on these names.
 const NAMES: &str = "
     etcd_cluster_version etcd_server_version etcd_server_id etcd_server_go_version
     etcd_server_has_leader etcd_server_is_leader etcd_server_is_learner etcd_server_leader_changes_seen_total
@@ -128,7 +128,7 @@ async fn every_name_is_there_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn extensive_metrics_are_asked_for() {
+async fn extensive_metrics_can_be_enabled() {
     let server = TestServer::start_with(|config| config.extensive_metrics = true).await;
     server.put("k", "v").await;
     let page = page(&mut HttpClient::connect(&server).await).await;
@@ -162,7 +162,7 @@ async fn names_that_the_real_etcd_has_too_have_its_types() {
 }
 
 #[tokio::test]
-async fn each_moves_when_it_should() {
+async fn metrics_track_requests() {
     let server = TestServer::start().await;
     let mut http = HttpClient::connect(&server).await;
     let before = page(&mut http).await;
@@ -193,7 +193,7 @@ async fn each_moves_when_it_should() {
     watches.events(2).await;
 
     let after = page(&mut http).await;
-    // An outcome of calls is listed once it was seen.
+    // A series for a status code appears only after the first call with that code.
     let moved = |name: &str| after.of(name) - before.samples.get(name).unwrap_or(&0.0);
     for (name, by) in [
         ("etcd_mvcc_put_total", 4.0),

@@ -1,4 +1,4 @@
-//! The services that say little: Auth without users, Cluster of one member, health.
+//! Auth without users, Cluster with one member, and gRPC health checks.
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::auth_client::AuthClient;
@@ -7,7 +7,7 @@ use cfgstore_proto::grpc::health::v1::health_client::HealthClient;
 use health::health_check_response::ServingStatus;
 use tonic::{Code, Request};
 
-use crate::common::{TestServer, assert_status, get, soon};
+use crate::common::{TIMEOUT, TestServer, assert_status, get, soon};
 
 #[tokio::test]
 async fn authentication_is_off() {
@@ -129,8 +129,8 @@ async fn a_cluster_of_one_knows_itself() {
 }
 
 #[tokio::test]
-async fn the_server_is_healthy_and_says_when_it_stops() {
-    let server = TestServer::start().await;
+async fn health_reports_serving_and_then_shutdown() {
+    let server = TestServer::start_with(|config| config.shutdown_grace = TIMEOUT / 2).await;
     let mut client = HealthClient::new(server.channel.clone());
     let whole = health::HealthCheckRequest::default();
     let part = health::HealthCheckRequest {
@@ -157,13 +157,15 @@ async fn the_server_is_healthy_and_says_when_it_stops() {
     assert_eq!(first.status(), ServingStatus::Serving);
     let first = soon(unknown.message()).await.unwrap().unwrap();
     assert_eq!(first.status(), ServingStatus::ServiceUnknown);
-    server.server.shutdown();
+    let stopping = tokio::task::spawn_blocking(|| server.server.shutdown());
     let last = soon(watching.message()).await.unwrap().unwrap();
     assert_eq!(last.status(), ServingStatus::NotServing);
+    drop((watching, unknown, client, server.channel));
+    soon(stopping).await.unwrap();
 }
 
 #[tokio::test]
-async fn with_a_leader_those_who_insist_on_one_are_served() {
+async fn requests_that_require_a_leader_succeed_when_there_is_one() {
     let server = TestServer::start().await;
     let mut request = Request::new(get("k"));
     request

@@ -1,4 +1,4 @@
-//! The mirror that the agent keeps.
+//! The mirror that a member publishes.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -13,13 +13,9 @@ use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_server::{Config, ListenAddress, MirrorUse, Server, ServerThread};
 use tonic::transport::Channel;
 
-use crate::common::{TestServer, config_in, eventually, put};
+use crate::common::{TestServer, config_in, connect_socket, eventually, put};
 use crate::free_port::free_port;
-
-fn value(snapshot: &Snapshot, key: &str) -> Option<String> {
-    let entry = snapshot.get(key.as_bytes()).unwrap()?;
-    Some(String::from_utf8(entry.value.to_vec()).unwrap())
-}
+use crate::members::value;
 
 async fn at_revision(reader: &mut Reader, revision: i64) -> Arc<Snapshot> {
     eventually("the mirror follows", async || {
@@ -27,22 +23,6 @@ async fn at_revision(reader: &mut Reader, revision: i64) -> Arc<Snapshot> {
     })
     .await;
     reader.snapshot().unwrap()
-}
-
-async fn over_socket(socket: &Path) -> Channel {
-    let socket = socket.to_path_buf();
-    let connect = move |_| {
-        let socket = socket.clone();
-        async move {
-            let stream = tokio::net::UnixStream::connect(socket).await?;
-            Ok::<_, std::io::Error>(hyper_util::rt::TokioIo::new(stream))
-        }
-    };
-    let endpoint = tonic::transport::Endpoint::from_static("http://localhost");
-    endpoint
-        .connect_with_connector(tower::service_fn(connect))
-        .await
-        .unwrap()
 }
 
 #[tokio::test]
@@ -76,14 +56,14 @@ async fn follows_every_change() {
 }
 
 #[tokio::test]
-async fn leaves_out_what_is_not_configuration() {
+async fn omits_internal_keys() {
     let server = TestServer::start().await;
     server.put("/_cfgstore/lock/x/1", "").await;
     let revision = server.put("a", "1").await;
     let mut reader = Reader::open(server.server.mirror_dir().unwrap()).unwrap();
     let snapshot = at_revision(&mut reader, revision).await;
     assert_eq!(snapshot.len(), 1);
-    // The revision moves all the same: whoever waits for its own write must find it.
+    // The revision still advances, because a client may be waiting for its own write.
     let revision = server.delete("/_cfgstore/lock/x/1").await;
     at_revision(&mut reader, revision).await;
 }
@@ -108,15 +88,15 @@ async fn compaction_that_overtakes_it_does_no_harm() {
 }
 
 #[tokio::test]
-async fn is_found_through_the_link_and_goes_on_after_a_restart() {
+async fn is_found_through_the_link_and_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config_in(&dir);
     config.mirror_dir = None;
     let link = config.data_dir.join("mirror");
     let server = Server::start(config.clone()).await.unwrap();
-    let folder = std::fs::canonicalize(&link).unwrap();
-    assert_eq!(folder, server.mirror_dir().unwrap());
-    assert_eq!(std::fs::metadata(&folder).unwrap().mode() & 0o777, 0o750);
+    let directory = std::fs::canonicalize(&link).unwrap();
+    assert_eq!(directory, server.mirror_dir().unwrap());
+    assert_eq!(std::fs::metadata(&directory).unwrap().mode() & 0o777, 0o750);
     let mut reader = Reader::open(&link).unwrap();
     let generation = reader.snapshot().unwrap().generation();
     server.shutdown().await;
@@ -128,16 +108,16 @@ async fn is_found_through_the_link_and_goes_on_after_a_restart() {
     );
 
     let server = Server::start(config).await.unwrap();
-    assert_eq!(server.mirror_dir().unwrap(), folder);
+    assert_eq!(server.mirror_dir().unwrap(), directory);
     eventually("the next generation", async || {
         reader.snapshot().unwrap().generation() > generation
     })
     .await;
     server.shutdown().await;
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(directory).unwrap();
 }
 
-/// Settings of the two members of a cluster.
+/// Returns settings of the two members of a cluster.
 fn cluster_in(dirs: [&tempfile::TempDir; 2]) -> [Config; 2] {
     let members = ["a", "b"].map(|name| InitialMember {
         name: name.to_owned(),
@@ -159,14 +139,14 @@ fn cluster_in(dirs: [&tempfile::TempDir; 2]) -> [Config; 2] {
     })
 }
 
-/// A member that was killed does not know that its last entries are committed before a leader says so.
+/// After a crash, a member learns only from a leader that its last entries are committed.
 #[tokio::test]
-async fn what_a_killed_member_published_stays_until_it_hears_of_a_leader() {
+async fn a_restarted_member_keeps_its_newer_mirror_until_it_has_a_leader() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [a, b] = cluster_in([&dirs[0], &dirs[1]]);
     let mirror = a.mirror_dir.clone().unwrap();
     let servers = [&a, &b].map(|config| ServerThread::start(config.clone()).unwrap());
-    let mut kv = KvClient::new(over_socket(servers[0].socket()).await);
+    let mut kv = KvClient::new(connect_socket(servers[0].socket()).await);
     eventually("a write", async || kv.put(put("k", "1")).await.is_ok()).await;
     let mut reader = Reader::open(&mirror).unwrap();
     eventually("it is in the mirror", async || {
@@ -197,7 +177,7 @@ async fn what_a_killed_member_published_stays_until_it_hears_of_a_leader() {
     drop(alone);
 }
 
-/// Settings of a server whose mirror is found through the link, as it is by those who ask for it.
+/// Returns settings for an on-demand mirror, which clients find through the symlink.
 fn on_demand_in(dir: &tempfile::TempDir) -> Config {
     let mut config = config_in(dir);
     config.mirror_dir = None;
@@ -206,7 +186,7 @@ fn on_demand_in(dir: &tempfile::TempDir) -> Config {
 }
 
 #[tokio::test]
-async fn on_demand_it_is_kept_from_the_first_question_on() {
+async fn on_demand_mirror_is_created_by_the_first_local_status_request() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = on_demand_in(&dir);
     config.listen = ListenAddress::parse("http://127.0.0.1:0").unwrap();
@@ -222,20 +202,23 @@ async fn on_demand_it_is_kept_from_the_first_question_on() {
         agent.status(StatusRequest {}).await.unwrap().into_inner()
     };
 
-    // Others ask how the member is; that makes no mirror.
+    // A remote status request does not create the mirror.
     let remote = tonic::transport::Endpoint::new(server.urls()[0].clone()).unwrap();
     assert_eq!(status(remote.connect().await.unwrap()).await.mirror_dir, "");
-    // A write of this host doesn't wait for what is not there.
-    let local = over_socket(server.socket()).await;
+    // A local write does not wait for a mirror that does not exist.
+    let local = connect_socket(server.socket()).await;
     KvClient::new(local.clone()).put(put("1")).await.unwrap();
     assert_eq!(server.mirror_dir(), None);
     Reader::open(&link).unwrap_err();
 
-    let told = status(local.clone()).await;
-    assert_eq!(Path::new(&told.mirror_dir), std::fs::canonicalize(&link).unwrap());
+    let reported = status(local.clone()).await;
     assert_eq!(
-        (told.mirror_revision, told.last_error.as_str()),
-        (told.revision, "")
+        Path::new(&reported.mirror_dir),
+        std::fs::canonicalize(&link).unwrap()
+    );
+    assert_eq!(
+        (reported.mirror_revision, reported.last_error.as_str()),
+        (reported.revision, "")
     );
     let mut reader = Reader::open(&link).unwrap();
     assert_eq!(value(&reader.snapshot().unwrap(), "k").as_deref(), Some("1"));
@@ -243,35 +226,35 @@ async fn on_demand_it_is_kept_from_the_first_question_on() {
     assert_eq!(value(&reader.snapshot().unwrap(), "k").as_deref(), Some("2"));
     server.shutdown().await;
 
-    // Whoever read it goes on without a question.
+    // After a restart, existing readers are served without a new request.
     let server = Server::start(config).await.unwrap();
-    let folder = server.mirror_dir().unwrap();
+    let directory = server.mirror_dir().unwrap();
     assert!(!reader.is_closed());
     server.shutdown().await;
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(directory).unwrap();
 }
 
 #[tokio::test]
-async fn on_demand_it_says_why_it_cannot_be_opened_and_tries_again() {
+async fn on_demand_mirror_reports_an_open_error_and_retries() {
     let dir = tempfile::tempdir().unwrap();
     let config = on_demand_in(&dir);
     let link = config.data_dir.join("mirror");
     let server = Server::start(config).await.unwrap();
-    // In the way of the link.
+    // Block the path of the symlink.
     std::fs::create_dir(&link).unwrap();
     std::fs::write(link.join("file"), "mine").unwrap();
-    let mut agent = AgentClient::new(over_socket(server.socket()).await);
-    let told = agent.status(StatusRequest {}).await.unwrap().into_inner();
-    assert!(told.last_error.contains("mirror"), "{}", told.last_error);
-    assert_eq!(told.mirror_dir, "");
+    let mut agent = AgentClient::new(connect_socket(server.socket()).await);
+    let reported = agent.status(StatusRequest {}).await.unwrap().into_inner();
+    assert!(reported.last_error.contains("mirror"), "{}", reported.last_error);
+    assert_eq!(reported.mirror_dir, "");
     std::fs::remove_dir_all(&link).unwrap();
-    let told = agent.status(StatusRequest {}).await.unwrap().into_inner();
-    assert_eq!(told.last_error, "");
+    let reported = agent.status(StatusRequest {}).await.unwrap().into_inner();
+    assert_eq!(reported.last_error, "");
     server.shutdown().await;
-    std::fs::remove_dir_all(told.mirror_dir).unwrap();
+    std::fs::remove_dir_all(reported.mirror_dir).unwrap();
 }
 
-/// The data is on disk already, and nobody reads a member's copy.
+/// A member already has the data on disk.
 #[tokio::test]
 async fn a_member_writes_no_copy_of_the_mirror_to_its_disk() {
     let server = TestServer::start().await;
@@ -288,7 +271,7 @@ async fn a_member_writes_no_copy_of_the_mirror_to_its_disk() {
 }
 
 #[tokio::test]
-async fn a_removed_folder_is_made_again() {
+async fn a_removed_directory_is_recreated() {
     let server = TestServer::start().await;
     let dir = server.server.mirror_dir().unwrap();
     std::fs::remove_dir_all(dir).unwrap();
@@ -307,9 +290,9 @@ async fn a_removed_folder_is_made_again() {
 }
 
 #[tokio::test]
-async fn an_answered_write_over_the_hosts_socket_is_in_the_mirror() {
+async fn an_acknowledged_write_over_the_hosts_socket_is_in_the_mirror() {
     let server = TestServer::start().await;
-    let channel = over_socket(server.server.socket()).await;
+    let channel = connect_socket(server.server.socket()).await;
     let mut kv = KvClient::new(channel);
     let mut reader = Reader::open(server.server.mirror_dir().unwrap()).unwrap();
     for n in 0..200 {
@@ -319,7 +302,7 @@ async fn an_answered_write_over_the_hosts_socket_is_in_the_mirror() {
             ..Default::default()
         };
         kv.put(put).await.unwrap();
-        // No wait: the answer says that it is there.
+        // The response implies that the mirror shows the write.
         assert_eq!(value(&reader.snapshot().unwrap(), "k"), Some(n.to_string()));
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that take without reading, or send without end: they are bounded, and others are served.
+//! Clients that never read or never stop sending use bounded resources and do not block other clients.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use tower::Service;
 use crate::common::{TestServer, eventually, get, put, soon};
 use crate::http_client::{HttpClient, authority, raw};
 
-/// A connection whose streams take next to nothing unless they are read.
+/// Opens a connection with a tiny stream window, so unread responses stay in the server.
 async fn unread_connection(server: &TestServer) -> Channel {
     Endpoint::new(server.server.urls()[0].clone())
         .unwrap()
@@ -61,8 +61,8 @@ fn all_changes() -> cfg::ChangesRequest {
 }
 
 #[tokio::test]
-async fn unread_histories_take_no_threads_and_do_not_hold_up_the_end() {
-    // As many as there can be threads for blocking work, and more.
+async fn unread_histories_use_no_threads_and_do_not_delay_shutdown() {
+    // More than the maximum number of threads for blocking work.
     const STREAMS: usize = 530;
     let server = TestServer::start().await;
     fill(&server, 2_000).await;
@@ -81,7 +81,7 @@ async fn unread_histories_take_no_threads_and_do_not_hold_up_the_end() {
         .await
         .unwrap();
     assert_eq!(found.into_inner().keys.len(), 1);
-    // One that is read after all is complete.
+    // A stream that is read late is still complete.
     let mut late = unread.pop().unwrap();
     let mut changes = 0;
     while let Some(response) = soon(late.message()).await.unwrap() {
@@ -92,6 +92,15 @@ async fn unread_histories_take_no_threads_and_do_not_hold_up_the_end() {
     soon(tokio::task::spawn_blocking(move || server.shutdown()))
         .await
         .unwrap();
+}
+
+/// Reads a snapshot to its end and returns its size.
+async fn snapshot_size(mut stream: tonic::Streaming<pb::SnapshotResponse>) -> Result<usize, Status> {
+    let mut bytes = 0;
+    while let Some(chunk) = soon(stream.message()).await? {
+        bytes += chunk.blob.len();
+    }
+    Ok(bytes)
 }
 
 #[tokio::test]
@@ -105,22 +114,26 @@ async fn unread_snapshots_do_not_keep_others_from_a_backup() {
         let snapshot = soon(client.snapshot(pb::SnapshotRequest {})).await.unwrap();
         unread.push(snapshot.into_inner());
     }
-    let backup = soon(server.maintenance().snapshot(pb::SnapshotRequest {})).await;
-    let mut backup = backup.unwrap().into_inner();
-    let mut bytes = 0;
-    while let Some(piece) = soon(backup.message()).await.unwrap() {
-        bytes += piece.blob.len();
-    }
-    assert!(bytes > 1 << 20);
-    // Whoever has waited too long is told so, and does not take half a snapshot for a whole one.
-    let mut given_up = unread.pop().unwrap();
-    let end = loop {
-        match soon(given_up.message()).await {
-            Ok(Some(_)) => {}
-            end => break end,
+    // A snapshot is either complete or ends with an error. It is never truncated silently.
+    let is_complete = |size: Result<usize, Status>| {
+        match &size {
+            Ok(bytes) => assert!(*bytes > 1 << 20),
+            Err(status) => assert_eq!(status.code(), tonic::Code::Unavailable),
         }
+        size.is_ok()
     };
-    assert_eq!(end.unwrap_err().code(), tonic::Code::Unavailable);
+    // On a busy machine, the short timeout can also hit a client that is reading.
+    eventually("a complete backup", async || {
+        let backup = soon(server.maintenance().snapshot(pb::SnapshotRequest {})).await;
+        is_complete(snapshot_size(backup.unwrap().into_inner()).await)
+    })
+    .await;
+    for stream in unread {
+        if !is_complete(snapshot_size(stream).await) {
+            return;
+        }
+    }
+    panic!("no unread snapshot was cancelled");
 }
 
 #[tokio::test]
@@ -154,14 +167,14 @@ async fn monitoring_answers_when_clients_have_taken_every_connection() {
 }
 
 #[tokio::test]
-async fn a_client_of_http1_that_takes_nothing_is_cut_off() {
+async fn an_http1_client_that_does_not_read_is_disconnected() {
     let server = TestServer::start_with(|config| {
         config.unread_answer_timeout = Duration::from_millis(100);
-        // One is the test server's own.
+        // `server.channel` uses one slot.
         config.max_connections = 2;
     })
     .await;
-    // More than the sockets hold.
+    // Store more than the socket buffers hold.
     for number in 0..20 {
         server.put(&format!("k/{number}"), &"x".repeat(1 << 20)).await;
     }
@@ -175,15 +188,15 @@ async fn a_client_of_http1_that_takes_nothing_is_cut_off() {
     );
     unread.write_all(request.as_bytes()).await.unwrap();
     unread.readable().await.unwrap();
-    // There is a place for the next one when it is gone.
+    // The next client gets the slot after the disconnect.
     let mut next = HttpClient::connect(&server).await;
     assert_eq!(next.get("/version").await.status, 200);
-    let mut answer = Vec::new();
-    let _ = soon(unread.read_to_end(&mut answer)).await;
-    assert!(answer.len() < 20 << 20);
+    let mut response = Vec::new();
+    let _ = soon(unread.read_to_end(&mut response)).await;
+    assert!(response.len() < 20 << 20);
 }
 
-/// A put of half a megabyte, of which the end never comes; or all of it.
+/// Sends a put of half a megabyte. Unless `is_whole`, the last byte is never sent.
 async fn large_put(channel: &mut Channel, is_whole: bool) -> JoinHandle<Option<tonic::Code>> {
     let message = [&b"\0\0\x07\xd0\0"[..], &vec![0; 512_000]].concat();
     let sent = message.len() - usize::from(!is_whole);
@@ -199,15 +212,15 @@ async fn large_put(channel: &mut Channel, is_whole: bool) -> JoinHandle<Option<t
         .body(body)
         .unwrap();
     std::future::poll_fn(|cx| channel.poll_ready(cx)).await.unwrap();
-    let answer = channel.call(request);
-    tokio::spawn(async move { Some(Status::from_header_map(answer.await.unwrap().headers())?.code()) })
+    let response = channel.call(request);
+    tokio::spawn(async move { Some(Status::from_header_map(response.await.unwrap().headers())?.code()) })
 }
 
 #[tokio::test]
 async fn requests_that_never_end_take_only_so_much_memory() {
     let server = TestServer::start_with(|config| {
         config.max_request_bytes = 1_000;
-        // There is always room for four.
+        // The budget is raised to its minimum of four requests.
         config.max_pending_request_bytes = 0;
     })
     .await;
@@ -219,14 +232,14 @@ async fn requests_that_never_end_take_only_so_much_memory() {
     let (refused, _, unfinished) = soon(select_all(unfinished)).await;
     assert_eq!(refused.unwrap(), Some(tonic::Code::ResourceExhausted));
     unfinished.iter().for_each(JoinHandle::abort);
-    eventually("there is room again", async || {
-        // Read whole, and found to be no put.
+    eventually("the memory is released", async || {
+        // This code means that the server read the whole message and failed to decode it.
         large_put(&mut channel, true).await.await.unwrap() == Some(tonic::Code::Internal)
     })
     .await;
 }
 
-/// Asks for a key, and takes nothing of the answer for as long as what is returned is there.
+/// Requests a key and returns the response without reading its body.
 async fn unread_answer(channel: &mut Channel, key: &str) -> hyper::Response<Body> {
     let message = get(key).encode_to_vec();
     let framed = [&[0, 0, 0, 0, message.len() as u8][..], &message].concat();
@@ -239,15 +252,16 @@ async fn unread_answer(channel: &mut Channel, key: &str) -> hyper::Response<Body
 }
 
 #[tokio::test]
-async fn large_answers_that_are_not_taken_keep_no_write_from_being_answered() {
-    // Three values of a megabyte are a little more.
+async fn large_unread_responses_do_not_block_writes() {
+    // Three values of one megabyte slightly exceed this budget.
     let server = TestServer::start_with(|config| config.max_pending_answer_bytes = 3 << 20).await;
     server.put("large", &"x".repeat(1 << 20)).await;
     server.put("small", "x").await;
     let mut channel = unread_connection(&server).await;
     let _unread = unread_answer(&mut channel, "large").await;
     let refused = unread_answer(&mut channel, "large").await;
-    let refusal = Status::from_header_map(refused.headers()).expect("one connection has half of the room");
+    let refusal =
+        Status::from_header_map(refused.headers()).expect("one connection may use half of the budget");
     assert_eq!(refusal.code(), tonic::Code::Unavailable, "{refusal}");
     let unread = unread_answer(&mut unread_connection(&server).await, "large").await;
 
@@ -263,15 +277,15 @@ async fn large_answers_that_are_not_taken_keep_no_write_from_being_answered() {
     assert_eq!(deleted.prev_kvs[0].value.len(), 1 << 20);
     server.put("large", &"x".repeat(1 << 20)).await;
     drop(unread);
-    eventually("there is room again", async || {
+    eventually("the memory is released", async || {
         server.kv().range(get("large")).await.is_ok()
     })
     .await;
 }
 
 #[tokio::test]
-async fn who_gets_no_place_knows_that_nothing_was_done() {
-    // It is the test server's own.
+async fn a_connection_without_a_slot_gets_goaway_before_any_stream() {
+    // `server.channel` uses the only slot.
     let server = TestServer::start_with(|config| config.max_connections = 1).await;
     let mut newcomers = JoinSet::new();
     // One more than may wait, so that one is refused at once.

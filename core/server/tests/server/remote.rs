@@ -1,4 +1,4 @@
-//! The agent of a host for remote members, of cfgstore and of etcd alike, as long as all is well.
+//! Normal operation of an agent with remote cfgstore or etcd members.
 
 use std::time::Duration;
 
@@ -6,13 +6,10 @@ use cfgstore_client::{DeleteOptions, ErrorKind, LockOptions, PutOptions, Range, 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use cfgstore_server::{Agent, Server, StartError};
-use hyper_util::rt::TokioIo;
-use tokio::net::UnixStream;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::{Channel, Endpoint};
 
-use crate::common::{Left, config_in, eventually, soon};
-use crate::members::{Host, Member, Road, mirrored, put, same, value};
+use crate::common::{ReleasedFiles, config_in, connect_socket, eventually, soon};
+use crate::members::{Host, Member, Proxy, mirrored, put, same, value};
 
 /// Runs a test against both kinds of members.
 macro_rules! of_each_kind {
@@ -23,19 +20,19 @@ macro_rules! of_each_kind {
 }
 
 of_each_kind!(
-    copies_whatever_there_is,
-    an_answered_write_is_in_the_mirror,
-    calls_are_passed_on,
-    watches_are_passed_on,
+    copies_all_existing_keys,
+    an_acknowledged_write_is_in_the_mirror,
+    calls_are_forwarded,
+    watches_are_forwarded,
     leases_are_kept_alive_through_it,
     locks_are_bound_to_their_connection,
     a_lock_whose_key_is_deleted_is_lost,
-    ends_in_order_and_goes_on,
+    shuts_down_gracefully_and_resumes,
 );
 
-async fn copies_whatever_there_is(member: Member) {
+async fn copies_all_existing_keys(member: Member) {
     let direct = member.client();
-    // More than a page in number, and more than one in bytes; and keys that are cfgstore's own.
+    // Exceed one page both in keys and in bytes, and add an internal key.
     for batch in 0..10 {
         let mut txn = Txn::new();
         for i in 0..100 {
@@ -48,7 +45,7 @@ async fn copies_whatever_there_is(member: Member) {
     }
     put(&direct, "/_cfgstore/x", "hidden").await;
     direct.delete("k/0/0", &DeleteOptions::default()).await.unwrap();
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let snapshot = host.reader().snapshot().unwrap();
     let there = direct.range(&Range::prefix("")).await.unwrap();
     assert!(same(&snapshot, &there.kvs));
@@ -57,13 +54,13 @@ async fn copies_whatever_there_is(member: Member) {
     assert_eq!(host.last_error().await, "");
 }
 
-async fn an_answered_write_is_in_the_mirror(member: Member) {
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+async fn an_acknowledged_write_is_in_the_mirror(member: Member) {
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let (client, mut reader) = (host.client(), host.reader());
     for n in 0..100 {
         let n = n.to_string();
         put(&client, "k", &n).await;
-        // No wait: the answer says that it is there.
+        // The response implies that the mirror shows the write.
         assert_eq!(value(&reader.snapshot().unwrap(), "k"), Some(n));
     }
     let outcome = client.txn(Txn::new().put("a", "1").delete("k")).await.unwrap();
@@ -77,8 +74,8 @@ async fn an_answered_write_is_in_the_mirror(member: Member) {
     assert!(reader.snapshot().unwrap().is_empty());
 }
 
-async fn calls_are_passed_on(member: Member) {
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+async fn calls_are_forwarded(member: Member) {
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let (client, direct) = (host.client(), member.client());
     put(&client, "k", "1").await;
     assert_eq!(direct.get("k").await.unwrap().unwrap().value, "1");
@@ -114,10 +111,10 @@ async fn calls_are_passed_on(member: Member) {
     assert_eq!(agent.mirror_revision, through.revision);
 }
 
-async fn watches_are_passed_on(member: Member) {
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+async fn watches_are_forwarded(member: Member) {
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let (client, direct) = (host.client(), member.client());
-    // More of them than a connection's window has room for, were they to share it unread.
+    // These unread watches would fill the flow-control window if they shared it.
     let mut idle = Vec::new();
     for _ in 0..40 {
         let mut watch = client.watch(WatchOptions::prefix("w/")).unwrap();
@@ -141,35 +138,23 @@ async fn watches_are_passed_on(member: Member) {
     put(&client, "a", "the others do not hold this up").await;
 }
 
-async fn channel(host: &Host) -> Channel {
-    let path = host.agent().socket().to_path_buf();
-    let connector = tower::service_fn(move |_| {
-        let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
-    });
-    Endpoint::from_static("http://localhost")
-        .connect_with_connector(connector)
-        .await
-        .unwrap()
-}
-
 async fn leases_are_kept_alive_through_it(member: Member) {
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
-    let mut leases = LeaseClient::new(channel(&host).await);
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let mut leases = LeaseClient::new(connect_socket(host.agent().socket()).await);
     let grant = pb::LeaseGrantRequest { ttl: 30, id: 0 };
     let id = leases.lease_grant(grant).await.unwrap().into_inner().id;
-    let (asks, stream) = tokio::sync::mpsc::unbounded_channel();
-    let mut answers = leases
+    let (requests, stream) = tokio::sync::mpsc::unbounded_channel();
+    let mut responses = leases
         .lease_keep_alive(UnboundedReceiverStream::new({
-            asks.send(pb::LeaseKeepAliveRequest { id }).unwrap();
+            requests.send(pb::LeaseKeepAliveRequest { id }).unwrap();
             stream
         }))
         .await
         .unwrap()
         .into_inner();
     for _ in 0..3 {
-        assert_eq!(soon(answers.message()).await.unwrap().unwrap().ttl, 30);
-        asks.send(pb::LeaseKeepAliveRequest { id }).unwrap();
+        assert_eq!(soon(responses.message()).await.unwrap().unwrap().ttl, 30);
+        requests.send(pb::LeaseKeepAliveRequest { id }).unwrap();
     }
     host.client().lease_revoke(id).await.unwrap();
 }
@@ -182,7 +167,7 @@ fn waiting(wait: Duration) -> LockOptions {
 }
 
 async fn locks_are_bound_to_their_connection(member: Member) {
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let (client, other) = (host.client(), host.client());
     let mut first = client.lock("l", &waiting(Duration::ZERO)).await.unwrap();
     assert_eq!(first.lease(), 0, "the agent keeps it, not this client");
@@ -193,7 +178,7 @@ async fn locks_are_bound_to_their_connection(member: Member) {
     first.release().await.unwrap();
     let second = other.lock("l", &waiting(Duration::ZERO)).await.unwrap();
     assert!(second.token() > token);
-    // Its holder goes away without a word.
+    // The holder disconnects without releasing the lock.
     drop(second);
     let mut third = client.lock("l", &waiting(Duration::from_secs(20))).await.unwrap();
     assert!(third.is_held());
@@ -207,7 +192,7 @@ async fn locks_are_bound_to_their_connection(member: Member) {
 }
 
 async fn a_lock_whose_key_is_deleted_is_lost(member: Member) {
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let mut lock = host.client().lock("l", &waiting(Duration::ZERO)).await.unwrap();
     let key = lock.key().to_vec();
     member
@@ -215,13 +200,14 @@ async fn a_lock_whose_key_is_deleted_is_lost(member: Member) {
         .delete(&key, &DeleteOptions::default())
         .await
         .unwrap();
-    eventually("it is told", async || !lock.is_held()).await;
+    eventually("the loss is reported", async || !lock.is_held()).await;
     assert_eq!(lock.release().await.unwrap_err().kind, ErrorKind::LockLost);
 }
 
-async fn ends_in_order_and_goes_on(member: Member) {
-    let road = Road::to(member.address()).await;
-    let mut host = Host::start(&[&road]).await;
+async fn shuts_down_gracefully_and_resumes(member: Member) {
+    let proxy = Proxy::to(member.address()).await;
+    // The agent must release its lock within the grace period.
+    let mut host = Host::start_with(&[&proxy], |config| config.shutdown_grace = Duration::from_secs(5)).await;
     let client = host.client();
     let revision = put(&client, "a", "1").await;
     let mut reader = host.reader();
@@ -244,37 +230,39 @@ async fn ends_in_order_and_goes_on(member: Member) {
     assert!(left.kvs.is_empty(), "its locks are free: {left:?}");
 
     put(&member.client(), "a", "2").await;
-    host.restart(&[&road]).await;
+    host.restart(&[&proxy]).await;
     mirrored(&mut reader, "a", Some("2")).await;
     assert!(reader.snapshot().unwrap().generation() > generation);
-    // The watch goes on where it was.
+    // The watch resumes without a gap.
     let seen = soon(watch.next()).await.unwrap();
     assert_eq!(seen.changes[0].value, "2");
 }
 
-/// The next process binds its socket as soon as the folder is free.
+/// The next process binds its socket as soon as the directory is free.
 #[tokio::test]
-async fn the_socket_is_removed_before_the_folder_is_free() {
-    let mut host = Host::start(&[&Road::to(None).await]).await;
-    let left = Left::behind(host.agent().data_dir());
+async fn the_socket_is_removed_before_the_directory_is_free() {
+    let mut host = Host::start(&[&Proxy::to(None).await]).await;
+    let left = ReleasedFiles::record(host.agent().data_dir());
     host.stop().await;
     left.assert_order("cfgstore.sock", "lock");
 }
 
 #[tokio::test]
-async fn one_process_has_a_folder() {
+async fn a_data_directory_cannot_be_shared() {
     let member = Member::cfgstored();
-    let road = Road::to(member.address()).await;
-    let host = Host::start(&[&road]).await;
-    let error = Agent::start(Host::config(&host.dir, &[&road])).await.unwrap_err();
+    let proxy = Proxy::to(member.address()).await;
+    let host = Host::start(&[&proxy]).await;
+    let error = Agent::start(Host::config(&host.dir, &[&proxy]))
+        .await
+        .unwrap_err();
     assert!(matches!(error, StartError::InUse { .. }), "{error}");
 
-    // A member's folder is no agent's.
+    // An agent refuses the data directory of a member.
     let dir = tempfile::tempdir().unwrap();
     let config = config_in(&dir);
     let data_dir = config.data_dir.clone();
     Server::start(config).await.unwrap().shutdown().await;
-    let mut config = Host::config(&dir, &[&road]);
+    let mut config = Host::config(&dir, &[&proxy]);
     config.data_dir = data_dir;
     let error = Agent::start(config).await.unwrap_err().to_string();
     assert!(error.contains("holds a member's data"), "{error}");

@@ -1,4 +1,4 @@
-//! The agent of a host for remote members while these are away, come back, or are others.
+//! An agent whose remote members become unreachable, return, or are replaced.
 
 use std::process;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_store::{Ancestor, Caller, Command, Put, Store};
 use tonic::Code;
 
-use crate::common::{eventually, soon};
-use crate::members::{Gate, Host, Member, Road, mirrored, put, same, value};
+use crate::common::{connect_socket, eventually, soon};
+use crate::members::{Gate, Host, Member, Proxy, mirrored, put, same, value};
 
 async fn compact(member: &Member, revision: i64) {
     let mut kv = KvClient::connect(format!("http://{}", member.address()))
@@ -31,29 +31,29 @@ fn for_an_hour() -> LockOptions {
     }
 }
 
-async fn told(host: &Host, words: &str) {
-    eventually("the trouble is told", async || {
+async fn wait_for_error(host: &Host, words: &str) {
+    eventually("the error is reported", async || {
         host.last_error().await.contains(words)
     })
     .await;
 }
 
-async fn well_again(host: &Host) {
+async fn wait_for_recovery(host: &Host) {
     eventually("it follows again", async || host.last_error().await.is_empty()).await;
 }
 
 #[tokio::test]
-async fn what_is_known_stays_while_the_members_are_away() {
+async fn the_mirror_stays_readable_while_members_are_unreachable() {
     for member in [Member::cfgstored(), Member::etcd().await] {
-        let (road, direct) = (Road::to(member.address()).await, member.client());
-        let host = Host::start(&[&road]).await;
+        let (proxy, direct) = (Proxy::to(member.address()).await, member.client());
+        let host = Host::start(&[&proxy]).await;
         let (client, mut reader) = (host.client(), host.reader());
         put(&client, "a", "1").await;
         let mut watch = client.watch(WatchOptions::prefix("").from_revision(1)).unwrap();
         assert_eq!(soon(watch.next()).await.unwrap().changes[0].value, "1");
 
-        road.lead_to(None);
-        told(&host, &road.url()).await;
+        proxy.redirect(None);
+        wait_for_error(&host, &proxy.url()).await;
         assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("1"));
         let heartbeat = reader.heartbeat_boot_ms();
         let error = client.put("a", "x", &PutOptions::default()).await.unwrap_err();
@@ -61,22 +61,18 @@ async fn what_is_known_stays_while_the_members_are_away() {
             (error.kind, error.maybe_committed),
             (ErrorKind::Unavailable, false)
         );
-        assert!(error.message.contains(&road.url()), "{error}");
+        assert!(error.message.contains(&proxy.url()), "{error}");
         put(&direct, "a", "2").await;
         direct.delete("a", &DeleteOptions::default()).await.unwrap();
         put(&direct, "b", "3").await;
-        assert_eq!(
-            reader.heartbeat_boot_ms(),
-            heartbeat,
-            "readers are told how old it is"
-        );
+        assert_eq!(reader.heartbeat_boot_ms(), heartbeat, "the heartbeat must stop");
 
-        road.lead_to(Some(member.address()));
+        proxy.redirect(Some(member.address()));
         mirrored(&mut reader, "b", Some("3")).await;
         assert_eq!(value(&reader.snapshot().unwrap(), "a"), None);
         eventually("it is confirmed", async || reader.heartbeat_boot_ms() > heartbeat).await;
-        well_again(&host).await;
-        // Forwarded watches go on too, without a gap.
+        wait_for_recovery(&host).await;
+        // Forwarded watches continue too, without a gap.
         let mut seen = Vec::new();
         while seen.len() < 3 {
             let batch = soon(watch.next()).await.unwrap();
@@ -89,21 +85,21 @@ async fn what_is_known_stays_while_the_members_are_away() {
 }
 
 #[tokio::test]
-async fn history_that_is_gone_leads_to_a_new_copy() {
+async fn compacted_history_causes_a_full_resync() {
     for member in [Member::cfgstored(), Member::etcd().await] {
-        let (road, direct) = (Road::to(member.address()).await, member.client());
-        let host = Host::start(&[&road]).await;
+        let (proxy, direct) = (Proxy::to(member.address()).await, member.client());
+        let host = Host::start(&[&proxy]).await;
         let mut reader = host.reader();
         put(&host.client(), "a", "1").await;
-        road.lead_to(None);
-        told(&host, &road.url()).await;
+        proxy.redirect(None);
+        wait_for_error(&host, &proxy.url()).await;
         direct.delete("a", &DeleteOptions::default()).await.unwrap();
         let mut revision = 0;
         for i in 0..20 {
             revision = put(&direct, &format!("k{i}"), "v").await;
         }
         compact(&member, revision).await;
-        road.lead_to(Some(member.address()));
+        proxy.redirect(Some(member.address()));
         mirrored(&mut reader, "k19", Some("v")).await;
         let there = direct.range(&cfgstore_client::Range::prefix("")).await.unwrap();
         assert!(same(&reader.snapshot().unwrap(), &there.kvs));
@@ -115,7 +111,10 @@ async fn history_that_is_gone_leads_to_a_new_copy() {
 #[tokio::test]
 async fn another_member_takes_over() {
     let member = Member::etcd().await;
-    let (first, second) = (Road::to(member.address()).await, Road::to(member.address()).await);
+    let (first, second) = (
+        Proxy::to(member.address()).await,
+        Proxy::to(member.address()).await,
+    );
     let host = Host::start(&[&first, &second]).await;
     let (client, mut reader) = (host.client(), host.reader());
     for round in 0..6 {
@@ -124,10 +123,10 @@ async fn another_member_takes_over() {
         } else {
             (&second, &first)
         };
-        open.lead_to(Some(member.address()));
-        cut.lead_to(None);
+        open.redirect(Some(member.address()));
+        cut.redirect(None);
         let value = round.to_string();
-        // On a connection that has just been cut, a write can only say that it may have happened.
+        // A write on a connection that was just closed has an unknown outcome, so retry.
         eventually("a write", async || {
             client
                 .put("k", value.clone(), &PutOptions::default())
@@ -137,20 +136,20 @@ async fn another_member_takes_over() {
         .await;
         mirrored(&mut reader, "k", Some(&value)).await;
     }
-    well_again(&host).await;
+    wait_for_recovery(&host).await;
 }
 
 #[tokio::test]
 async fn another_store_behind_the_same_address_is_refused() {
     let (first, second) = (Member::etcd().await, Member::cfgstored());
-    let road = Road::to(first.address()).await;
-    let mut host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(first.address()).await;
+    let mut host = Host::start(&[&proxy]).await;
     let (client, mut reader) = (host.client(), host.reader());
     put(&client, "a", "first").await;
     put(&second.client(), "a", "second").await;
 
-    road.lead_to(Some(second.address()));
-    told(&host, "belongs to cluster").await;
+    proxy.redirect(Some(second.address()));
+    wait_for_error(&host, "belongs to cluster").await;
     let error = client.get("a").await.unwrap_err();
     assert!(error.message.contains("belongs to cluster"), "{error}");
     let error = client.put("b", "x", &PutOptions::default()).await.unwrap_err();
@@ -160,14 +159,14 @@ async fn another_store_behind_the_same_address_is_refused() {
     );
     assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("first"));
     assert_eq!(second.client().get("b").await.unwrap(), None);
-    // Nor after a restart: the folder knows whose copy it holds.
+    // The data directory records the cluster id, so a restart changes nothing.
     host.stop().await;
-    host.restart(&[&road]).await;
-    told(&host, "belongs to cluster").await;
+    host.restart(&[&proxy]).await;
+    wait_for_error(&host, "belongs to cluster").await;
     assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("first"));
 
-    road.lead_to(Some(first.address()));
-    well_again(&host).await;
+    proxy.redirect(Some(first.address()));
+    wait_for_recovery(&host).await;
     put(&host.client(), "a", "first again").await;
     assert_eq!(
         value(&reader.snapshot().unwrap(), "a").as_deref(),
@@ -176,40 +175,40 @@ async fn another_store_behind_the_same_address_is_refused() {
 }
 
 #[tokio::test]
-async fn a_store_that_was_restored_from_a_backup_is_copied_anew() {
+async fn a_store_that_was_restored_from_a_backup_is_copied_again() {
     let mut member = Member::cfgstored();
-    let road = Road::to(member.address()).await;
-    let host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(member.address()).await;
+    let host = Host::start(&[&proxy]).await;
     let mut reader = host.reader();
     put(&host.client(), "a", "before").await;
-    road.lead_to(None);
-    let folder = member.stop().path().join("data");
-    let backup = folder.with_file_name("backup");
+    proxy.redirect(None);
+    let directory = member.stop().path().join("data");
+    let backup = directory.with_file_name("backup");
     let copy = |from: &std::path::Path, to: &std::path::Path| {
         let done = process::Command::new("cp").arg("-a").args([from, to]).status();
         assert!(done.unwrap().success());
     };
-    copy(&folder, &backup);
+    copy(&directory, &backup);
     member.restart();
-    road.lead_to(Some(member.address()));
+    proxy.redirect(Some(member.address()));
     for i in 0..5 {
         put(&member.client(), "a", &i.to_string()).await;
     }
     mirrored(&mut reader, "a", Some("4")).await;
     let mut lock = host.client().lock("l", &for_an_hour()).await.unwrap();
-    road.lead_to(None);
+    proxy.redirect(None);
     member.stop();
-    std::fs::remove_dir_all(&folder).unwrap();
-    copy(&backup, &folder);
+    std::fs::remove_dir_all(&directory).unwrap();
+    copy(&backup, &directory);
     member.restart();
-    road.lead_to(Some(member.address()));
+    proxy.redirect(Some(member.address()));
     mirrored(&mut reader, "a", Some("before")).await;
-    eventually("what the backup does not have is lost", async || !lock.is_held()).await;
+    eventually("the lock is lost", async || !lock.is_held()).await;
     put(&host.client(), "a", "after").await;
     assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("after"));
 }
 
-/// A backup of a store in which "a" is "saved", and nothing else is there.
+/// Returns a backup of a store in which "a" is "saved", and nothing else is there.
 fn backup_of(cluster_id: u64, revision: i64) -> Store {
     let mut store = Store::new();
     let a = Command::Put(Put {
@@ -226,12 +225,12 @@ fn backup_of(cluster_id: u64, revision: i64) -> Store {
     store
 }
 
-/// Its members belong to another cluster, which names the one that this host has a copy of.
+/// The restored cluster has a new id and names the original cluster as its ancestor.
 #[tokio::test]
-async fn a_cluster_that_was_restored_from_a_backup_takes_the_place_of_its_own() {
+async fn a_restored_cluster_replaces_its_ancestor() {
     let mut member = Member::cfgstored();
-    let road = Road::to(member.address()).await;
-    let mut host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(member.address()).await;
+    let mut host = Host::start(&[&proxy]).await;
     let (client, mut reader) = (host.client(), host.reader());
     put(&client, "a", "saved").await;
     let saved = client.range(&Range::prefix("")).await.unwrap();
@@ -243,42 +242,42 @@ async fn a_cluster_that_was_restored_from_a_backup_takes_the_place_of_its_own() 
         .watch(WatchOptions::prefix("").from_revision(saved.revision))
         .unwrap();
     assert_eq!(soon(watch.next()).await.unwrap().changes[0].value, "saved");
-    road.lead_to(None);
+    proxy.redirect(None);
     member.stop();
     let member = Member::restored(&backup_of(saved.cluster_id, saved.revision));
-    road.lead_to(Some(member.address()));
+    proxy.redirect(Some(member.address()));
     mirrored(&mut reader, "a", Some("saved")).await;
     assert_eq!(value(&reader.snapshot().unwrap(), "3"), None);
     assert_eq!(put(&client, "b", "new").await, saved.revision + 1);
     assert_eq!(value(&reader.snapshot().unwrap(), "b").as_deref(), Some("new"));
     let error = loop {
-        // What it had received before.
+        // Skip the events that were already received.
         if let Err(error) = soon(watch.next()).await {
             break error;
         }
     };
     assert_eq!(error.kind, ErrorKind::Compacted, "{error}");
     host.stop().await;
-    host.restart(&[&road]).await;
-    well_again(&host).await;
+    host.restart(&[&proxy]).await;
+    wait_for_recovery(&host).await;
     assert_eq!(
         value(&host.reader().snapshot().unwrap(), "b").as_deref(),
         Some("new")
     );
 }
 
-/// As when a name is given another address: what is connected already stays with the old store.
+/// Simulates a DNS change: existing connections still lead to the old cluster.
 #[tokio::test]
-async fn nothing_stays_with_a_store_that_still_runs_after_its_place_was_taken() {
+async fn all_connections_leave_a_replaced_cluster_that_is_still_running() {
     let old = Member::cfgstored();
-    let road = Road::to(old.address()).await;
-    let host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(old.address()).await;
+    let host = Host::start(&[&proxy]).await;
     let (client, mut reader) = (host.client(), host.reader());
     put(&client, "a", "saved").await;
     let saved = client.range(&Range::prefix("")).await.unwrap();
     let new = Member::restored(&backup_of(saved.cluster_id, saved.revision));
     put(&new.client(), "b", "new").await;
-    road.lead_new_to(new.address());
+    proxy.redirect_new_connections(new.address());
     // The first watch has a connection of its own, so it is the first to reach the new store.
     let mut watch = client
         .watch(WatchOptions::prefix("").from_revision(saved.revision + 1))
@@ -292,35 +291,35 @@ async fn nothing_stays_with_a_store_that_still_runs_after_its_place_was_taken() 
 }
 
 #[tokio::test]
-async fn serves_without_members_and_says_so_until_they_come() {
+async fn starts_without_members_and_reports_an_error_until_they_respond() {
     let member = Member::etcd().await;
     put(&member.client(), "a", "1").await;
-    let road = Road::to(None).await;
-    let mut host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(None).await;
+    let mut host = Host::start(&[&proxy]).await;
     let mut reader = host.reader();
     assert!(reader.snapshot().is_err(), "nothing is known yet");
-    told(&host, &road.url()).await;
+    wait_for_error(&host, &proxy.url()).await;
     let error = host
         .client()
         .lock("l", &LockOptions::default())
         .await
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unavailable);
-    assert!(error.message.contains(&road.url()), "{error}");
-    road.lead_to(Some(member.address()));
+    assert!(error.message.contains(&proxy.url()), "{error}");
+    proxy.redirect(Some(member.address()));
     mirrored(&mut reader, "a", Some("1")).await;
-    well_again(&host).await;
+    wait_for_recovery(&host).await;
 
-    // A host that starts with nothing in shared memory has the last copy, and says that it is one.
+    // With empty shared memory, the agent serves its last copy and marks it as restored.
     host.stop().await;
-    road.lead_to(None);
+    proxy.redirect(None);
     std::fs::remove_dir_all(host.dir.path().join("mirror")).unwrap();
-    host.restart(&[&road]).await;
+    host.restart(&[&proxy]).await;
     let mut reader = host.reader();
     mirrored(&mut reader, "a", Some("1")).await;
     assert!(reader.snapshot().unwrap().is_restored());
-    assert_eq!(reader.heartbeat_boot_ms(), 0, "nobody has confirmed it");
-    road.lead_to(Some(member.address()));
+    assert_eq!(reader.heartbeat_boot_ms(), 0, "no member has confirmed it");
+    proxy.redirect(Some(member.address()));
     eventually("it is confirmed", async || {
         reader.heartbeat_boot_ms() > 0 && !reader.snapshot().unwrap().is_restored()
     })
@@ -328,16 +327,16 @@ async fn serves_without_members_and_says_so_until_they_come() {
 }
 
 #[tokio::test]
-async fn a_lost_mirror_folder_is_made_again() {
+async fn a_lost_mirror_directory_is_recreated() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     put(&host.client(), "a", "1").await;
-    let folder = host.dir.path().join("mirror");
-    std::fs::remove_dir_all(&folder).unwrap();
+    let directory = host.dir.path().join("mirror");
+    std::fs::remove_dir_all(&directory).unwrap();
     put(&host.client(), "b", "2").await;
     let mut found = None;
     eventually("another mirror is there", async || {
-        found = Reader::open(&folder)
+        found = Reader::open(&directory)
             .ok()
             .and_then(|mut reader| reader.snapshot().ok());
         found
@@ -350,18 +349,18 @@ async fn a_lost_mirror_folder_is_made_again() {
 
 /// As when `RemoveIPC` of systemd-logind empties `/dev/shm`.
 #[tokio::test]
-async fn a_mirror_folder_that_is_lost_before_a_member_has_answered_is_made_again() {
+async fn a_mirror_directory_that_is_lost_before_a_member_has_answered_is_recreated() {
     let member = Member::cfgstored();
-    let road = Road::to(member.address()).await;
-    let mut host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(member.address()).await;
+    let mut host = Host::start(&[&proxy]).await;
     put(&host.client(), "a", "1").await;
     host.stop().await;
-    road.lead_to(None);
-    host.restart(&[&road]).await;
-    let folder = host.dir.path().join("mirror");
-    std::fs::remove_dir_all(&folder).unwrap();
+    proxy.redirect(None);
+    host.restart(&[&proxy]).await;
+    let directory = host.dir.path().join("mirror");
+    std::fs::remove_dir_all(&directory).unwrap();
     eventually("another mirror is there", async || {
-        let reader = Reader::open(&folder);
+        let reader = Reader::open(&directory);
         reader
             .and_then(|mut reader| reader.snapshot())
             .is_ok_and(|snapshot| value(&snapshot, "a").as_deref() == Some("1"))
@@ -372,14 +371,14 @@ async fn a_mirror_folder_that_is_lost_before_a_member_has_answered_is_made_again
 #[tokio::test]
 async fn a_lock_is_lost_when_its_lease_can_no_more_be_renewed() {
     let member = Member::etcd().await;
-    let road = Road::to(member.address()).await;
-    let host = Host::start(&[&road]).await;
+    let proxy = Proxy::to(member.address()).await;
+    let host = Host::start(&[&proxy]).await;
     let options = LockOptions {
         ttl: Duration::from_secs(1),
         ..Default::default()
     };
     let mut lock = host.client().lock("l", &options).await.unwrap();
-    road.lead_to(None);
+    proxy.redirect(None);
     eventually("it is lost", async || !lock.is_held()).await;
 }
 
@@ -388,42 +387,30 @@ async fn a_lock_that_is_newer_than_the_copy_is_not_lost() {
     let member = Member::cfgstored();
     put(&member.client(), "a", &"x".repeat(200_000)).await;
     let gate = Gate::after(100_000);
-    // So much comes with the copy only.
-    let road = Road::gated(member.address(), &gate).await;
-    let host = Host::start_with(&[&road], |config| config.first_copy_timeout = Duration::ZERO).await;
+    // Only the first copy transfers enough bytes to reach the gate.
+    let proxy = Proxy::gated(member.address(), &gate).await;
+    let host = Host::start_with(&[&proxy], |config| config.first_copy_timeout = Duration::ZERO).await;
     gate.reached().await;
     let client = host.client();
     let mut kept = client.lock("kept", &for_an_hour()).await.unwrap();
     let mut deleted = client.lock("deleted", &for_an_hour()).await.unwrap();
     assert_ne!(host.last_error().await, "", "the copy is still being read");
     gate.open().await;
-    well_again(&host).await;
-    // After a false loss this would fail.
+    wait_for_recovery(&host).await;
+    // This would fail if the agent had wrongly reported the lock as lost.
     kept.release().await.unwrap();
-    // The watch that begins after the copy tells of a true one.
+    // The watch that follows the copy reports a real loss.
     let key = deleted.key().to_vec();
     let direct = member.client();
     direct.delete(&key, &DeleteOptions::default()).await.unwrap();
-    eventually("it is told", async || !deleted.is_held()).await;
+    eventually("the loss is reported", async || !deleted.is_held()).await;
 }
 
 #[tokio::test]
-async fn what_is_no_call_of_etcds_is_not_passed_on() {
+async fn peer_calls_are_not_forwarded() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
-    let path = host.agent().socket().to_path_buf();
-    let connector = tower::service_fn(move |_| {
-        let path = path.clone();
-        async move {
-            tokio::net::UnixStream::connect(path)
-                .await
-                .map(hyper_util::rt::TokioIo::new)
-        }
-    });
-    let channel = tonic::transport::Endpoint::from_static("http://localhost")
-        .connect_with_connector(connector)
-        .await
-        .unwrap();
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let channel = connect_socket(host.agent().socket()).await;
     let mut raft = cfgstore_proto::cfgstore::peer::v1::join_client::JoinClient::new(channel);
     let status = raft
         .cluster(cfgstore_proto::cfgstore::peer::v1::ClusterRequest {})
@@ -433,7 +420,7 @@ async fn what_is_no_call_of_etcds_is_not_passed_on() {
     assert!(status.message().contains("ask a member of cfgstored"), "{status}");
 }
 
-/// A file system of its own over a folder, for as long as this lives.
+/// A small tmpfs that is unmounted on drop.
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
@@ -459,20 +446,20 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test]
-async fn a_copy_is_kept_until_the_host_has_room_for_it() {
+async fn a_copy_is_kept_until_the_host_has_space_for_it() {
     let member = Member::cfgstored();
     let value = "x".repeat(600_000);
     put(&member.client(), "large", &value).await;
-    let road = Road::to(member.address()).await;
+    let proxy = Proxy::to(member.address()).await;
     let disk = SmallDisk::new("1m");
     let filler = disk.0.path().join("filler");
     std::fs::write(&filler, vec![0; 700_000]).unwrap();
     let mirror = disk.0.path().join("mirror");
-    let host = Host::start_with(&[&road], |config| config.mirror_dir = Some(mirror.clone())).await;
-    told(&host, "no space for").await;
+    let host = Host::start_with(&[&proxy], |config| config.mirror_dir = Some(mirror.clone())).await;
+    wait_for_error(&host, "no space for").await;
 
-    // What comes into the mirror now was read from the members before.
-    road.lead_to(None);
+    // The agent must publish the copy that it already has.
+    proxy.redirect(None);
     std::fs::remove_file(&filler).unwrap();
     let mut reader = Reader::open(&mirror).unwrap();
     mirrored(&mut reader, "large", Some(&value)).await;

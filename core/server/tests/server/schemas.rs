@@ -1,7 +1,7 @@
-//! Schemas: no client gets a value past one.
+//! Schemas are enforced for every kind of client.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cfgstore_client::{Apply, BoundSchema, Client, DeleteOptions, Error, ErrorKind, PutOptions, Range, Txn};
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -11,7 +11,7 @@ use tonic::Code;
 
 use crate::common::{TestServer, get, put as put_request};
 use crate::http_client::HttpClient;
-use crate::members::{Host, Member, Road, put};
+use crate::members::{Host, Member, Proxy, put};
 
 const DATABASE: &str = r#"{"type": "object", "required": ["host", "password"], "properties": {
     "host": {"type": "string"}, "password": {"type": "string", "minLength": 8}}}"#;
@@ -38,15 +38,15 @@ async fn try_put(client: &Client, key: &str, value: &str) -> Result<i64, Error> 
     client.put(key, value.to_owned(), &PutOptions::default()).await
 }
 
-/// What the violations say: key, path and message.
-fn told(error: &Error) -> Vec<(String, String, String)> {
+/// Returns the key, path and message of each violation.
+fn violations_of(error: &Error) -> Vec<(String, String, String)> {
     assert_eq!(error.kind, ErrorKind::SchemaViolation, "{error}");
     assert!(!error.retryable() && !error.maybe_committed);
-    let told = error.violations.list.iter().map(|violation| {
+    let violations = error.violations.list.iter().map(|violation| {
         let key = String::from_utf8(violation.key.to_vec()).unwrap();
         (key, violation.path.clone(), violation.message.clone())
     });
-    told.collect()
+    violations.collect()
 }
 
 fn of(key: &str, path: &str, message: &str) -> (String, String, String) {
@@ -60,7 +60,7 @@ async fn a_put_that_violates_is_refused_with_the_path_of_each_violation() {
     bind(&client, "/shop/*", DATABASE).await;
     let error = try_put(&client, "/shop/db", r#"{"host": 1}"#).await.unwrap_err();
     assert_eq!(
-        told(&error),
+        violations_of(&error),
         [
             of("/shop/db", "/password", "is required"),
             of("/shop/db", "/host", "must be a string, but is a number"),
@@ -74,7 +74,10 @@ async fn a_put_that_violates_is_refused_with_the_path_of_each_violation() {
     put(&client, "/shop/db", GOOD).await;
     put(&client, "/other", "not JSON").await;
     let error = try_put(&client, "/shop/db", "not JSON").await.unwrap_err();
-    assert!(told(&error)[0].2.starts_with("can't be read as JSON"), "{error}");
+    assert!(
+        violations_of(&error)[0].2.starts_with("can't be read as JSON"),
+        "{error}"
+    );
     assert_eq!(value(&client, "/shop/db").await.as_deref(), Some(GOOD));
 
     let violations = client.check_value("/shop/db", "{}").await.unwrap();
@@ -121,11 +124,11 @@ async fn stock_calls_are_refused_in_etcds_way() {
     );
     // The JSON gateway too ("db", "{}").
     let mut gateway = HttpClient::connect(&server).await;
-    let answer = gateway
+    let response = gateway
         .post("/v3/kv/put", r#"{"key": "ZGI=", "value": "e30="}"#)
         .await;
-    assert_eq!(answer.status, 400);
-    assert!(answer.body.contains("/host is required"), "{}", answer.body);
+    assert_eq!(response.status, 400);
+    assert!(response.body.contains("/host is required"), "{}", response.body);
     assert!(
         server
             .kv()
@@ -151,7 +154,7 @@ async fn a_transaction_with_one_bad_value_changes_nothing() {
         .delete("n/c");
     let error = client.txn(txn).await.unwrap_err();
     assert_eq!(
-        told(&error),
+        violations_of(&error),
         [of("n/b", "", "must be an integer, but is a string")]
     );
     assert_eq!(value(&client, "n/a").await.as_deref(), Some("1"));
@@ -171,13 +174,13 @@ async fn apply_and_rollback_are_refused_also_in_a_dry_run() {
             .rollback(&Range::key("n/a"), then, dry_run, "")
             .await
             .unwrap_err();
-        assert_eq!(told(&error), bad);
+        assert_eq!(violations_of(&error), bad);
         let apply = Apply {
             entries: vec![(b"n/a".to_vec(), "\"two\"".into())],
             dry_run,
             ..Apply::default()
         };
-        assert_eq!(told(&client.apply(&apply).await.unwrap_err()), bad);
+        assert_eq!(violations_of(&client.apply(&apply).await.unwrap_err()), bad);
     }
     assert_eq!(value(&client, "n/a").await.as_deref(), Some("1"));
 }
@@ -192,12 +195,12 @@ async fn a_bad_value_in_a_branch_that_is_not_taken_is_no_obstacle() {
     assert_eq!(value(&client, "n/a").await.as_deref(), Some("1"));
     // Now the other branch is taken.
     let error = client.txn(txn()).await.unwrap_err();
-    assert_eq!(told(&error)[0].0, "n/a");
+    assert_eq!(violations_of(&error)[0].0, "n/a");
     assert_eq!(value(&client, "n/a").await.as_deref(), Some("1"));
 }
 
 #[tokio::test]
-async fn binding_says_which_existing_values_violate() {
+async fn binding_reports_which_existing_values_violate() {
     let member = Member::cfgstored();
     let client = member.client();
     for (key, value) in [
@@ -213,7 +216,7 @@ async fn binding_says_which_existing_values_violate() {
     for dry_run in [true, false] {
         let error = client.bind_schema(&integers, dry_run).await.unwrap_err();
         assert_eq!(
-            told(&error),
+            violations_of(&error),
             [
                 of("n/b", "", "must be an integer, but is a string"),
                 of("n/c", "", "must be an integer, but has a fraction"),
@@ -227,7 +230,7 @@ async fn binding_says_which_existing_values_violate() {
     assert_eq!(client.schemas().await.unwrap(), []);
     client.bind_schema(&integers, false).await.unwrap();
     assert_eq!(client.schemas().await.unwrap(), [integers]);
-    // Keys of cfgstore itself are nobody's to judge, so locks go on under a schema of all keys.
+    // Internal keys are not validated, so locks work even with a schema for all keys.
     client.delete("o", &DeleteOptions::default()).await.unwrap();
     bind(&client, "*", r#"{"type": "integer"}"#).await;
     put(&client, "/_cfgstore/x", "").await;
@@ -238,7 +241,7 @@ async fn binding_says_which_existing_values_violate() {
 }
 
 #[tokio::test]
-async fn what_is_no_schema_is_refused_with_the_place() {
+async fn an_invalid_schema_is_refused_with_the_location_of_the_error() {
     let member = Member::cfgstored();
     let client = member.client();
     for (pattern, text, expected) in [
@@ -282,21 +285,24 @@ async fn under_a_sealed_rule_only_sealed_values_may_be_put() {
     client.bind_schema(&sealed, false).await.unwrap();
     put(&client, "secret/a", r#"{"$sealed": "v1.k.abc"}"#).await;
     let error = try_put(&client, "secret/a", "\"plain\"").await.unwrap_err();
-    assert!(told(&error)[0].2.starts_with("must be sealed"), "{error}");
+    assert!(
+        violations_of(&error)[0].2.starts_with("must be sealed"),
+        "{error}"
+    );
     assert!(!error.message.contains("plain"));
 }
 
-/// Writers put good and bad values all the time, while a schema is bound and unbound: while it is bound, nothing bad is there.
+/// Binds and unbinds a schema while writers continuously put valid and invalid values.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_bad_value_slips_in_while_a_schema_is_bound() {
     let member = Member::cfgstored();
     let integers = schema("n/*", r#"{"type": "integer"}"#);
     let ended = Arc::new(AtomicBool::new(false));
+    let refused = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = (0..4)
         .map(|writer| {
-            let (client, ended) = (member.client(), ended.clone());
+            let (client, ended, refused) = (member.client(), ended.clone(), refused.clone());
             tokio::spawn(async move {
-                let mut refused = 0;
                 for round in 0_u64.. {
                     if ended.load(Ordering::Relaxed) {
                         break;
@@ -306,19 +312,23 @@ async fn no_bad_value_slips_in_while_a_schema_is_bound() {
                     match try_put(&client, &key, value).await {
                         Ok(_) => {}
                         Err(error) => {
-                            assert_eq!(told(&error)[0].0, key);
+                            assert_eq!(violations_of(&error)[0].0, key);
                             assert_eq!(value, "bad");
-                            refused += 1;
+                            refused.fetch_add(1, Ordering::Relaxed);
                         }
                     }
                 }
-                refused
             })
         })
         .collect();
     let client = member.client();
     let mut bound = 0;
-    while bound < 3 {
+    // Only a refusal proves that the writers ran while the schema was bound.
+    while bound < 3 || refused.load(Ordering::Relaxed) == 0 {
+        assert!(
+            writers.iter().all(|writer| !writer.is_finished()),
+            "a writer failed"
+        );
         match client.bind_schema(&integers, false).await {
             Ok(()) => {}
             // Existing values are bad, or change all the time.
@@ -339,11 +349,9 @@ async fn no_bad_value_slips_in_while_a_schema_is_bound() {
         client.unbind_schema("n/*").await.unwrap();
     }
     ended.store(true, Ordering::Relaxed);
-    let mut refused = 0;
     for writer in writers {
-        refused += writer.await.unwrap();
+        writer.await.unwrap();
     }
-    assert!(refused > 0, "the writers wrote while the schema was bound");
 }
 
 #[tokio::test]
@@ -359,15 +367,15 @@ async fn schemas_outlive_a_restart() {
 }
 
 #[tokio::test]
-async fn an_agent_passes_all_of_it_on() {
+async fn an_agent_forwards_schema_calls_and_violations() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Road::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let client = host.client();
     bind(&client, "n/*", r#"{"type": "integer"}"#).await;
     assert_eq!(client.schemas().await.unwrap().len(), 1);
     let error = try_put(&client, "n/a", "\"bad\"").await.unwrap_err();
     assert_eq!(
-        told(&error),
+        violations_of(&error),
         [of("n/a", "", "must be an integer, but is a string")]
     );
     assert_eq!(client.check_value("n/a", "1.5").await.unwrap().count, 1);
@@ -375,7 +383,7 @@ async fn an_agent_passes_all_of_it_on() {
     put(&client, "n/a", "\"bad\"").await;
 }
 
-/// A value that takes long to judge keeps nobody else waiting for long, and is judged all the same.
+/// Large values are validated completely, but the number of validation steps is limited.
 #[tokio::test]
 async fn large_values_and_costly_schemas_have_a_clear_outcome() {
     let member = Member::cfgstored();
@@ -386,11 +394,11 @@ async fn large_values_and_costly_schemas_have_a_clear_outcome() {
     let error = try_put(&client, "n/a", &large.replacen("1]", "\"x\"]", 1))
         .await
         .unwrap_err();
-    assert_eq!(told(&error)[0].1, "/49999");
+    assert_eq!(violations_of(&error)[0].1, "/49999");
 
     let doubling = r##"{"allOf": [{"items": {"$ref": "#"}}, {"items": {"$ref": "#"}}]}"##;
     bind(&client, "bomb", doubling).await;
     let deep = format!("{}1{}", "[".repeat(100), "]".repeat(100));
     let error = try_put(&client, "bomb", &deep).await.unwrap_err();
-    assert!(told(&error)[0].2.contains("too many steps"), "{error}");
+    assert!(violations_of(&error)[0].2.contains("too many steps"), "{error}");
 }

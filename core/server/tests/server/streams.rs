@@ -1,4 +1,4 @@
-//! What comes in pieces: RangeStream and Snapshot.
+//! Streamed responses: RangeStream and Snapshot.
 
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_proto::etcdserverpb as pb;
@@ -6,30 +6,30 @@ use tonic::{Code, Status};
 
 use crate::common::{TestServer, assert_status, get, prefix, put};
 
-async fn pieces(server: &TestServer, request: pb::RangeRequest) -> Result<Vec<pb::RangeResponse>, Status> {
+async fn chunks(server: &TestServer, request: pb::RangeRequest) -> Result<Vec<pb::RangeResponse>, Status> {
     let mut stream = server.kv().range_stream(request).await?.into_inner();
-    let mut pieces = Vec::new();
-    while let Some(piece) = stream.message().await? {
-        pieces.push(piece.range_response.unwrap());
+    let mut chunks = Vec::new();
+    while let Some(chunk) = stream.message().await? {
+        chunks.push(chunk.range_response.unwrap());
     }
-    Ok(pieces)
+    Ok(chunks)
 }
 
-/// What the pieces say together.
-fn joined(pieces: Vec<pb::RangeResponse>) -> pb::RangeResponse {
+/// Merges the chunks into one response.
+fn joined(chunks: Vec<pb::RangeResponse>) -> pb::RangeResponse {
     let mut whole = pb::RangeResponse::default();
-    let last = pieces.len() - 1;
-    for (at, piece) in pieces.into_iter().enumerate() {
-        assert_eq!(piece.header.is_some(), at == last, "only the last has a header");
-        assert!(at == last || (piece.count == 0 && !piece.more && !piece.kvs.is_empty()));
-        whole.kvs.extend(piece.kvs);
-        (whole.header, whole.more, whole.count) = (piece.header, piece.more, piece.count);
+    let last = chunks.len() - 1;
+    for (at, chunk) in chunks.into_iter().enumerate() {
+        assert_eq!(chunk.header.is_some(), at == last, "only the last has a header");
+        assert!(at == last || (chunk.count == 0 && !chunk.more && !chunk.kvs.is_empty()));
+        whole.kvs.extend(chunk.kvs);
+        (whole.header, whole.more, whole.count) = (chunk.header, chunk.more, chunk.count);
     }
     whole
 }
 
 #[tokio::test]
-async fn a_range_in_pieces_is_the_range() {
+async fn a_range_in_chunks_is_the_range() {
     let server = TestServer::start_with(|config| config.max_request_bytes = 4_000).await;
     for number in 0..100 {
         server.put(&format!("k/{number:03}"), &"v".repeat(200)).await;
@@ -47,7 +47,7 @@ async fn a_range_in_pieces_is_the_range() {
             sort_order: 1,
             ..prefix("k/")
         },
-        // Without an order, the target does not count.
+        // The sort target is ignored without a sort order.
         pb::RangeRequest {
             sort_target: pb::range_request::SortTarget::Create.into(),
             ..prefix("k/")
@@ -67,23 +67,23 @@ async fn a_range_in_pieces_is_the_range() {
         },
     ] {
         let whole = server.kv().range(request.clone()).await.unwrap().into_inner();
-        let pieces = pieces(&server, request.clone()).await.unwrap();
+        let chunks = chunks(&server, request.clone()).await.unwrap();
         if request.count_only {
-            assert_eq!(pieces.len(), 1);
+            assert_eq!(chunks.len(), 1);
         } else if whole.kvs.len() > 10 {
-            assert_eq!(pieces[0].kvs.len(), 10, "the first is small");
+            assert_eq!(chunks[0].kvs.len(), 10, "the first is small");
         }
-        assert_eq!(joined(pieces), whole);
+        assert_eq!(joined(chunks), whole);
     }
-    let all = pieces(&server, prefix("k/")).await.unwrap();
-    assert!((5..20).contains(&all.len()), "{} pieces", all.len());
+    let all = chunks(&server, prefix("k/")).await.unwrap();
+    assert!((5..20).contains(&all.len()), "{} chunks", all.len());
 }
 
 #[tokio::test]
 async fn a_range_that_cannot_be_streamed_is_refused() {
     let server = TestServer::start().await;
     assert_status(
-        pieces(&server, pb::RangeRequest::default()).await,
+        chunks(&server, pb::RangeRequest::default()).await,
         Code::InvalidArgument,
         "etcdserver: key is not provided",
     );
@@ -92,7 +92,7 @@ async fn a_range_that_cannot_be_streamed_is_refused() {
         ..get("k")
     };
     assert_status(
-        pieces(&server, future).await,
+        chunks(&server, future).await,
         Code::OutOfRange,
         "etcdserver: mvcc: required revision is a future revision",
     );
@@ -111,13 +111,13 @@ async fn a_range_that_cannot_be_streamed_is_refused() {
             ..prefix("k")
         },
     ] {
-        let status = pieces(&server, request).await.unwrap_err();
+        let status = chunks(&server, request).await.unwrap_err();
         assert_eq!(status.code(), Code::Unimplemented);
     }
 }
 
 #[tokio::test]
-async fn a_snapshot_is_etcds_database_in_pieces_and_its_hash() {
+async fn a_snapshot_is_etcds_database_in_chunks_and_its_hash() {
     let server = TestServer::start().await;
     let lease = server.grant(600).await;
     let leased = pb::PutRequest {
@@ -139,13 +139,13 @@ async fn a_snapshot_is_etcds_database_in_pieces_and_its_hash() {
     assert!(responses.iter().all(|response| response.version == "3.6.0"));
     let (hash, database) = responses.split_last().unwrap();
     assert_eq!((hash.blob.len(), hash.remaining_bytes), (32, 0));
-    let size: usize = database.iter().map(|piece| piece.blob.len()).sum();
+    let size: usize = database.iter().map(|chunk| chunk.blob.len()).sum();
     assert_eq!(size % 512, 0);
     let mut sent = 0;
-    for (at, piece) in database.iter().enumerate() {
-        sent += piece.blob.len();
-        assert_eq!(piece.remaining_bytes, (size - sent) as u64);
-        assert!(piece.blob.len() == 32 * 1024 || at == database.len() - 1);
+    for (at, chunk) in database.iter().enumerate() {
+        sent += chunk.blob.len();
+        assert_eq!(chunk.remaining_bytes, (size - sent) as u64);
+        assert!(chunk.blob.len() == 32 * 1024 || at == database.len() - 1);
     }
 
     let file = server.dir.path().join("snapshot.db");

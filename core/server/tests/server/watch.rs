@@ -1,4 +1,4 @@
-//! Watch: what etcd's clients rely on.
+//! The behaviour of the Watch service that etcd's clients rely on.
 
 use cfgstore_proto::etcdserverpb as pb;
 use pb::watch_create_request::FilterType;
@@ -10,7 +10,7 @@ async fn created_comes_first_and_events_follow_in_order() {
     let server = TestServer::start().await;
     let start = server.put("k/0", "before").await;
     let mut watches = server.watches().await;
-    watches.ask(watch_prefix("k/"));
+    watches.request(watch_prefix("k/"));
     let created = watches.next().await;
     assert!(created.created && created.events.is_empty() && created.watch_id == 0);
     let header = created.header.unwrap();
@@ -44,7 +44,7 @@ async fn history_is_replayed_from_any_revision() {
 }
 
 #[tokio::test]
-async fn a_future_revision_withholds_what_is_older() {
+async fn a_future_start_revision_skips_earlier_events() {
     let server = TestServer::start().await;
     let mut watches = server.watches().await;
     watches
@@ -56,8 +56,8 @@ async fn a_future_revision_withholds_what_is_older() {
         .await;
     server.put("k", "2").await;
     server.put("k", "3").await;
-    // Not even progress is told before the revision that was asked for.
-    watches.ask_progress();
+    // No progress is reported before the start revision.
+    watches.request_progress();
     watches.assert_quiet().await;
     server.put("k", "4").await;
     assert_eq!(watches.events(1).await, ["PUT k=4@4"]);
@@ -75,7 +75,7 @@ async fn ids_are_given_or_chosen() {
     assert_eq!(watches.create(chosen.clone()).await, 1);
     assert_eq!(watches.create(watch_prefix("c")).await, 2);
 
-    watches.ask(chosen.clone());
+    watches.request(chosen.clone());
     let refused = watches.next().await;
     assert!(refused.created && refused.canceled);
     assert_eq!(refused.watch_id, -1);
@@ -113,7 +113,7 @@ async fn impossible_watches_are_created_and_cancelled_at_once() {
         (empty, "mvcc: watcher range is empty"),
         (same, "mvcc: watcher range is empty"),
     ] {
-        watches.ask(request);
+        watches.request(request);
         let response = watches.next().await;
         assert!(response.created && response.canceled);
         assert_eq!((response.watch_id, &response.cancel_reason[..]), (-1, reason));
@@ -276,7 +276,8 @@ async fn filters_and_previous_values() {
     server.delete("k").await;
     server.put("k", "3").await;
     let mut seen = std::collections::HashMap::<i64, Vec<String>>::new();
-    for _ in 0..8 {
+    // A response can contain several events.
+    while seen.values().map(Vec::len).sum::<usize>() < 8 {
         let response = watches.next().await;
         seen.entry(response.watch_id)
             .or_default()
@@ -412,17 +413,17 @@ async fn a_tombstone_at_the_compact_revision_is_seen() {
 }
 
 #[tokio::test]
-async fn progress_is_told_when_asked_for_and_all_is_delivered() {
+async fn requested_progress_is_reported_after_all_events() {
     let server = TestServer::start().await;
     let mut watches = server.watches().await;
-    // Without a watch, everything that was asked for is delivered.
-    watches.ask_progress();
+    // A stream without watches is always up to date.
+    watches.request_progress();
     let progress = watches.next().await;
     assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, 1));
     watches.create(watch_prefix("k")).await;
     watches.create(watch_prefix("l")).await;
     let revision = server.put("other", "v").await;
-    watches.ask_progress();
+    watches.request_progress();
     let progress = watches.next().await;
     assert!(!progress.created && !progress.canceled && progress.events.is_empty());
     assert_eq!(
@@ -430,13 +431,13 @@ async fn progress_is_told_when_asked_for_and_all_is_delivered() {
         (-1, revision)
     );
     let revision = server.put("k", "v").await;
-    watches.ask_progress();
+    watches.request_progress();
     assert_eq!(watches.events(1).await.len(), 1);
     assert_eq!(watches.next().await.header.unwrap().revision, revision);
 }
 
 #[tokio::test]
-async fn quiet_watches_are_told_their_progress_now_and_then() {
+async fn idle_watches_receive_periodic_progress() {
     let interval = std::time::Duration::from_millis(100);
     let server = TestServer::start_with(|config| config.watch_progress_notify_interval = interval).await;
     let mut watches = server.watches().await;
@@ -459,7 +460,7 @@ async fn quiet_watches_are_told_their_progress_now_and_then() {
 }
 
 #[tokio::test]
-async fn a_half_closed_stream_goes_on() {
+async fn a_half_closed_stream_continues() {
     let server = TestServer::start().await;
     let requests = tokio_stream::iter([pb::WatchRequest {
         request_union: Some(pb::watch_request::RequestUnion::CreateRequest(

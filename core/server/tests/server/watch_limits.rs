@@ -22,7 +22,7 @@ async fn read_all(watches: &mut Watches, first: i64, last: i64) {
 #[tokio::test]
 async fn a_slow_watch_loses_nothing() {
     let server = TestServer::start().await;
-    // Of its own connection, whose window it fills by not reading.
+    // The slow watch has its own connection and fills its window by not reading.
     let mut slow = Watches::open(server.connect().await).await;
     slow.create(watch_prefix("k")).await;
     let mut fast = server.watches().await;
@@ -47,12 +47,12 @@ async fn a_slow_watch_loses_nothing() {
     // And it has caught up.
     server.put("k", "live").await;
     read_all(&mut slow, last + 1, last + 1).await;
-    slow.ask_progress();
+    slow.request_progress();
     assert_eq!(slow.next().await.header.unwrap().revision, last + 1);
 }
 
 #[tokio::test]
-async fn a_slow_watch_whose_history_is_compacted_is_told() {
+async fn a_slow_watch_whose_history_is_compacted_is_cancelled() {
     let server = TestServer::start().await;
     let mut slow = Watches::open(server.connect().await).await;
     slow.create(watch_prefix("k")).await;
@@ -124,7 +124,7 @@ async fn a_revision_larger_than_the_queue_is_sent_whole() {
 }
 
 #[tokio::test]
-async fn many_watches_of_one_stream_see_what_is_theirs() {
+async fn each_of_many_watches_on_a_stream_gets_its_own_events() {
     let server = TestServer::start().await;
     let mut watches = server.watches().await;
     for number in 0..2_000 {
@@ -137,7 +137,7 @@ async fn many_watches_of_one_stream_see_what_is_theirs() {
         assert_eq!((response.watch_id, response.events.len()), (number, 1));
     }
     watches.assert_quiet().await;
-    // All of them at once, and more than the queue holds.
+    // Now trigger all watches, with more events than the queue holds.
     watches
         .create(pb::WatchCreateRequest {
             key: "\0".into(),
@@ -189,15 +189,15 @@ async fn watches_are_limited_on_a_stream_and_on_a_member() {
     for _ in 0..3 {
         first.create(watch_prefix("k")).await;
     }
-    first.ask(watch_prefix("k"));
+    first.request(watch_prefix("k"));
     refused(first.next().await, "this stream has 3 watches");
     let mut second = server.watches().await;
     for _ in 0..2 {
         second.create(watch_prefix("k")).await;
     }
-    second.ask(watch_prefix("k"));
+    second.request(watch_prefix("k"));
     refused(second.next().await, "this member serves 5 watches");
-    // What was there works, and what ends makes room.
+    // Existing watches still work, and cancelling one allows a new one.
     server.put("k", "v").await;
     first.events(3).await;
     first.cancel(0);
@@ -208,7 +208,7 @@ async fn watches_are_limited_on_a_stream_and_on_a_member() {
     drop(second);
     let mut third = server.watches().await;
     crate::common::eventually("the streams' watches are gone", async || {
-        third.ask(watch_prefix("k"));
+        third.request(watch_prefix("k"));
         let created = third.next().await;
         if !created.canceled {
             third.cancel(created.watch_id);

@@ -1,4 +1,4 @@
-//! Random writes, random watches, clients that read now fast and now slowly: each watch must see what a plain list says.
+//! Compares random watches, read at varying speeds, with a plain list of random writes.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,15 +17,15 @@ struct Change {
     text: String,
 }
 
-/// One watch, as it was asked for.
-struct Asked {
+/// A watch request and the events received for it.
+struct TrackedWatch {
     request: pb::WatchCreateRequest,
     /// The revision the created response showed.
     created_at: i64,
     seen: Vec<String>,
 }
 
-impl Asked {
+impl TrackedWatch {
     fn wants(&self, change: &Change) -> bool {
         let start = match self.request.start_revision {
             0 => self.created_at + 1,
@@ -50,7 +50,7 @@ fn key(rng: &mut StdRng) -> String {
     format!("k{}/{}", rng.random_range(0..3), rng.random_range(0..5))
 }
 
-/// Writes something, and lists what it did.
+/// Performs a random write and records its changes.
 async fn write(server: &TestServer, rng: &mut StdRng, changes: &mut Vec<Change>) {
     let value = "x".repeat(rng.random_range(0..12_000));
     if rng.random_range(0..4) == 0 {
@@ -123,24 +123,24 @@ fn request(rng: &mut StdRng, revision: i64) -> pb::WatchCreateRequest {
     }
 }
 
-/// Reads until everything up to `revision` is delivered, and keeps what came.
+/// Records responses until all events up to `revision` are delivered.
 async fn read(
     watches: &mut Watches,
-    asked: &mut HashMap<i64, Asked>,
+    tracked: &mut HashMap<i64, TrackedWatch>,
     mut requests: Vec<pb::WatchCreateRequest>,
     revision: i64,
 ) {
     requests.reverse();
-    watches.ask_progress();
+    watches.request_progress();
     loop {
         let response = watches.next().await;
         assert!(!response.canceled, "{response:?}");
         let reached = response.header.as_ref().unwrap().revision;
         if response.created {
             let request = requests.pop().unwrap();
-            asked.insert(
+            tracked.insert(
                 response.watch_id,
-                Asked {
+                TrackedWatch {
                     request,
                     created_at: reached,
                     seen: Vec::new(),
@@ -152,14 +152,14 @@ async fn read(
             }
         } else {
             let last = response.events.last().unwrap().kv.as_ref().unwrap().mod_revision;
-            assert!(last <= reached, "a header promises what is not delivered");
-            asked
+            assert!(last <= reached, "an event is newer than its header");
+            tracked
                 .get_mut(&response.watch_id)
                 .unwrap()
                 .seen
                 .extend(response.events.iter().map(text));
-            // Silently dropped while a watch is behind, so asked for again.
-            watches.ask_progress();
+            // The server drops progress requests while a watch is behind, so send another.
+            watches.request_progress();
         }
     }
 }
@@ -184,41 +184,41 @@ async fn run(seed: u64) {
         if step < 450 && rng.random_range(0..10) == 0 {
             let at = rng.random_range(0..streams.len());
             let request = request(&mut rng, revision);
-            streams[at].0.ask(request.clone());
+            streams[at].0.request(request.clone());
             streams[at].2.push(request);
         }
-        // The first stream is always slow, the second nearly always fast.
+        // The first stream is read only at the end.
         let at = rng.random_range(1..streams.len());
         if step < 450 && rng.random_range(0..20) == 0 {
-            let (watches, asked, requests) = &mut streams[at];
-            // What is there already; not all there may be.
+            let (watches, tracked, requests) = &mut streams[at];
+            // Read only the responses that have already arrived.
             while let Ok(Ok(Some(response))) =
                 tokio::time::timeout(Duration::from_millis(1), watches.responses.message()).await
             {
                 if response.created {
                     let request = requests.remove(0);
                     let created_at = response.header.unwrap().revision;
-                    asked.insert(
+                    tracked.insert(
                         response.watch_id,
-                        Asked {
+                        TrackedWatch {
                             request,
                             created_at,
                             seen: Vec::new(),
                         },
                     );
                 } else {
-                    let seen: &mut Asked = asked.get_mut(&response.watch_id).unwrap();
+                    let seen: &mut TrackedWatch = tracked.get_mut(&response.watch_id).unwrap();
                     seen.seen.extend(response.events.iter().map(text));
                 }
             }
         }
     }
-    for (watches, asked, requests) in &mut streams {
-        if asked.is_empty() && requests.is_empty() {
+    for (watches, tracked, requests) in &mut streams {
+        if tracked.is_empty() && requests.is_empty() {
             continue;
         }
-        read(watches, asked, std::mem::take(requests), revision).await;
-        for watch in asked.values() {
+        read(watches, tracked, std::mem::take(requests), revision).await;
+        for watch in tracked.values() {
             let expected: Vec<_> = changes
                 .iter()
                 .filter(|change| watch.wants(change))

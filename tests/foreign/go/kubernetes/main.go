@@ -57,7 +57,7 @@ func run(ctx context.Context, client *clientv3.Client) error {
 	return compact(ctx, client, listed)
 }
 
-// write is GuaranteedUpdate's transaction: it answers the new revision, or the object that is there instead.
+// write is GuaranteedUpdate's transaction. It returns the new revision, or the current object on a conflict.
 func write(ctx context.Context, client *clientv3.Client, key, value string, expected int64) (*clientv3.TxnResponse, error) {
 	return client.Txn(ctx).
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", expected)).
@@ -68,7 +68,7 @@ func write(ctx context.Context, client *clientv3.Client, key, value string, expe
 
 func name(i int) string { return fmt.Sprintf("%sdefault/pod-%02d", registry, i) }
 
-// create writes the objects, and answers their revisions.
+// create writes the objects and returns their revisions.
 func create(ctx context.Context, client *clientv3.Client) ([]int64, error) {
 	revisions := make([]int64, objects)
 	for i := range revisions {
@@ -123,7 +123,7 @@ func list(ctx context.Context, client *clientv3.Client) (int64, error) {
 	return revision, err
 }
 
-// watch follows from the list on: updates, a stale update, a delete, then the progress that it asks for.
+// watch starts at the list's revision and checks updates, a stale update, a delete and a progress request.
 func watch(ctx context.Context, client *clientv3.Client, from int64, revisions []int64) error {
 	watching, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
@@ -191,7 +191,8 @@ func watch(ctx context.Context, client *clientv3.Client, from int64, revisions [
 	}
 }
 
-// compact is the API server's compactor: it agrees on the revision by a transaction, and old lists then end.
+// compact imitates the API server's compactor, which picks the revision in a transaction. Older lists then
+// fail.
 func compact(ctx context.Context, client *clientv3.Client, listed int64) error {
 	if _, err := client.Delete(ctx, "compact_rev_key"); err != nil {
 		return err
@@ -213,8 +214,8 @@ func compact(ctx context.Context, client *clientv3.Client, listed int64) error {
 		}
 	}
 	_, err := client.Get(ctx, registry, clientv3.WithPrefix(), clientv3.WithRev(listed))
-	fmt.Println("the list that went on too long:", err, errors.Is(err, rpctypes.ErrCompacted))
-	// A member that has not heard of the compaction yet still shows the past: ask until one has.
+	fmt.Println("list continued after compaction:", err, errors.Is(err, rpctypes.ErrCompacted))
+	// A member that has not applied the compaction yet still serves old revisions, so retry.
 	for ctx.Err() == nil {
 		watching, cancel := context.WithCancel(ctx)
 		answer := <-client.Watch(watching, registry, clientv3.WithPrefix(), clientv3.WithRev(listed))

@@ -1,5 +1,5 @@
-// Writes a counter and says when each write was acknowledged, and when each of a number of watchers was told of it, in nanoseconds
-// of CLOCK_MONOTONIC, which other processes of the host read too. For php-ext/bench/visible.php.
+// Writes a counter and prints when each write was acknowledged and when each watcher received it. Times are
+// nanoseconds of CLOCK_MONOTONIC, so other processes can compare them. Used by php-ext/bench/visible.php.
 package main
 
 import (
@@ -22,7 +22,7 @@ func main() {
 	puts := flag.Int("puts", 100, "number of writes")
 	pause := flag.Duration("pause", 10*time.Millisecond, "time between an answer and the next write")
 	watchers := flag.Int("watchers", 0, "watchers, each on a connection of its own")
-	onlyWatch := flag.Bool("only-watch", false, "write nothing: say \"ready\" and watch what another process writes")
+	onlyWatch := flag.Bool("only-watch", false, "write nothing: print \"ready\" and watch what another process writes")
 	flag.Parse()
 	if err := run(*endpoint, *key, *puts, *pause, *watchers, *onlyWatch); err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)

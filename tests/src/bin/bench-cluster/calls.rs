@@ -1,4 +1,4 @@
-//! Closed loops of unary calls: each client sends its next call when the one before was answered.
+//! Closed-loop load of unary calls: each client sends its next request after the previous response.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -7,13 +7,13 @@ use tokio::task::JoinSet;
 
 use crate::wire::{Arrival, Connection};
 
-/// Keys that are written and read.
+/// Number of keys that the load reads and writes.
 pub const KEYS: u64 = 10_000;
 const VALUE: [u8; 256] = [b'v'; 256];
-/// Connections to one member, at most.
+/// Maximum number of connections per member.
 const CONNECTIONS: usize = 6;
 
-/// What is called.
+/// The RPC under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Put,
@@ -39,7 +39,7 @@ impl Operation {
         }
     }
 
-    /// The message, by field number: key 1, value 2; serializable 7.
+    /// Encodes the request. The field numbers are 1 (key), 2 (value) and 7 (serializable).
     fn message(self, key: &str) -> Vec<u8> {
         let mut message = vec![0x0a, key.len() as u8];
         message.extend(key.as_bytes());
@@ -54,8 +54,8 @@ impl Operation {
         message
     }
 
-    /// Bytes that the answer to a successful call has at least.
-    fn answer(self) -> usize {
+    /// Returns the minimum size of a successful response in bytes.
+    fn min_response_len(self) -> usize {
         match self {
             Operation::Put => 6,
             _ => VALUE.len(),
@@ -63,15 +63,15 @@ impl Operation {
     }
 }
 
-/// What a run of calls showed.
+/// Results of one run.
 #[derive(Debug, Default)]
 pub struct Calls {
-    /// Of each successful call in the measured time, in microseconds.
+    /// Latency of each successful call, in microseconds.
     pub latencies: Vec<u32>,
     pub failed: u64,
 }
 
-/// Runs `clients` over `endpoints` until `duration` has passed, and returns what was answered in that time.
+/// Runs `clients` against `endpoints` for `duration`. Only calls that complete in that time count.
 pub async fn run(
     operation: Operation,
     endpoints: &[String],
@@ -113,7 +113,7 @@ pub async fn fill(endpoint: &str) -> io::Result<()> {
     while sent < KEYS || open > 0 {
         while sent < KEYS && open < 64 {
             let message = Operation::Put.message(&key(sent));
-            if !connection.has_room(message.len()) {
+            if !connection.can_send(message.len()) {
                 break;
             }
             connection.call(&message, false);
@@ -128,8 +128,8 @@ pub async fn fill(endpoint: &str) -> io::Result<()> {
             })
             .await?;
     }
-    if bytes < KEYS as usize * Operation::Put.answer() {
-        return Err(io::Error::other("not every first write was taken"));
+    if bytes < KEYS as usize * Operation::Put.min_response_len() {
+        return Err(io::Error::other("some of the initial writes failed"));
     }
     Ok(())
 }
@@ -138,7 +138,7 @@ fn key(number: u64) -> String {
     format!("bench/{number:010}")
 }
 
-/// Keys in no order: a linear congruence.
+/// A linear congruential generator of key numbers.
 struct Sequence(u64);
 
 impl Sequence {
@@ -171,7 +171,7 @@ async fn drive(
     loop {
         while slots.len() < loops && Instant::now() < end {
             let message = operation.message(&key(keys.next()));
-            if !connection.has_room(message.len()) {
+            if !connection.can_send(message.len()) {
                 break;
             }
             slots.push(Slot {
@@ -200,7 +200,7 @@ async fn drive(
                 continue;
             };
             let slot = slots.swap_remove(index);
-            if slot.bytes < operation.answer() {
+            if slot.bytes < operation.min_response_len() {
                 calls.failed += 1;
             } else if now <= end {
                 calls.latencies.push((now - slot.begun).as_micros() as u32);

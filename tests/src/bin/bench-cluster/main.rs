@@ -1,7 +1,7 @@
-//! `make bench-cluster`: one load over three members of cfgstored and three of Debian's etcd, in turns within one run.
+//! `make bench-cluster`: runs the same load alternately against three members of cfgstored and of etcd.
 //!
-//! Figures are of this machine in this minute: the ratios are what can be compared. The load generator shares the
-//! machine with the servers; its own CPU time is printed, and is the same for both.
+//! Absolute figures depend on the machine, so compare only the ratios. The load generator shares the machine
+//! with the servers, and its CPU time is printed too.
 
 mod calls;
 mod restart;
@@ -16,10 +16,10 @@ use std::time::Duration;
 use calls::Operation;
 use cfgstore_tests::{Cluster, Kind};
 
-/// How much is run.
+/// Size of a benchmark run.
 struct Plan {
     rounds: usize,
-    /// Of one operation with one number of clients.
+    /// Duration of each combination of operation and client count.
     each: Duration,
     keys: u64,
     restarts: usize,
@@ -70,7 +70,7 @@ impl Line {
     }
 }
 
-/// Lines by operation and clients, one per kind; and memory per kind in MiB.
+/// Results for each kind of server: lines by operation and client count, and memory in MiB.
 #[derive(Default)]
 struct Table {
     lines: BTreeMap<(usize, usize), [Line; 2]>,
@@ -82,7 +82,7 @@ fn main() -> ExitCode {
         None | Some("short") => SHORT,
         Some("full") => FULL,
         Some(other) => {
-            eprintln!("bench-cluster: {other:?} is no mode: use short or full");
+            eprintln!("bench-cluster: unknown mode {other:?}: use short or full");
             return ExitCode::FAILURE;
         }
     };
@@ -110,7 +110,7 @@ fn name(kind: Kind) -> &'static str {
     }
 }
 
-/// One round of everything over one cluster.
+/// Runs every operation once against a cluster.
 fn measure(
     cluster: &Cluster,
     side: usize,
@@ -124,7 +124,7 @@ fn measure(
         .filter_map(|&index| cluster.member(index).pid())
         .collect();
     let mut endpoints = cluster.endpoints();
-    // One client alone talks to the leader, with both.
+    // A single client always connects to the leader.
     endpoints.rotate_left(cluster.leader());
     runtime
         .block_on(calls::fill(&endpoints[0]))
@@ -215,7 +215,7 @@ impl Table {
     }
 }
 
-/// The median of several restarts of one member of each kind, in turns.
+/// Restarts one member of each kind several times and prints the median durations.
 fn restarts(plan: &Plan, runtime: &tokio::runtime::Runtime) {
     let mut clusters = KINDS.map(|kind| {
         eprintln!("restart: {} keys into {}", plan.keys, name(kind));

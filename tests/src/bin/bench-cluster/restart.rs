@@ -1,4 +1,4 @@
-//! How long a member with many keys takes from its start to its first linearizable read.
+//! Measures the time from the start of a member with many keys to its first linearizable read.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use pb::request_op::Request;
 
 /// Puts in one transaction: etcd's limit is 128.
 const BATCH: u64 = 100;
-/// Transactions under way at once.
+/// Number of concurrent transactions.
 const LANES: u64 = 8;
 
 /// Writes `keys` keys of 256 bytes each.
@@ -42,7 +42,7 @@ pub async fn fill(url: &str, keys: u64) -> Result<(), tonic::Status> {
     Ok(())
 }
 
-/// Ends the one member in order, starts it, and returns the time until it answered.
+/// Stops the member gracefully, starts it again, and returns the time until its first response.
 pub fn time(cluster: &mut Cluster, runtime: &tokio::runtime::Runtime) -> Duration {
     cluster.stop(0);
     let begun = Instant::now();
@@ -59,7 +59,7 @@ pub fn time(cluster: &mut Cluster, runtime: &tokio::runtime::Runtime) -> Duratio
                 Err(error) => {
                     assert!(
                         begun.elapsed() < Duration::from_secs(120),
-                        "no answer in two minutes: {error}"
+                        "no response in two minutes: {error}"
                     );
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }

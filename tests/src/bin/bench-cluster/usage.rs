@@ -1,4 +1,4 @@
-//! What processes use, from /proc.
+//! Reads the CPU and memory usage of processes from `/proc`.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub fn own_cpu() -> Duration {
     cpu(&[std::process::id() as i32])
 }
 
-/// Memory of these processes that is resident, in MiB.
+/// Returns the total resident memory of these processes in MiB.
 pub fn resident(pids: &[i32]) -> u64 {
     let kib: u64 = pids
         .iter()

@@ -1,4 +1,4 @@
-//! A thousand watchers of one key, and clients that write it.
+//! Measures event delivery to a thousand watchers of one prefix.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -12,18 +12,19 @@ use crate::calls::{self, Operation};
 use crate::wire::{Arrival, Connection};
 
 pub const WATCHERS: usize = 1_000;
-/// Connections they share, over all members.
+/// Total number of connections that the watchers share.
 const CONNECTIONS: usize = 12;
 const WRITERS: usize = 16;
 
-/// What the watchers got.
+/// Number of events that the watchers received, and the time this took.
 #[derive(Debug)]
 pub struct Delivered {
     pub events: u64,
     pub elapsed: Duration,
 }
 
-/// Watches all keys of the load at all `endpoints`, writes for `duration`, and waits until each watcher has every event.
+/// Watches all keys of the load at all `endpoints`, writes for `duration`, and waits until each watcher has
+/// every event.
 pub async fn run(endpoints: &[String], duration: Duration, begun: impl FnOnce()) -> io::Result<Delivered> {
     let created = Rc::new(Cell::new(0u64));
     let events = Rc::new(Cell::new(0u64));
@@ -40,8 +41,7 @@ pub async fn run(endpoints: &[String], duration: Duration, begun: impl FnOnce())
             begun();
             let start = Instant::now();
             let written = calls::run(Operation::Put, endpoints, WRITERS, duration).await?;
-            // Calls that were answered after the end wrote too: what must be seen is at least what was counted, and the
-            // rest comes at once or not at all.
+            // Calls that completed after the deadline also produced events, so this count is a lower bound.
             let least = written.latencies.len() as u64 * WATCHERS as u64;
             reach(&events, least, "events").await?;
             Ok(Delivered {
@@ -88,7 +88,7 @@ async fn watch(mut connection: Connection, watchers: usize, created: Rc<Cell<u64
                         break;
                     };
                     at += 5 + length;
-                    let (is_created, count) = look_at(message);
+                    let (is_created, count) = parse_response(message);
                     created.set(created.get() + u64::from(is_created));
                     events.set(events.get() + count);
                 }
@@ -101,8 +101,8 @@ async fn watch(mut connection: Connection, watchers: usize, created: Rc<Cell<u64
     }
 }
 
-/// Whether a WatchResponse says `created` (field 3), and how many events (field 11) it has.
-fn look_at(message: &[u8]) -> (bool, u64) {
+/// Returns the `created` flag (field 3) and the number of events (field 11) of a WatchResponse.
+fn parse_response(message: &[u8]) -> (bool, u64) {
     let (mut at, mut created, mut events) = (0, false, 0);
     let varint = |at: &mut usize| {
         let (mut value, mut shift) = (0u64, 0);

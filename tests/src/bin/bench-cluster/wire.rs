@@ -1,5 +1,5 @@
-//! HTTP/2 and gRPC as far as a load generator needs them, so that its own cost stays small beside the servers': headers are
-//! sent by their index from the second call on, as real clients do, and answers are not decoded beyond their frames.
+//! A minimal HTTP/2 and gRPC client that uses little CPU compared to the servers. Like real clients, it sends
+//! indexed headers after the first call. It splits responses into frames but does not decode them.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// What a server may send before we say more: never reached in a run.
+/// The flow-control window, large enough never to block a server.
 const WINDOW: u32 = 1 << 30;
 
 const DATA: u8 = 0;
@@ -30,15 +30,15 @@ pub struct Connection {
     next_stream: u32,
     path: &'static str,
     authority: String,
-    /// Bytes of DATA that the server takes now.
+    /// Remaining send window in bytes.
     window: i64,
     /// Bytes received since the server's window was raised.
     received: u32,
 }
 
-/// What arrived.
+/// An event on one stream.
 pub enum Arrival<'a> {
-    /// Bytes of an answer, its framing included.
+    /// Bytes of a response, its framing included.
     Data(u32, &'a [u8]),
     /// The end of a call.
     End(u32),
@@ -76,8 +76,8 @@ impl Connection {
         self.output.extend(payload);
     }
 
-    /// Whether the server takes a request of this many bytes now.
-    pub fn has_room(&self, bytes: usize) -> bool {
+    /// Returns whether a request of this size fits into the send window.
+    pub fn can_send(&self, bytes: usize) -> bool {
         self.window >= bytes as i64 + 5
     }
 
@@ -109,7 +109,7 @@ impl Connection {
         stream
     }
 
-    /// Sends what was queued.
+    /// Sends the queued frames.
     pub async fn flush(&mut self) -> io::Result<()> {
         if !self.output.is_empty() {
             self.stream.write_all(&self.output).await?;
@@ -118,7 +118,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits for bytes and hands over what whole frames they make.
+    /// Waits for input and calls `arrived` for the complete frames in it.
     pub async fn receive(&mut self, mut arrived: impl FnMut(Arrival<'_>)) -> io::Result<()> {
         if self.stream.read_buf(&mut self.input).await? == 0 {
             return Err(io::Error::new(
@@ -146,7 +146,7 @@ impl Connection {
                 WINDOW_UPDATE if stream == 0 => {
                     self.window += i64::from(u32::from_be_bytes(payload.try_into().expect("four bytes")));
                 }
-                GOAWAY => return Err(io::Error::other("the server said goodbye")),
+                GOAWAY => return Err(io::Error::other("the server sent GOAWAY")),
                 _ => {}
             }
             if kind == RST_STREAM || (matches!(kind, DATA | HEADERS) && flags & END_STREAM != 0) {

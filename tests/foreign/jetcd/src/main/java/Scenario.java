@@ -28,7 +28,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
-/** What jetcd does against a store: prints the same text for every store that speaks etcd. */
+/** Exercises jetcd. The output is the same for every etcd-compatible store. */
 public final class Scenario {
     private static final String PREFIX = "jetcd/";
     private static final PutOption PLAIN = PutOption.DEFAULT;
@@ -199,7 +199,7 @@ public final class Scenario {
         System.out.println("watch: " + endOfWatch(client, old));
     }
 
-    /** How a watch of a compacted revision ends. A member that has not heard of the compaction yet still shows the past. */
+    /** Returns the error of a watch of a compacted revision. Retries until the member has applied the compaction. */
     private static Throwable endOfWatch(Client client, long revision) throws Exception {
         var option = WatchOption.builder().withRevision(revision).build();
         for (int attempt = 1; ; attempt++) {
