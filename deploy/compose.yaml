@@ -1,13 +1,14 @@
-# Three members on one machine, to try a cluster: docker compose up. The image is whatever has cfgstored, cfgctl and curl in /usr/bin;
-# build one from `make build`, or name your own in CFGSTORE_IMAGE. Members of a real cluster belong on machines of their own.
+# A three-member cluster on one machine, for trying cfgstore: docker compose up. The image must have cfgstored, cfgctl
+# and curl in /usr/bin. Build one from the output of `make build`, or set CFGSTORE_IMAGE. In production, run each member
+# on its own machine.
 x-member: &member
   image: ${CFGSTORE_IMAGE:-cfgstore:latest}
   restart: on-failure
   stop_grace_period: 60s
-  # The mirror of each container is in its own /dev/shm; it holds the store twice while it is replaced.
+  # Each container keeps its mirror in its own /dev/shm, which needs space for two copies of the store.
   shm_size: 512m
   healthcheck:
-    # Ready: it has a leader, answers reads that need the cluster's agreement, and is no learner.
+    # A member is ready if it has a leader, serves linearizable reads, and is not a learner.
     test: ["CMD", "curl", "--fail", "--silent", "--output", "/dev/null", "http://127.0.0.1:2379/readyz"]
     interval: 5s
     timeout: 5s

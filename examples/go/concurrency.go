@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// mutex: one holder at a time. A session is a lease that is kept alive; a holder that dies loses its locks with it.
+// mutex shows an exclusive lock. A session is a lease that is kept alive; if the holder dies, its locks expire.
 func mutex(ctx context.Context, client *clientv3.Client) error {
 	name := prefix + "mutex"
 	first, second, err := twoSessions(client)
@@ -36,7 +36,7 @@ func mutex(ctx context.Context, client *clientv3.Client) error {
 	if err := <-done; err != nil {
 		return err
 	}
-	// What the lock protects compares these numbers, to refuse a holder that was too slow to notice its end.
+	// The revisions are fencing tokens: the protected resource compares them to reject a former holder.
 	fmt.Println("second holds it, its token grew:", waiting.Header().Revision > held.Header().Revision)
 
 	// A write that fails if the lock was lost meanwhile.
@@ -48,7 +48,7 @@ func mutex(ctx context.Context, client *clientv3.Client) error {
 	return waiting.Unlock(ctx)
 }
 
-// election: one leader at a time, whom everybody can ask for, and who follows when it resigns.
+// election shows how to elect a leader, observe it, and hand over to the next candidate.
 func election(ctx context.Context, client *clientv3.Client) error {
 	name := prefix + "election"
 	first, second, err := twoSessions(client)
@@ -85,13 +85,13 @@ func election(ctx context.Context, client *clientv3.Client) error {
 	if err := <-done; err != nil {
 		return err
 	}
-	for answer := range seen {
-		if string(answer.Kvs[0].Value) == "second" {
+	for response := range seen {
+		if string(response.Kvs[0].Value) == "second" {
 			fmt.Println("observed: second")
 			return follower.Resign(ctx)
 		}
 	}
-	return errors.New("the observer was never told of the second leader")
+	return errors.New("the observer never saw the second leader")
 }
 
 func twoSessions(client *clientv3.Client) (first, second *concurrency.Session, err error) {

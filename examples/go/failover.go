@@ -13,12 +13,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// surviveAMember counts up in one key until its input ends, and 100 times more, while somebody kills a member.
+// surviveMemberFailure increments one key while you kill a member. It stops 100 increments after its input closes.
 //
-// The client goes to another member by itself. What it does not do by itself is to repeat a write whose answer it
-// never got, for that write may have happened: here each one names the revision it is based on, so that it can
-// be repeated without harm.
-func surviveAMember(client *clientv3.Client, input io.Reader) error {
+// The client fails over automatically, but it does not retry a write whose response was lost, because that write may
+// have been applied. Each write here is conditional on the previous revision, which makes retries safe.
+func surviveMemberFailure(client *clientv3.Client, input io.Reader) error {
 	key := prefix + "failover"
 	ended := make(chan struct{})
 	go func() {
@@ -33,11 +32,11 @@ func surviveAMember(client *clientv3.Client, input io.Reader) error {
 	}); err != nil {
 		return err
 	}
-	fmt.Println("writing; kill a member, then end my input")
+	fmt.Println("writing; kill a member, then close standard input")
 	for rest := 100; rest > 0; {
 		next := strconv.FormatInt(count+1, 10)
 		err := retry(func(ctx context.Context) error {
-			answer, err := client.Txn(ctx).
+			response, err := client.Txn(ctx).
 				If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).
 				Then(clientv3.OpPut(key, next)).
 				Else(clientv3.OpGet(key)).
@@ -45,10 +44,10 @@ func surviveAMember(client *clientv3.Client, input io.Reader) error {
 			if err != nil {
 				return err
 			}
-			revision = answer.Header.Revision
-			if !answer.Succeeded {
-				// The attempt before was written, though its answer was lost.
-				found := answer.Responses[0].GetResponseRange().Kvs
+			revision = response.Header.Revision
+			if !response.Succeeded {
+				// The previous attempt was applied, but its response was lost.
+				found := response.Responses[0].GetResponseRange().Kvs
 				if len(found) != 1 || string(found[0].Value) != next {
 					return fmt.Errorf("an acknowledged write was lost: found %v after %d", found, count)
 				}
@@ -69,9 +68,9 @@ func surviveAMember(client *clientv3.Client, input io.Reader) error {
 
 	var found string
 	if err := retry(func(ctx context.Context) error {
-		answer, err := client.Get(ctx, key)
-		if err == nil && len(answer.Kvs) == 1 {
-			found = string(answer.Kvs[0].Value)
+		response, err := client.Get(ctx, key)
+		if err == nil && len(response.Kvs) == 1 {
+			found = string(response.Kvs[0].Value)
 		}
 		return err
 	}); err != nil {
@@ -84,9 +83,9 @@ func surviveAMember(client *clientv3.Client, input io.Reader) error {
 	return nil
 }
 
-// retry repeats an idempotent call that no member answered, for half a minute.
+// retry repeats an idempotent call for up to 30 seconds while no member responds.
 func retry(call func(context.Context) error) error {
-	give := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		err := call(ctx)
@@ -94,15 +93,15 @@ func retry(call func(context.Context) error) error {
 		if err == nil {
 			return nil
 		}
-		if !noAnswer(err) || time.Now().After(give) {
+		if !isUnavailable(err) || time.Now().After(deadline) {
 			return err
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// noAnswer tells whether the call may have ended for want of a member, rather than by a member's refusal.
-func noAnswer(err error) bool {
+// isUnavailable reports whether the call failed because no member responded, as opposed to being rejected.
+func isUnavailable(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded:
 		return true

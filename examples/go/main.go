@@ -1,4 +1,4 @@
-// What an application does with a configuration store, through etcd's own Go client.
+// This program shows typical uses of a configuration store through etcd's Go client.
 //
 // The same program runs against cfgstore and against etcd:
 //
@@ -30,7 +30,7 @@ func main() {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:   strings.Split(*endpoints, ","),
 		DialTimeout: 5 * time.Second,
-		// So that a member whose machine vanished is left within seconds, not within TCP's minutes.
+		// Detect an unreachable member within seconds. TCP alone would take minutes.
 		DialKeepAliveTime:    2 * time.Second,
 		DialKeepAliveTimeout: 2 * time.Second,
 		Logger:               zap.NewNop(),
@@ -38,7 +38,7 @@ func main() {
 	if err == nil {
 		defer client.Close()
 		if *failover {
-			err = surviveAMember(client, os.Stdin)
+			err = surviveMemberFailure(client, os.Stdin)
 		} else {
 			err = tour(client)
 		}
@@ -99,7 +99,7 @@ func keys(ctx context.Context, client *clientv3.Client) error {
 	}
 	fmt.Printf("of %d keys, more: %v\n", page.Count, page.More)
 
-	// The past stays readable until it is compacted.
+	// Old revisions stay readable until they are compacted.
 	if _, err := client.Put(ctx, prefix+"keys/a", "changed"); err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func keys(ctx context.Context, client *clientv3.Client) error {
 	return nil
 }
 
-// watch sees every change of a prefix in order, from the revision it names: none is lost while it connects.
+// watch receives all changes under a prefix in order. It names a start revision, so it misses nothing while connecting.
 func watch(ctx context.Context, client *clientv3.Client) error {
 	first, err := client.Put(ctx, prefix+"watch/database", "db1")
 	if err != nil {
@@ -133,11 +133,11 @@ func watch(ctx context.Context, client *clientv3.Client) error {
 	if _, err := client.Delete(ctx, prefix+"watch/database"); err != nil {
 		return err
 	}
-	for answer := range changes {
-		if err := answer.Err(); err != nil {
+	for response := range changes {
+		if err := response.Err(); err != nil {
 			return err
 		}
-		for _, event := range answer.Events {
+		for _, event := range response.Events {
 			before := ""
 			if event.PrevKv != nil {
 				before = string(event.PrevKv.Value)
@@ -151,7 +151,7 @@ func watch(ctx context.Context, client *clientv3.Client) error {
 	return errors.New("the watch ended before the delete")
 }
 
-// transactions write only when what was read is still true.
+// transactions shows a conditional write.
 func transactions(ctx context.Context, client *clientv3.Client) error {
 	key := prefix + "txn/owner"
 	take := func(owner string) (*clientv3.TxnResponse, error) {
@@ -162,20 +162,20 @@ func transactions(ctx context.Context, client *clientv3.Client) error {
 			Commit()
 	}
 	for _, owner := range []string{"alice", "bob"} {
-		answer, err := take(owner)
+		response, err := take(owner)
 		if err != nil {
 			return err
 		}
-		if answer.Succeeded {
+		if response.Succeeded {
 			fmt.Printf("%s took it\n", owner)
 		} else {
-			fmt.Printf("%s found it taken by %s\n", owner, answer.Responses[0].GetResponseRange().Kvs[0].Value)
+			fmt.Printf("%s found it taken by %s\n", owner, response.Responses[0].GetResponseRange().Kvs[0].Value)
 		}
 	}
 	return nil
 }
 
-// leases bind keys to the life of a process: it keeps the lease alive, and its keys end with it.
+// leases shows keys that exist only while a process keeps their lease alive.
 func leases(ctx context.Context, client *clientv3.Client) error {
 	lease, err := client.Grant(ctx, 60)
 	if err != nil {
@@ -186,17 +186,17 @@ func leases(ctx context.Context, client *clientv3.Client) error {
 		return err
 	}
 	alive, cancel := context.WithCancel(ctx)
-	answers, err := client.KeepAlive(alive, lease.ID)
+	responses, err := client.KeepAlive(alive, lease.ID)
 	if err != nil {
 		cancel()
 		return err
 	}
-	answer := <-answers
+	response := <-responses
 	cancel()
-	if answer == nil {
+	if response == nil {
 		return errors.New("the lease was not kept alive")
 	}
-	fmt.Printf("kept alive for %d s\n", answer.TTL)
+	fmt.Printf("kept alive for %d s\n", response.TTL)
 	left, err := client.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func leases(ctx context.Context, client *clientv3.Client) error {
 	return nil
 }
 
-// errorsAreTyped shows that a failure can be told from another.
+// errorsAreTyped shows how to distinguish errors with errors.Is.
 func errorsAreTyped(ctx context.Context, client *clientv3.Client) error {
 	put, err := client.Put(ctx, prefix+"errors", "1")
 	if err != nil {
@@ -234,13 +234,13 @@ func errorsAreTyped(ctx context.Context, client *clientv3.Client) error {
 	_, err = client.Get(ctx, prefix+"errors", clientv3.WithRev(put.Header.Revision))
 	fmt.Println("compacted:", err, errors.Is(err, rpctypes.ErrCompacted))
 
-	// A member that has not heard of the compaction yet still shows the past: ask until one has.
+	// A member that has not yet applied the compaction still serves the old revision, so retry.
 	for ctx.Err() == nil {
 		watching, cancel := context.WithCancel(ctx)
-		answer := <-client.Watch(watching, prefix+"errors", clientv3.WithRev(put.Header.Revision))
+		response := <-client.Watch(watching, prefix+"errors", clientv3.WithRev(put.Header.Revision))
 		cancel()
-		if answer.Err() != nil {
-			fmt.Println("watch of the compacted:", answer.Err(), answer.CompactRevision == put.Header.Revision+1)
+		if response.Err() != nil {
+			fmt.Println("watch of the compacted:", response.Err(), response.CompactRevision == put.Header.Revision+1)
 			return nil
 		}
 	}

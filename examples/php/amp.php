@@ -1,5 +1,5 @@
 <?php
-// Watching in Amp's event loop, version 2 (Debian: php-amphp-amp): the loop waits on the stream beside everything else.
+// Watches for changes in the event loop of Amp 2 (Debian: php-amphp-amp).
 
 require '/usr/share/php/Amp/Internal/functions.php';    // or vendor/autoload.php
 require '/usr/share/php/Amp/autoload.php';
@@ -10,11 +10,11 @@ Loop::run(function () {
     $changes = $config->subscribe('colour');
 
     Loop::onReadable($changes->stream(), function (string $watcher) use ($changes) {
-        while ($change = $changes->next(0.0)) {         // take all that has arrived
+        while ($change = $changes->next(0.0)) {         // drain the pending changes
             echo "{$change->key} is now ", json_encode($change->value), "\n";
-            Loop::cancel($watcher);                     // this loop has seen what it was for, and ends
+            Loop::cancel($watcher);                     // this example stops after one change
         }
     });
-    Loop::delay(10, fn () => $config->put('colour', 'blue'));   // stands for what others do meanwhile
+    Loop::delay(10, fn () => $config->put('colour', 'blue'));   // simulates another client
     Loop::unreference(Loop::delay(10_000, fn () => exit("nothing changed within 10 seconds\n")));
 });

@@ -1,5 +1,5 @@
 <?php
-// Who changed what, when and why; and back to what was there.
+// Lists the history of keys, rolls them back, and sets a retention rule.
 
 $config = new Cfgstore\Client(prefix: '/example/history/');
 
@@ -13,16 +13,16 @@ foreach ($config->history('database', limit: 10) as $change) {     // the newest
         $change->comment);
 }
 
-// The change log: what this client has changed in the last hour, whichever key.
-$lately = $config->history('', prefix: true, fromTime: time() - 3600, author: 'php-cli');
-echo count($lately), " changes by php-cli, the last one of ", $lately[0]->key, "\n";
+// Search the change log for this client's changes to any key in the last hour.
+$recent = $config->history('', prefix: true, fromTime: time() - 3600, author: 'php-cli');
+echo count($recent), " changes by php-cli, the last one of ", $recent[0]->key, "\n";
 
 $config->rollback('database', revision: $good, comment: 'db3 is slow');         // one key
 echo 'host: ', $config['database.host'], "\n";
-$config->rollback('', revision: $good, prefix: true, comment: 'all of it');     // every key below, as one new revision
+$config->rollback('', revision: $good, prefix: true, comment: 'all of it');     // all keys, in one new revision
 var_dump($config->has('replica'));
 
-$config->setRetention('', count: 1000, maxAge: 365 * 86400);        // how much is kept, below this client's prefix
+$config->setRetention('', count: 1000, maxAge: 365 * 86400);        // applies to all keys under the client's prefix
 foreach ($config->retention() as $rule) {
     echo "'$rule->prefix': $rule->count changes of a key, for $rule->maxAge s\n";
 }

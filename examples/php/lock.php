@@ -1,18 +1,18 @@
 <?php
-// A lock that one process on any host has at a time. It is freed by release(), by the end of the request, or of the
-// process, however it ends; meanwhile the host's agent keeps it alive.
+// A cluster-wide exclusive lock. The host agent keeps it alive until release(), the end of the request, or the exit of
+// the process.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 $lock = $config->lock('nightly-export', ttl: 10.0, wait: 5.0);
-echo "fencing token {$lock->token}\n";                  // grows with each holder: what you write to can refuse older ones
+echo "fencing token {$lock->token}\n";                  // increases with each holder, so resources can reject old ones
 
 try {
-    $config->lock('nightly-export');                    // held, and we do not wait
+    $config->lock('nightly-export');                    // fails at once, because the lock is held
 } catch (Cfgstore\Exception\TimeoutException $e) {
     echo $e->getMessage(), "\n";
 }
 var_dump($lock->isHeld());
-$config->transaction()->ifHeld($lock)->put('exported', time())->commit();   // the store itself refuses it if the lock is lost
+$config->transaction()->ifHeld($lock)->put('exported', time())->commit();   // rejected if the lock was lost
 $lock->release();
 var_dump($lock->isHeld());
 try {

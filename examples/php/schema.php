@@ -1,5 +1,5 @@
 <?php
-// Schemas: what values may be. The servers refuse what violates one, whoever sends it: PHP, etcdctl, any other client.
+// Restricts values with schemas. The servers reject invalid values from every client, including etcdctl.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 $config->bindSchema('database/*', [
@@ -23,22 +23,22 @@ try {
 }
 echo $config->get('database/main')['host'], " is still the host\n";
 
-foreach ($config->checkValue('database/new', ['host' => 'db2']) as $violation) {     // asks, and writes nothing
+foreach ($config->checkValue('database/new', ['host' => 'db2']) as $violation) {     // validates without writing
     echo "would be refused: {$violation['path']} {$violation['message']}\n";
 }
 foreach ($config->schemas() as $bound) {
     echo "$bound->pattern: ", json_encode($bound->schema), "\n";
 }
-// Which existing values a stricter schema would not allow.
+// List the existing values that would violate a stricter schema.
 foreach ($config->checkSchema('database/*', ['required' => ['pool']]) as $violation) {
-    echo "in the way: {$violation['key']} {$violation['path']} {$violation['message']}\n";
+    echo "violation: {$violation['key']} {$violation['path']} {$violation['message']}\n";
 }
 
 $config->unbindSchema('database/*');
 $config->bindSealed('secret/*');                // from now on, only sealed values: see sealed.php
 try {
-    $config->put('secret/api', 'in clear');
-    exit("a secret was stored in clear\n");
+    $config->put('secret/api', 'in plaintext');
+    exit("a secret was stored in plaintext\n");
 } catch (Cfgstore\Exception\SchemaException $e) {
     echo $e->violations()[0]['message'], "\n";
 }

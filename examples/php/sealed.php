@@ -1,29 +1,29 @@
 <?php
-// Sealed values: encrypted before they leave this process, and read at the price of any other value. The keyring is usually named
-// in php.ini (cfgstore.keyring) and made by `cfgctl keys new`; here it is made by hand.
+// Sealed values are encrypted before they leave this process, and are as fast to read as other values. A keyring is
+// normally created with `cfgctl keys new` and set in php.ini (cfgstore.keyring); this example writes its own.
 
-$place = sys_get_temp_dir() . '/cfgstore-example-keys-' . getmypid() . '.json';
-touch($place);
-chmod($place, 0600);                                    // a file that others may read is refused
-file_put_contents($place, json_encode([
+$keyring = sys_get_temp_dir() . '/cfgstore-example-keys-' . getmypid() . '.json';
+touch($keyring);
+chmod($keyring, 0600);                                // a world-readable keyring is rejected
+file_put_contents($keyring, json_encode([
     'primary' => '2026-11',
     'keys' => ['2026-11' => base64_encode(random_bytes(32))],
     'patterns' => ['/examples/secret/*'],
 ]));
 
-$config = new Cfgstore\Client(prefix: '/examples/', keyring: $place);
+$config = new Cfgstore\Client(prefix: '/examples/', keyring: $keyring);
 $config->put('secret/database', ['user' => 'shop', 'password' => 'hunter2']);
-$config->put('theme', 'dark');                          // under no pattern: stored as it is
+$config->put('theme', 'dark');                          // matches no pattern, so it is stored in plaintext
 echo $config->get('secret/database')['password'], "\n";
 
-$other = new Cfgstore\Client(prefix: '/examples/');     // what a process without the keyring sees, and every server
+$other = new Cfgstore\Client(prefix: '/examples/');     // without the keyring, it sees what the servers see
 echo $other->getBytes('secret/database'), "\n", $other->get('theme'), "\n";
 
-// A sealed value belongs to its key: moved to another one, it does not open.
+// A sealed value is bound to its key, and cannot be opened under another key.
 $other->putBytes('secret/moved', $other->getBytes('secret/database'));
 try {
     $config->get('secret/moved');
 } catch (Cfgstore\Exception\SealedException $e) {
     echo $e->getMessage(), "\n";
 }
-unlink($place);
+unlink($keyring);

@@ -1,5 +1,5 @@
 <?php
-// Several writes that happen all together or not at all: no request ever sees one without the other.
+// Applies several writes atomically. A request sees either all of them or none.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 $config->delete('primary');

@@ -1,9 +1,9 @@
 <?php
-// Watching in a script or a worker: every change, in order, without a gap, also while the store restarts.
+// Watches for changes in a script or worker. They arrive in order and without gaps, even if the store restarts.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 $from = $config->revision() + 1;
-$config->put('job/interval', 60);                       // stands for what others do meanwhile
+$config->put('job/interval', 60);                       // simulates another client
 $config->put('job/interval', 30);
 $config->delete('job/interval');
 
@@ -15,4 +15,4 @@ foreach ($watch as $revision => $change) {
         break;
     }
 }
-echo "another watch would go on at revision {$watch->position()}\n";
+echo "another watch would resume at revision {$watch->position()}\n";

@@ -1,16 +1,16 @@
 <?php
-// Writing: durable when the call returns, and read back by this request at once.
+// Writes values. When a write returns, it is durable and visible to this request.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 
 $revision = $config->put('limits', ['per_order' => 2500.0, 'currency' => 'EUR']);
 echo "written at revision $revision\n";
-$config['theme'] = 'dark';                              // the same, as an array
-unset($config['theme']);                                // and a delete
-$config->putBytes('certificate', "\x30\x82\x01\x0a");   // bytes as they are, for what is not JSON
+$config['theme'] = 'dark';                              // put() with array syntax
+unset($config['theme']);                                // delete() with array syntax
+$config->putBytes('certificate', "\x30\x82\x01\x0a");   // raw bytes, for data that is not JSON
 $config->delete('certificate');
 
-// Only if nobody else has written since we read: read, decide, write.
+// Compare-and-swap: write only if the key has not changed since it was read.
 $entry = $config->entry('limits');
 $config->put('limits', ['per_order' => 3000.0] + $entry->value, ifRevision: $entry->revision);
 try {
@@ -20,7 +20,7 @@ try {
 }
 echo json_encode($config->get('limits')), "\n";
 
-// A failure says whether the write may have happened, and whether to try again.
+// An exception reports whether the write may have been applied, and whether a retry may succeed.
 try {
     $config->put('handle', fopen('php://memory', 'r'));
 } catch (Cfgstore\Exception\ExceptionInterface $e) {

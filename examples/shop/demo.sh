@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The shop on cfgstore: php-fpm behind nginx, with nothing but extension=cfgstore.so and one data folder.
+# Runs a demo shop on php-fpm behind nginx. It needs only extension=cfgstore.so and one data directory.
 # usage: demo.sh start|stop      (make demo, make demo-stop)
-#   ENDPOINTS  http://host:port,… of members, of cfgstore or of etcd, to use instead of the embedded store
+#   ENDPOINTS  http://host:port,… of cfgstore or etcd members to use instead of the embedded store
 set -euo pipefail
 
 shop=$(cd "$(dirname "$0")" && pwd)
@@ -14,7 +14,7 @@ export PHP_INI_SCAN_DIR=":$run/php.d"                           # the system's P
 export ETCDCTL_API=3
 php=php8.2
 endpoints=${ENDPOINTS:-}
-[ -z "$endpoints" ] || export CFGSTORE_ENDPOINTS=$endpoints           # cfgctl goes to the members then
+[ -z "$endpoints" ] || export CFGSTORE_ENDPOINTS=$endpoints           # makes cfgctl connect to the members
 
 stop() {
     for pid_file in "$run"/{nginx,php-fpm,watch}.pid; do
@@ -27,7 +27,7 @@ stop() {
 }
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
-show() { # show COMMAND…: as it would be typed, then what it prints
+show() { # show COMMAND…: prints the command, then its output
     local word line='  $'
     for word; do case $word in *[\ \"]*) line+=" '$word'" ;; *) line+=" ${word/#"$root/"/}" ;; esac; done
     printf '%s\n' "$line"
@@ -36,21 +36,21 @@ show() { # show COMMAND…: as it would be typed, then what it prints
 page() { curl --silent --fail --max-time 10 "http://127.0.0.1:$port/"; }
 field() { page | sed -n "s/.*id=\"$1\">\(.*\)/\1/p"; }
 until_true() { local tries; for tries in {1..400}; do "$@" && return; sleep 0.05; done; return 1; }
-soon() { # soon COMMAND…: true once it is. A write at a member is on the way to this host for a moment; one at its socket is there.
+soon() { # soon COMMAND…: retries with remote members, whose writes reach this host's mirror after a short delay
     if [ -n "$endpoints" ]; then until_true "$@"; else "$@"; fi
 }
 shows() { [ "$(field "$1")" = "$2" ]; }
-says() { [ "$(page | grep -c -- "$1")" -gt 0 ]; }
-expect() { # expect FIELD VALUE: what the page shows at the next request
+page_contains() { [ "$(page | grep -c -- "$1")" -gt 0 ]; }
+expect() { # expect FIELD VALUE: checks the value that the page shows on the next request
     local got; soon shows "$1" "$2" || true; got=$(field "$1")
     [ "$got" = "$2" ] || { echo "demo: the page shows $1 as '$got', not '$2'" >&2; exit 1; }
-    printf '  the page now says: %s = %s\n' "$1" "$got"
+    printf '  the page now shows: %s = %s\n' "$1" "$got"
 }
-await() { # await FILE TEXT: until the file holds the text
+await() { # await FILE TEXT: waits until the file contains the text
     timeout 20 grep -m1 -F -- "$2" <(timeout 20 tail -n +1 -F "$1" 2>/dev/null) >/dev/null ||
         { echo "demo: '$2' did not appear in $1:" >&2; cat "$1" >&2; exit 1; }
 }
-in_queue() { # in_queue COUNT: so many want the shop's lock, each by a key of its own below the lock's; the first has it
+in_queue() { # in_queue COUNT: checks the number of workers that hold or wait for the lock; each has one key
     [ "$("$build/cfgctl" get --prefix --keys-only /_cfgstore/lock//shop/nightly-export/ | wc -l)" -eq "$1" ]
 }
 fill() { sed -e "s|@RUN@|$run|g" -e "s|@SHOP@|$shop|g" -e "s|@PORT@|$port|g" -e "s|@USER@|$2|g" "$1"; }
@@ -60,7 +60,7 @@ start() {
     mkdir -p "$run"/{php.d,nginx-tmp}
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
     local fpm_user="" nginx_user="" fpm_root=()
-    if [ "$(id -u)" -eq 0 ]; then                               # a checkout of root's is readable by root only
+    if [ "$(id -u)" -eq 0 ]; then                               # root's checkout may be readable only by root
         fpm_user="user = root\ngroup = root" nginx_user="user root;" fpm_root=(--allow-to-run-as-root)
     fi
     cat >"$run/php.d/cfgstore.ini" <<INI
@@ -74,9 +74,9 @@ INI
     fill "$shop/nginx.conf.in" "$nginx_user" >"$run/nginx.conf"
 
     if [ -z "$endpoints" ]; then
-        say "1. The shop's configuration goes in: a folder of files, as one revision. That starts the store: no server was set up."
+        say "1. Load the shop's configuration files as one revision. This starts the store; no server setup is needed."
     else
-        say "1. The shop's configuration goes in at $endpoints: a folder of files, as one revision."
+        say "1. Load the shop's configuration files into $endpoints as one revision."
     fi
     show "$build/cfgctl" apply -f "$shop/config" --prefix /shop/
 
@@ -85,12 +85,12 @@ INI
     nginx -c "$run/nginx.conf" -e "$run/nginx.log"
     page | sed -e '/<title>/d' -e 's/<[^>]*>/ /g' -e '/^ *$/d' -e '/^ *\(body\|h1\|td\)/d' -e 's/^/  /'
 
-    say "3. A script watches; a change by cfgctl and one by a stock etcdctl are on the page at the next request."
+    say "3. Change values with cfgctl and etcdctl. A watching script and the next page request see each change."
     $php "$shop/watch.php" >"$run/watch.log" 2>&1 & echo $! >"$run/watch.pid"
     await "$run/watch.log" "watching from revision"
     show "$build/cfgctl" put /shop/theme '{"banner": "Winter sale", "colour": "#0b5394"}'
-    soon says 'Winter sale' || { echo "demo: the page does not show the new banner" >&2; exit 1; }
-    echo "  the page now says: Winter sale"
+    soon page_contains 'Winter sale' || { echo "demo: the page does not show the new banner" >&2; exit 1; }
+    echo "  the page now shows: Winter sale"
     show etcdctl --endpoints="${endpoints:-unix://$CFGSTORE_DATA_DIR/cfgstore.sock}" put /shop/features '{"express_checkout": false, "gift_cards": true}'
     expect gift_cards on
     expect express_checkout off
@@ -111,9 +111,9 @@ INI
     local order="first: waits first: holds second: waits first: releases second: holds second: releases"
     [ "$(cut -d' ' -f1,2 "$run/lock.log" | xargs)" = "$order" ] || { echo "demo: the workers did not take turns" >&2; exit 1; }
 
-    say "Done: a page of php-fpm reads its configuration from shared memory; what changes is there at the next request."
+    say "Done. The page reads its configuration from shared memory, and sees every change on the next request."
     cat <<END
-  Look:        http://127.0.0.1:$port/
+  Open:        http://127.0.0.1:$port/
   Change it:   CFGSTORE_DATA_DIR=$run/store CFGSTORE_ENDPOINTS=$endpoints $build/cfgctl put /shop/theme '{"banner": "Hello", "colour": "#900"}'
   or:          ETCDCTL_API=3 etcdctl --endpoints=${endpoints:-unix://$run/store/cfgstore.sock} get --prefix /shop/
   Watch it:    tail -f $run/watch.log

@@ -7,6 +7,6 @@ $config = new Cfgstore\Client();
 echo "$name: waits for the lock\n";
 $lock = $config->lock('nightly-export', ttl: 10.0, wait: 30.0);
 echo "$name: holds the lock, fencing token {$lock->token}\n";
-fgets(STDIN);                                   // the work: the demo ends it by a line on standard input
+fgets(STDIN);                                   // simulates work until the demo sends a line
 echo "$name: releases the lock\n";
 $lock->release();

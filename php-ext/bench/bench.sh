@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# What cfgstore costs in PHP, beside its peers, in one run, each figure with its target: some minutes. Ends with a failure when a ratio
-# misses its target; times are of this machine in this minute, and do not fail it.
+# Benchmarks the extension against its alternatives, and prints each result with its target. It takes a few minutes. A
+# ratio that misses its target fails the run. Absolute times depend on the machine and its load, so they never do.
 # usage: bench.sh [ROUNDS [PART…]]     parts: reads visible mirror memory; default: all
-#   CFGSTORE_BUILD_DIR: folder with cfgstore.so and cfgstored (a release build); default: build/
+#   CFGSTORE_BUILD_DIR: directory with cfgstore.so and cfgstored (a release build); default: build/
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 rounds=${1:-9}
@@ -12,14 +12,14 @@ build=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
 php_config=${PHP_CONFIG:-php-config}
 php=$("$php_config" --php-binary)
 extensions=$("$php_config" --extension-dir)
-folder=$(mktemp -d) && chmod 755 "$folder"
-export BENCH_FOLDER=$folder BENCH_BUILD=$build
+directory=$(mktemp -d) && chmod 755 "$directory"
+export BENCH_DIR=$directory BENCH_BUILD=$build
 pids=()
 finish() {
-    set +e                              # what was ended reports so, and the rest must end too
+    set +e                              # killed processes return an error status; continue the cleanup
     for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null && wait "$pid" 2>/dev/null; done
-    scripts/stop-store.sh "$folder"/store*
-    rm -rf "$folder"
+    scripts/stop-store.sh "$directory"/store*
+    rm -rf "$directory"
 }
 trap finish EXIT
 
@@ -38,30 +38,30 @@ run() {
 if [[ $parts == *" reads "* || $parts == *" visible "* ]]; then
     command -v etcd >/dev/null || { echo "bench: there is no etcd: install etcd-server" >&2; exit 1; }
     read -r client peer < <(python3 -c 'import socket; a, b = socket.socket(), socket.socket(); a.bind(("127.0.0.1", 0)); b.bind(("127.0.0.1", 0)); print(a.getsockname()[1], b.getsockname()[1])')
-    etcd --data-dir "$folder/etcd" --listen-client-urls "http://127.0.0.1:$client" --advertise-client-urls "http://127.0.0.1:$client" \
+    etcd --data-dir "$directory/etcd" --listen-client-urls "http://127.0.0.1:$client" --advertise-client-urls "http://127.0.0.1:$client" \
         --listen-peer-urls "http://127.0.0.1:$peer" --initial-advertise-peer-urls "http://127.0.0.1:$peer" \
-        --initial-cluster "default=http://127.0.0.1:$peer" >"$folder/etcd.log" 2>&1 &
+        --initial-cluster "default=http://127.0.0.1:$peer" >"$directory/etcd.log" 2>&1 &
     pids+=($!)
     export BENCH_ETCD="http://127.0.0.1:$client"
 fi
 
 if [[ $parts == *" reads "* ]]; then
     read -ra includes < <("$php_config" --includes)
-    cc -O2 -D_GNU_SOURCE -shared -fPIC "${includes[@]}" -o "$folder/probe.so" php-ext/bench/probe.c
-    run bench.php "extension=$folder/probe.so" "cfgstore.data_dir=$folder/store-reads" cfgstore.value_mode=immutable cfgstore.consistency=request \
+    cc -O2 -D_GNU_SOURCE -shared -fPIC "${includes[@]}" -o "$directory/probe.so" php-ext/bench/probe.c
+    run bench.php "extension=$directory/probe.so" "cfgstore.data_dir=$directory/store-reads" cfgstore.value_mode=immutable cfgstore.consistency=request \
         zend_extension=opcache opcache.enable_cli=1 opcache.validate_timestamps=0 opcache.file_update_protection=0 apc.enable_cli=1 -- "$rounds"
 fi
 
 if [[ $parts == *" visible "* ]]; then
-    (cd tests/foreign/go && ../../../scripts/go.sh build -o "$folder/" ./watchers)
+    (cd tests/foreign/go && ../../../scripts/go.sh build -o "$directory/" ./watchers)
     run visible.php
 fi
 [[ $parts == *" mirror "* ]] && run mirror.php
-[[ $parts == *" memory "* ]] && run memory.php "cfgstore.data_dir=$folder/store-memory"
+[[ $parts == *" memory "* ]] && run memory.php "cfgstore.data_dir=$directory/store-memory"
 
-if [ -e "$folder/missed" ]; then
+if [ -e "$directory/missed" ]; then
     echo
     echo "missed:"
-    sed 's/^/  /' "$folder/missed"
+    sed 's/^/  /' "$directory/missed"
     exit 1
 fi

@@ -1,15 +1,15 @@
 <?php
-// A mirror of 100,000 keys and 100 MB: what publishing one changed key costs the server, and what a worker keeps in memory.
+// Measures the server's cost of publishing one change, and a worker's memory, for a mirror of 100,000 keys and 100 MB.
 //
-// CPU time is that of all threads of cfgstored, from /proc, over some hundreds of puts by one writer, less that of the same puts to a
-// store of 100 keys. A worker's memory is its private memory, and apart from it the pages of the shared mapping that it has touched,
-// which all workers and the server share.
+// CPU time covers all threads of cfgstored (from /proc) over hundreds of puts by one writer, minus the time of the same
+// puts on a store of 100 keys. A worker's private memory is reported separately from the mirror pages that it has
+// touched, which it shares with the other workers and the server.
 // usage: bench.sh ROUNDS mirror
 require __DIR__ . '/targets.inc';
 
 const KEYS = 100_000;
-const BYTES = 1_000;                    // of a value
-$folder = getenv('BENCH_FOLDER');
+const BYTES = 1_000;                    // per value
+$directory = getenv('BENCH_DIR');
 
 function fill(Cfgstore\Client $config, int $keys): void
 {
@@ -38,7 +38,7 @@ function cpu_ms(string $data_dir): float
     return $ns / 1e6;
 }
 
-/** CPU time of one put, in milliseconds, the writer's not included. */
+/** Returns the server's CPU time per put, in milliseconds. */
 function cost(Cfgstore\Client $config, string $data_dir, int $puts, int $keys): float
 {
     $begin = cpu_ms($data_dir);
@@ -48,7 +48,7 @@ function cost(Cfgstore\Client $config, string $data_dir, int $puts, int $keys): 
     return (cpu_ms($data_dir) - $begin) / $puts;
 }
 
-/** Starts another PHP with a store, which runs one function of this file. */
+// With arguments, this file runs as a child process and takes one measurement.
 if (isset($argv[1])) {
     $config = new Cfgstore\Client();
     $data_dir = ini_get('cfgstore.data_dir');
@@ -101,14 +101,14 @@ $run = function (string $data_dir, string ...$arguments): array {
     $output = shell_exec(implode(' ', array_map('escapeshellarg', [...$command, __FILE__, ...$arguments])));
     return json_decode((string) $output, true) ?? fail("no figures: $output");
 };
-$small = $run("$folder/store-small", 'puts', '100');
-$large = $run("$folder/store-large", 'puts', (string) KEYS);
-[$before, $one, $thousand, $many] = $run("$folder/store-large", 'memory');
+$small = $run("$directory/store-small", 'puts', '100');
+$large = $run("$directory/store-large", 'puts', (string) KEYS);
+[$before, $one, $thousand, $many] = $run("$directory/store-large", 'memory');
 
-printf("\nA mirror of %d keys and %d MB; CPU time of cfgstored for a put, over that of a put to a store of 100 keys (%.2f ms):\n", KEYS, KEYS * BYTES / 1_000_000, $small[0]);
-target('one key, changed again and again', $large[0] - $small[0], 3, 'ms');
+printf("\nA mirror of %d keys and %d MB; CPU time of cfgstored for a put, minus that of a put to a store of 100 keys (%.2f ms):\n", KEYS, KEYS * BYTES / 1_000_000, $small[0]);
+target('one key, changed repeatedly', $large[0] - $small[0], 3, 'ms');
 target('2,000 keys, one after the other', $large[1] - $small[1], 3, 'ms');
 printf("Memory of a worker:\n");
-target('private memory, when it has read 10,000 keys, over the bytes it has read', ($many[0] - $before[0]) * 1024 / (10_000 * BYTES), 2);
+target('private memory after reading 10,000 keys / bytes read', ($many[0] - $before[0]) * 1024 / (10_000 * BYTES), 2);
 printf("  private memory for its first key %.1f MB, for 1,000 %.1f MB, for 10,000 %.1f MB\n", ...array_map(fn (array $m) => ($m[0] - $before[0]) / 1024, [$one, $thousand, $many]));
-printf("  pages it has touched of the mapping that all share: %.1f MB, %.1f MB, %.1f MB\n", ...array_map(fn (array $m) => $m[1] / 1024, [$one, $thousand, $many]));
+printf("  touched pages of the shared mapping: %.1f MB, %.1f MB, %.1f MB\n", ...array_map(fn (array $m) => $m[1] / 1024, [$one, $thousand, $many]));

@@ -1,6 +1,6 @@
 /*
- * What bench.php can't do in PHP: a function that does nothing, and the extension's share of a request, called in a loop within
- * one process. An extension of its own, which bench.sh compiles; it calls cfgstore.so by what every module shows to the engine.
+ * A helper extension for bench.php, compiled by bench.sh. It provides an empty internal function, and runs the request
+ * hooks of cfgstore.so in a loop. It reaches cfgstore.so only through the engine's module and function tables.
  */
 #include <time.h>
 
@@ -13,7 +13,7 @@ static uint64_t now_ns(void)
 	return (uint64_t) now.tv_sec * 1000000000 + (uint64_t) now.tv_nsec;
 }
 
-/* One request that does nothing, as far as the extension sees it: RINIT, RSHUTDOWN and post_deactivate. */
+/* These two functions simulate a request for the extension: RINIT, RSHUTDOWN and post_deactivate. */
 static void begin_request(const zend_module_entry *module)
 {
 	module->request_startup_func(MODULE_PERSISTENT, module->module_number);
@@ -35,7 +35,7 @@ static ZEND_FUNCTION(bench_nothing)
  *   request: of a request that reads nothing;
  *   first: of the only read in a request, net of the request;
  *   read: of one read of many in a request.
- * A read is a call of what cfgstore_get() runs, without the engine's call around it.
+ * A read calls the handler of cfgstore_get() directly, without the engine's call overhead.
  */
 static ZEND_FUNCTION(bench_requests)
 {

@@ -1,7 +1,7 @@
 <?php
-// What the benches share: figures with a target, and how a bench ends.
+// Shared helpers of the benchmarks.
 
-/** Ends with what is missing. Without its peers there would be nothing to hold a figure against, and its target would vanish. */
+/** Exits with an error. A missing baseline is fatal, because its targets would otherwise go unchecked. */
 function fail(string $why): never
 {
     fwrite(STDERR, "bench: $why\n");
@@ -19,16 +19,19 @@ function percentile(array $values, float $share): float
     return (float) $values[(int) ((count($values) - 1) * $share)];
 }
 
-/** Prints a figure beside its target, an upper bound. A missed ratio fails the run at its end; a time is of this machine in this minute, and does not. */
+/**
+ * Prints a result with its upper limit. A missed ratio fails the run at the end. A missed time does not, because it
+ * depends on the machine and its load.
+ */
 function target(string $what, float $value, float $limit, string $unit = 'x'): void
 {
     printf("  %-92s %9.3f %-2s (target %s: %s)\n", $what, $value, $unit, $limit, $value <= $limit ? 'met' : 'MISSED');
     if ($value > $limit && $unit === 'x') {
-        file_put_contents(getenv('BENCH_FOLDER') . '/missed', "$what\n", FILE_APPEND);
+        file_put_contents(getenv('BENCH_DIR') . '/missed', "$what\n", FILE_APPEND);
     }
 }
 
-/** A document as applications have them: words, numbers, flags. */
+/** Returns a typical document of strings, numbers and flags. */
 function document(int $keys): array
 {
     $document = [];
@@ -43,7 +46,7 @@ function document(int $keys): array
     return $document;
 }
 
-/** A field of a file of /proc, in KiB. */
+/** Returns a field of a /proc file, in KiB. */
 function kib(string $field, string $file = '/proc/self/status'): int
 {
     return preg_match("/^$field:\s*(\d+)/m", (string) file_get_contents($file), $found) ? (int) $found[1] : fail("no $field in $file");

@@ -1,13 +1,13 @@
 <?php
-// One request of one worker: when it first had each value of the counter that visible.php has written. A value that it did not
-// see, as a newer one was there already, it had when it had that.
+// One request of one worker. It records when it first sees each value of the counter that visible.php writes. A skipped
+// value gets the time of the newer value that replaced it.
 const LAST = 299;
-ini_set('cfgstore.consistency', 'latest'); // as a worker that lives on changes: what is read after a change holds it
+ini_set('cfgstore.consistency', 'latest'); // a read after a change must include that change
 $config = new Cfgstore\Client();
 $key = $_GET['key'];
 $subscription = $config->subscribe($key);
 $times = [];
-touch(getenv('BENCH_FOLDER') . '/ready.' . getmypid());
+touch(getenv('BENCH_DIR') . '/ready.' . getmypid());
 while (count($times) <= LAST && $subscription->next(30.0)) {
     $value = $config->get($key);
     $now = hrtime(true);

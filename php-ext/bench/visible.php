@@ -1,17 +1,17 @@
 <?php
-// From an acknowledged put to the new value in all of 16 php-fpm workers of a host, beside 16 watchers of etcd's Go client.
+// Measures the time from the acknowledgement of a put until the last of 16 php-fpm workers sees the new value.
 //
-// A member, and beside it the host's agent, as on every host of a cluster. One Go program writes a counter to the member, whose answer
-// waits for nothing on this host. Each worker is in a request, in which it waits with subscribe()->next(), then reads the newest revision,
-// which holds the change; the time at which it has the new value counts. The same program writes to an etcd, with 16 watchers of its own,
-// each on a connection of its own, and once more with 16 processes of one watcher each. A figure is from the answer of a put to the last of the 16.
+// The setup is a member and a host agent, as in a cluster. A Go program writes a counter directly to the member, so the
+// response does not wait for the agent. Each worker waits in subscribe()->next(), reads the newest revision, and
+// records the time. For comparison, the program writes to etcd with 16 Go watchers: once in one process with a
+// connection each, and once in 16 processes.
 // usage: bench.sh ROUNDS visible
 require __DIR__ . '/targets.inc';
 
 const WORKERS = 16;
 const PUTS = 300;
 const ROUNDS = 3;
-$folder = getenv('BENCH_FOLDER');
+$directory = getenv('BENCH_DIR');
 $build = getenv('BENCH_BUILD');
 
 function start(array $command, string $log): mixed
@@ -25,12 +25,12 @@ function await(string $what, callable $condition): void
 {
     for ($end = microtime(true) + 60; !$condition(); usleep(5_000)) {
         if (microtime(true) > $end) {
-            fail("waited in vain for $what");
+            fail("timed out waiting for $what");
         }
     }
 }
 
-/** Sends a request to php-fpm, whose answer comes on the connection. */
+/** Sends a request to php-fpm, and returns the connection on which the response will arrive. */
 function request(string $socket, string $script, string $query): mixed
 {
     $connection = stream_socket_client("unix://$socket") ?: fail("no php-fpm at $socket");
@@ -43,7 +43,7 @@ function request(string $socket, string $script, string $query): mixed
     return $connection;
 }
 
-/** From each put to the last of all that saw it, in milliseconds; what shows a later value shows the earlier ones too. */
+/** Returns the milliseconds from each put until the last watcher saw that value or a later one. */
 function delays(string $lines): array
 {
     $put = $seen = [];
@@ -53,7 +53,7 @@ function delays(string $lines): array
     }
     count($put) === PUTS || fail('not every put was acknowledged');
     return array_map(function (int $n, int $ns) use ($seen): float {
-        count($seen[$n]) === WORKERS || fail('not everybody saw ' . $n);
+        count($seen[$n]) === WORKERS || fail('not every watcher saw ' . $n);
         return max(0, max($seen[$n]) - $ns) / 1e6;
     }, array_keys($put), $put);
 }
@@ -63,10 +63,10 @@ $free = function (): string {
     return 'http://' . stream_socket_get_name($socket, false);
 };
 [$member, $peer] = [$free(), $free()];
-start(["$build/cfgstored", '--data-dir', "$folder/store-member", '--listen-client-urls', $member, '--advertise-client-urls', $member, '--name', 'a',
-    '--listen-peer-urls', $peer, '--initial-advertise-peer-urls', $peer, '--initial-cluster', "a=$peer"], "$folder/member.log");
-start(["$build/cfgstored", '--data-dir', "$folder/store-agent", '--endpoints', $member], "$folder/agent.log");
-$agent = "$folder/store-agent/cfgstore.sock";
+start(["$build/cfgstored", '--data-dir', "$directory/store-member", '--listen-client-urls', $member, '--advertise-client-urls', $member, '--name', 'a',
+    '--listen-peer-urls', $peer, '--initial-advertise-peer-urls', $peer, '--initial-cluster', "a=$peer"], "$directory/member.log");
+start(["$build/cfgstored", '--data-dir', "$directory/store-agent", '--endpoints', $member], "$directory/agent.log");
+$agent = "$directory/store-agent/cfgstore.sock";
 await('the agent', function () use ($agent): bool {
     try {
         return file_exists($agent) && (new Cfgstore\Client(endpoints: "unix://$agent"))->revision() > 0;
@@ -75,24 +75,24 @@ await('the agent', function () use ($agent): bool {
     }
 });
 
-file_put_contents("$folder/worker.php", '<?php require ' . var_export(__DIR__ . '/visible-worker.inc', true) . ';');
-file_put_contents("$folder/fpm.conf", "[global]\ndaemonize = no\nerror_log = $folder/fpm.log\n[app]\nlisten = $folder/fpm.sock\npm = static\n"
-    . 'pm.max_children = ' . WORKERS . "\ncatch_workers_output = yes\nenv[BENCH_FOLDER] = $folder\n"
+file_put_contents("$directory/worker.php", '<?php require ' . var_export(__DIR__ . '/visible-worker.inc', true) . ';');
+file_put_contents("$directory/fpm.conf", "[global]\ndaemonize = no\nerror_log = $directory/fpm.log\n[app]\nlisten = $directory/fpm.sock\npm = static\n"
+    . 'pm.max_children = ' . WORKERS . "\ncatch_workers_output = yes\nenv[BENCH_DIR] = $directory\n"
     . (posix_geteuid() === 0 ? "user = root\ngroup = root\n" : ''));
 putenv('PATH=' . getenv('PATH') . ':/usr/sbin:/sbin');
-start(['php-fpm' . PHP_MAJOR_VERSION . '.' . PHP_MINOR_VERSION, '-R', '-n', '--fpm-config', "$folder/fpm.conf", '-d', "extension=$build/cfgstore.so",
-    '-d', "cfgstore.endpoints=unix://$agent", '-d', 'max_execution_time=120', '-d', 'html_errors=0'], "$folder/fpm.out");
-await('php-fpm', fn () => @stream_socket_client("unix://$folder/fpm.sock") !== false);
+start(['php-fpm' . PHP_MAJOR_VERSION . '.' . PHP_MINOR_VERSION, '-R', '-n', '--fpm-config', "$directory/fpm.conf", '-d', "extension=$build/cfgstore.so",
+    '-d', "cfgstore.endpoints=unix://$agent", '-d', 'max_execution_time=120', '-d', 'html_errors=0'], "$directory/fpm.out");
+await('php-fpm', fn () => @stream_socket_client("unix://$directory/fpm.sock") !== false);
 
-$write = function (string $endpoint, string $key, int $watchers) use ($folder): string {
-    $output = shell_exec(escapeshellarg("$folder/watchers") . " -endpoint $endpoint -key $key -puts " . PUTS . " -watchers $watchers");
+$write = function (string $endpoint, string $key, int $watchers) use ($directory): string {
+    $output = shell_exec(escapeshellarg("$directory/watchers") . " -endpoint $endpoint -key $key -puts " . PUTS . " -watchers $watchers");
     return is_string($output) ? $output : fail('the writer failed');
 };
 /** The same with watchers in processes of their own, as php-fpm's workers are. */
-$writeToProcesses = function (string $endpoint, string $key) use ($folder, $write): string {
+$writeToProcesses = function (string $endpoint, string $key) use ($directory, $write): string {
     $processes = $outputs = [];
     for ($i = 0; $i < WORKERS; $i++) {
-        $command = ["$folder/watchers", '-endpoint', $endpoint, '-key', $key, '-puts', (string) PUTS, '-watchers', '1', '-only-watch'];
+        $command = ["$directory/watchers", '-endpoint', $endpoint, '-key', $key, '-puts', (string) PUTS, '-watchers', '1', '-only-watch'];
         $processes[] = proc_open($command, [['file', '/dev/null', 'r'], ['pipe', 'w'], STDERR], $pipes) ?: fail('no watcher');
         $outputs[] = $pipes[1];
     }
@@ -108,17 +108,17 @@ $writeToProcesses = function (string $endpoint, string $key) use ($folder, $writ
 };
 $ours = $theirs = $theirProcesses = [];
 for ($round = 0; $round < ROUNDS; $round++) {
-    array_map('unlink', glob("$folder/ready.*"));
+    array_map('unlink', glob("$directory/ready.*"));
     $requests = [];
     for ($i = 0; $i < WORKERS; $i++) {
-        $requests[] = request("$folder/fpm.sock", "$folder/worker.php", "key=round$round");
+        $requests[] = request("$directory/fpm.sock", "$directory/worker.php", "key=round$round");
     }
-    await('all workers', fn () => count(glob("$folder/ready.*")) === WORKERS);
+    await('all workers', fn () => count(glob("$directory/ready.*")) === WORKERS);
     $lines = $write($member, "round$round", 0);
     foreach ($requests as $request) {
         preg_match_all('/^seen \d+ \d+$/m', stream_get_contents($request), $found);
         $lines .= implode("\n", $found[0]) . "\n";
-        fclose($request); // for which the worker waits
+        fclose($request); // the worker waits for the connection to close
     }
     array_push($ours, ...delays($lines));
     array_push($theirs, ...delays($write(getenv('BENCH_ETCD'), "round$round", WORKERS)));
@@ -128,5 +128,5 @@ printf("\nFrom an acknowledged put to visible in all of %d php-fpm workers that 
 target('p50', percentile($ours, 0.5), 1, 'ms');
 target('p99', percentile($ours, 0.99), 5, 'ms');
 foreach (['in one process' => $theirs, 'in a process each' => $theirProcesses] as $where => $delays) {
-    printf("  an etcd, and %d watchers of its Go client %s: p50 %.3f ms, p99 %.3f ms\n", WORKERS, $where, percentile($delays, 0.5), percentile($delays, 0.99));
+    printf("  etcd with %d watchers of its Go client %s: p50 %.3f ms, p99 %.3f ms\n", WORKERS, $where, percentile($delays, 0.5), percentile($delays, 0.99));
 }

@@ -1,5 +1,5 @@
 <?php
-// Step 1: connect. With no settings that is the store of this host, which the first call starts.
+// Step 1: connect. With default settings, the first call starts an embedded store on this host.
 
 $config = new Cfgstore\Client(prefix: '/config-manager/');
 $status = [$config->revision(), $config->status()->agentAlive];

@@ -1,9 +1,9 @@
 <?php
-// Step 3: live update. A program that runs learns of each change, in order and without asking.
+// Step 3: live update. A running program receives every change in order, without polling.
 
 $config = new Cfgstore\Client(prefix: '/config-manager/');
 $config->put('limits/per-minute', 60);
-$watch = $config->watch('limits/', timeout: 10.0);      // goes on from what was read last
+$watch = $config->watch('limits/', timeout: 10.0);      // starts after the last read
 
 if (pcntl_fork() === 0) {                               // another process
     (new Cfgstore\Client(prefix: '/config-manager/'))->put('limits/per-minute', 30);

@@ -1,7 +1,7 @@
 <?php
-// Step 4: sealed values. Encrypted before they leave the process; only who has the keyring reads them.
+// Step 4: sealed values. They are encrypted before they leave the process, and reading them requires the keyring.
 
-$keyring = tempnam(sys_get_temp_dir(), 'keys');         // usually made by `cfgctl keys new`, and named by cfgstore.keyring
+$keyring = tempnam(sys_get_temp_dir(), 'keys');         // normally created by `cfgctl keys new` and set in cfgstore.keyring
 file_put_contents($keyring, json_encode([
     'primary' => 'k1', 'keys' => ['k1' => base64_encode(random_bytes(32))], 'patterns' => ['/config-manager/secret/*'],
 ]));

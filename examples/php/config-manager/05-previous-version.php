@@ -1,5 +1,5 @@
 <?php
-// Step 5: the previous version. The store keeps each change of a key, with who made it, when and why.
+// Step 5: the previous version. The store records each change with its author, time and comment.
 
 $config = new Cfgstore\Client(prefix: '/config-manager/');
 $config->put('database', ['host' => 'db1', 'port' => 5432], comment: 'first set-up');

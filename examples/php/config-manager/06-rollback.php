@@ -1,5 +1,5 @@
 <?php
-// Step 6: rollback. A key is made what it was, as a new change: the history stays.
+// Step 6: rollback. An earlier value is restored as a new change, so the history is preserved.
 
 $config = new Cfgstore\Client(prefix: '/config-manager/');
 $good = $config->put('database', ['host' => 'db1', 'port' => 5432]);

@@ -1,8 +1,8 @@
 <?php
-// Step 7: a lock around a change. Of two processes that add to one number, never both are at it, and no addition is lost.
+// Step 7: locking. Two processes increment one counter under a lock, so no increment is lost.
 
 (new Cfgstore\Client(prefix: '/config-manager/'))->put('counter', 0);
-$inside = sys_get_temp_dir() . '/config-manager-' . getmypid();         // only to see that nobody else is inside
+$inside = sys_get_temp_dir() . '/config-manager-' . getmypid();         // marker that checks mutual exclusion
 
 $children = [];
 for ($process = 0; $process < 2; $process++) {

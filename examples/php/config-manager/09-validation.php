@@ -1,5 +1,5 @@
 <?php
-// Step 9: validation. The servers refuse a database entry without a password, whoever sends it.
+// Step 9: validation. The servers reject a database entry without a password, from any client.
 
 $config = new Cfgstore\Client(prefix: '/config-manager/');
 $config->bindSchema('databases/*', ['type' => 'object', 'required' => ['host', 'password']]);

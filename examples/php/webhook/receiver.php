@@ -1,6 +1,6 @@
 <?php
-// Receives cfgstore's notifications: `php -S 127.0.0.1:8080 receiver.php`, or a file of your site.
-// It takes a message only if it is ours, fresh, and as it was sent; and does each one's work once.
+// Receives cfgstore notifications. Run it with `php -S 127.0.0.1:8080 receiver.php`, or add it to your site. It accepts
+// only recent messages with a valid signature, and processes each message once.
 declare(strict_types=1);
 
 require __DIR__ . '/verify.php';
@@ -10,19 +10,19 @@ $secret = (string) getenv('CFGSTORE_SECRET_HOOK');
 $body = (string) file_get_contents('php://input');
 
 if (!verify($secret, $_SERVER['HTTP_CFGSTORE_SIGNATURE'] ?? '', $body, time())) {
-    // 4xx: cfgstore gives up after a few attempts, and keeps a dead letter.
+    // After a few 4xx responses, cfgstore stops retrying and records a dead letter.
     http_response_code(403);
     exit;
 }
 
-// A message may arrive more than once, with the same id. A table with a unique column does what this file does.
-$seen = (string) (getenv('WEBHOOK_FOLDER') ?: sys_get_temp_dir()) . '/' . sha1($_SERVER['HTTP_CFGSTORE_DELIVERY']);
+// A message may arrive again with the same id. Instead of a marker file, you could use a table with a unique column.
+$seen = (string) (getenv('WEBHOOK_DIR') ?: sys_get_temp_dir()) . '/' . sha1($_SERVER['HTTP_CFGSTORE_DELIVERY']);
 if (!file_exists($seen)) {
     $message = json_decode($body, true, flags: JSON_THROW_ON_ERROR);
     foreach ($message['changes'] as $change) {
         error_log("$change[kind] $change[key] at revision $message[revision]");
     }
-    // Last: if the work fails, the message comes again.
+    // Write the marker last, so that the retry is processed if the work above fails.
     file_put_contents($seen, $body);
 }
 http_response_code(204);

@@ -1,7 +1,7 @@
 <?php
 declare(strict_types=1);
 
-/** Whether a message was signed with this secret, not longer than five minutes ago, and has not been changed since. */
+/** Returns whether the body was signed with this secret within the last five minutes. */
 function verify(string $secret, string $signature, string $body, int $now): bool
 {
     if ($secret === '' || !preg_match('/^t=(\d+),v1=([0-9a-f]{64})$/D', $signature, $parts)) {
@@ -11,6 +11,6 @@ function verify(string $secret, string $signature, string $body, int $now): bool
     if (abs($now - (int) $time) > 300) {
         return false;
     }
-    // In constant time, so that nobody finds the signature by trying.
+    // Compare in constant time to prevent timing attacks.
     return hash_equals(hash_hmac('sha256', "$time.$body", $secret), $given);
 }

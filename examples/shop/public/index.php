@@ -1,5 +1,5 @@
 <?php
-// The shop's front page. Configuration is read like an array; what a request sees is one revision, whole.
+// The shop's front page. It reads configuration like an array, and the whole request sees one revision.
 
 $config = new Cfgstore\Client();
 $theme = $config->get('theme');

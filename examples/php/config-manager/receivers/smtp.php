@@ -1,14 +1,14 @@
 <?php
-// A mail server to try things out with: prints its address, then each e-mail as a line of JSON. It takes everything.
+// A test mail server that accepts everything. It prints its address, then each e-mail as a line of JSON.
 
 $server = stream_socket_server('tcp://127.0.0.1:0');
 echo 'smtp://', stream_socket_get_name($server, false), "\n";
-while ($connection = @stream_socket_accept($server, 30.0)) {            // ends when nobody has come for so long
+while ($connection = @stream_socket_accept($server, 30.0)) {            // exits after 30 idle seconds
     fwrite($connection, "220 ready\r\n");
     while (($line = fgets($connection)) !== false) {
         $command = strtoupper(substr($line, 0, 4));
         if ($command === 'DATA') {
-            fwrite($connection, "354 go on, and end with a dot\r\n");
+            fwrite($connection, "354 send the message, and end with a dot\r\n");
             for ($mail = ''; !in_array($line = fgets($connection), [".\r\n", false], true);) {
                 $mail .= $line;
             }

@@ -1,9 +1,10 @@
 <?php
-// A webhook to try things out with: prints its address, then each message as a line of JSON. One for a site is in ../../webhook.
+// A test webhook receiver. It prints its address, then each message as a line of JSON. See ../../webhook for a receiver
+// that checks signatures.
 
 $server = stream_socket_server('tcp://127.0.0.1:0');
 echo 'http://', stream_socket_get_name($server, false), "/\n";
-while ($connection = @stream_socket_accept($server, 30.0)) {            // ends when nobody has come for so long
+while ($connection = @stream_socket_accept($server, 30.0)) {            // exits after 30 idle seconds
     $length = 0;
     while (($line = trim((string) fgets($connection))) !== '') {
         if (preg_match('/^content-length: *(\d+)/i', $line, $found)) {
