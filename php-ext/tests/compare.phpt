@@ -108,4 +108,4 @@ InvalidArgumentException: read of an old revision of "/compare/db" failed at %s:
 InvalidArgumentException: revision -1 is no revision; they begin at 1
 KeyNotFoundException: key "/compare/old" does not exist
 InvalidArgumentException: the key is empty; name at least one byte
-InvalidArgumentException: the value of "/compare/raw" is no document: %s; see its history instead
+InvalidArgumentException: the value of "/compare/raw" is not a document: %s; see its history instead

@@ -38,8 +38,8 @@ await('the agent', fn () => $client->lock('short', ttl: 3.0, wait: 20.0)->isHeld
 ok - held
 ConflictException: %s"/if_held/a"%s
 ok - a transaction with only this condition commits
-LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop what it protects, and take it again
-LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop what it protects, and take it again
+LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop the protected work and acquire the lock again
+LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop the protected work and acquire the lock again
 InvalidArgumentException: the transaction was committed before; begin another
 ok - rejected transactions wrote nothing
 ok - both are held

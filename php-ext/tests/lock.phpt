@@ -53,8 +53,8 @@ check('waiting for ever', $client->lock('free', wait: INF)->isHeld());
 ?>
 --EXPECTF--
 ok - held
-TimeoutException: lock "/lock/job" is held by another; did not wait
-TimeoutException: lock "/lock/job" is held by another; waited 0.2 s
+TimeoutException: lock "/lock/job" is held by another client; did not wait
+TimeoutException: lock "/lock/job" is held by another client; waited 0.2 s
 ok - locks are not visible as keys
 ok - another name, another prefix
 ok - released
@@ -66,7 +66,7 @@ held
 ok - freed when its process is killed
 in the child: not held, LockLostException: lock "/lock/job" belongs to the process that took it, not to its forked child
 ok - the parent still holds it
-TimeoutException: lock "/lock/job" is held by another; did not wait
+TimeoutException: lock "/lock/job" is held by another client; did not wait
 InvalidArgumentException: the lock has no name; name at least one byte
 InvalidArgumentException: a lock needs a time to live of more than zero
 InvalidArgumentException: ttl is -1; expected seconds, not negative

@@ -124,15 +124,15 @@ ok - the delivered dead letter is removed
 ok - the other dead letter is discarded
 ok - replaced
 ok - removed
-InvalidArgumentException: the target of the notification: give one of webhook, slack and email
-InvalidArgumentException: the target of the notification: give one of webhook, slack and email
-InvalidArgumentException: the target of the notification: "pager" is none of webhook, slack and email
-InvalidArgumentException: the target of the notification: webhook is not an object
-InvalidArgumentException: the target of the notification: webhook.url is missing
-InvalidArgumentException: the target of the notification: webhook has no "sekret", but url, secret
-InvalidArgumentException: the target of the notification: slack.url is not a string
-InvalidArgumentException: the target of the notification: email.to is not a list of strings
-InvalidArgumentException: the target of the notification: email.to is not a list of strings
+InvalidArgumentException: invalid notification target: give one of webhook, slack and email
+InvalidArgumentException: invalid notification target: give one of webhook, slack and email
+InvalidArgumentException: invalid notification target: "pager" is not webhook, slack or email
+InvalidArgumentException: invalid notification target: webhook is not an object
+InvalidArgumentException: invalid notification target: webhook.url is missing
+InvalidArgumentException: invalid notification target: webhook has no field "sekret"; expected url, secret
+InvalidArgumentException: invalid notification target: slack.url is not a string
+InvalidArgumentException: invalid notification target: email.to is not a list of strings
+InvalidArgumentException: invalid notification target: email.to is not a list of strings
 EncodingException: $value["webhook"]["url"] cannot be stored: it is not valid UTF-8; use putBytes() for binary data
 InvalidArgumentException: %sthe URL of the notification: it must begin with http:// or https://
 InvalidArgumentException: %sthe secret of the notification: a secret is not written into a rule: say where members find it, as env:NAME or file:PATH

@@ -33,7 +33,7 @@ check('the watch continues', $watch->key() > $first && $watch->current()->value 
 ?>
 --EXPECTF--
 ok - a lock
-LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop what it protects, and take it again
+LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop the protected work and acquire the lock again
 ok - a change by reference
 ok - a change with another revision
 ok - the watch continues

@@ -265,7 +265,7 @@ fn a_full_disk_is_reported() {
         "{text}"
     );
     let advice = format!(
-        "no space is left on the disk of {}: free some there, or name another data folder",
+        "no space is left on the disk of {}: free space, or choose another data directory",
         store.display()
     );
     assert!(text.contains(&advice), "{text}");

@@ -148,7 +148,7 @@ fn a_data_directory_of_an_untrusted_user_is_refused() {
     let refused = |call: &str| {
         let output = evaluate(&mut php_with(&host, &setting), call);
         assert!(
-            output.starts_with(DENIED) && output.contains("everybody may write to"),
+            output.starts_with(DENIED) && output.contains("world-writable directory"),
             "{call}: {output}"
         );
     };
@@ -250,7 +250,7 @@ fn a_mirror_whose_name_is_taken_is_not_read() {
     ];
     let output = evaluate(&mut php_with(&host, &named), "$c->get('a')");
     assert!(
-        output.starts_with(DENIED) && output.contains("everybody may write to"),
+        output.starts_with(DENIED) && output.contains("world-writable directory"),
         "{output}"
     );
     // The store creates a mirror under a new name.

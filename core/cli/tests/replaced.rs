@@ -58,7 +58,7 @@ impl Followers {
             wait_until(name, || child.try_wait().unwrap().is_some());
             let mut said = String::new();
             child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-            assert!(said.contains("cannot go on from revision"), "{name}: {said}");
+            assert!(said.contains("cannot continue from revision"), "{name}: {said}");
             assert!(!child.wait().unwrap().success());
         }
     }

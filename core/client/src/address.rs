@@ -1,21 +1,22 @@
-//! Whom a client talks to.
+//! Server addresses and their syntax.
 
 use std::path::PathBuf;
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// Whom a client talks to.
+/// The servers that a client connects to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Address {
-    /// The embedded store of this host: its unix socket in the data folder, started when nothing answers.
+    /// This host's embedded store, reached through the unix socket in the data directory and started on
+    /// demand.
     #[default]
     Embedded,
     /// The agent or member behind this unix socket.
     Unix(PathBuf),
-    /// These members of a cluster, of cfgstore or of etcd. Never empty.
+    /// Members of a cfgstore or etcd cluster. The list is never empty.
     Members(Vec<MemberAddress>),
-    /// The same, through an agent of this host: its unix socket in a folder of its own below the data folder
-    /// ([`agent_folder`](crate::host::agent_folder)), started when nothing answers. Never empty.
+    /// Members reached through an agent on this host, which is started on demand and has its socket in
+    /// [`agent_folder`](crate::host::agent_folder). The list is never empty.
     Agent(Vec<MemberAddress>),
 }
 
@@ -28,11 +29,10 @@ pub struct MemberAddress {
     pub port: u16,
 }
 
-/// The port of members when an address names none.
 const DEFAULT_PORT: u16 = 2379;
 
 impl Address {
-    /// Reads an address as it is written in settings:
+    /// Parses an address in the syntax that settings use:
     ///
     /// - empty: the embedded store of this host;
     /// - `unix:///run/cfgstore/cfgstore.sock`: that socket;
@@ -132,12 +132,12 @@ impl MemberAddress {
         })
     }
 
-    /// As it is written in settings: `http://host:port`.
+    /// Returns `http://host:port`.
     pub fn url(&self) -> String {
         format!("http://{}", self.authority())
     }
 
-    /// `host:port`, with brackets round an IPv6 address.
+    /// Returns `host:port`, with brackets around an IPv6 address.
     pub fn authority(&self) -> String {
         if self.host.contains(':') {
             format!("[{}]:{}", self.host, self.port)

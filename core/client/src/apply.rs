@@ -1,4 +1,4 @@
-//! Making many keys what they are to be, as one revision: a call of cfgstore's own.
+//! Sets many keys to a desired state in one revision. This call is a cfgstore extension.
 
 use std::collections::BTreeMap;
 
@@ -15,35 +15,36 @@ use crate::difference::KeyDifference;
 use crate::error::Result;
 use crate::keyspace::Keyspace;
 
-/// What is to be there. The default changes nothing.
+/// The desired state for [`Client::apply`]. The default changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Apply {
-    /// Keys and their values, which are sealed if [`Options::keyring`](crate::Options::keyring) says so; each key once.
+    /// Distinct keys and their values. Values are sealed according to
+    /// [`Options::keyring`](crate::Options::keyring).
     pub entries: Vec<(Vec<u8>, Bytes)>,
-    /// Delete the keys with this prefix that no entry names; all entries must begin with it. `None`: delete none.
+    /// If set, keys with this prefix that are not in `entries` are deleted. All entries must have the prefix.
     pub prune: Option<Vec<u8>>,
-    /// Change nothing, and tell what would be changed, or why it would be refused.
+    /// If true, the call only reports what it would change, or why it would fail.
     pub dry_run: bool,
-    /// Fail if a key that would be changed has been since this revision; 0: do not look.
+    /// The call fails if a key that it would change was modified after this revision. 0 disables the check.
     pub if_unchanged_since: i64,
-    /// Why, for the history; see [`PutOptions::comment`](crate::PutOptions::comment).
+    /// Reason for the change. See [`PutOptions::comment`](crate::PutOptions::comment).
     pub comment: String,
 }
 
-/// What [`Client::apply`] did, or would do.
+/// Result of [`Client::apply`] or [`Client::rollback`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The revision made, or the present one if nothing was changed.
+    /// The new revision, or the current one if nothing changed.
     pub revision: i64,
-    /// What changed, in order of the keys.
+    /// The changes, in key order.
     pub changes: Vec<KeyDifference>,
-    /// How many more keys changed, which `changes` leaves out: it has at most about 64 MiB.
+    /// Number of changes omitted from `changes`, which is limited to about 64 MiB.
     pub unlisted: u64,
 }
 
 impl Client {
-    /// Makes keys what `apply` says, all in one revision or none. An etcd has no such call:
-    /// [`Unsupported`](crate::ErrorKind::Unsupported).
+    /// Writes the desired state atomically, in one revision. Fails with
+    /// [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
     pub async fn apply(&self, apply: &Apply) -> Result<Applied> {
         let keyspace = self.keyspace();
         let mut request = pb::ApplyRequest {
@@ -66,12 +67,13 @@ impl Client {
             about: b"",
             writes: !apply.dry_run,
         };
-        let answer = self.call(call, attempt).await?;
-        self.note_cluster(answer.header.as_ref());
-        Ok(applied(keyspace, answer))
+        let response = self.call(call, attempt).await?;
+        self.record_cluster_id(response.header.as_ref());
+        Ok(applied(keyspace, response))
     }
 
-    /// Entries as they are to be stored. What is there already stays as it is: sealed once more, it would be another value.
+    /// Seals the entries. An unchanged value keeps its stored envelope, because sealing it again would
+    /// produce different bytes and count as a change.
     async fn sealed(&self, entries: &[(Vec<u8>, Bytes)]) -> Result<Vec<pb::Entry>> {
         let keyspace = self.keyspace();
         let mut stored = Vec::new();
@@ -103,16 +105,15 @@ impl Client {
     }
 }
 
-/// What an answer says was changed.
-pub(crate) fn applied(keyspace: &Keyspace, answer: pb::ApplyResponse) -> Applied {
-    let changes = answer.changes.into_iter().map(|change| {
+pub(crate) fn applied(keyspace: &Keyspace, response: pb::ApplyResponse) -> Applied {
+    let changes = response.changes.into_iter().map(|change| {
         let after = (change.kind() == pb::change::Kind::Put).then(|| change.value.clone());
         let before = change.has_previous_value.then_some(change.previous_value);
         KeyDifference::opened(keyspace, change.key, before, after)
     });
     Applied {
         changes: changes.collect(),
-        unlisted: answer.unlisted,
-        revision: revision(answer.header),
+        unlisted: response.unlisted,
+        revision: revision(response.header),
     }
 }

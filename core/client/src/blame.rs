@@ -1,4 +1,4 @@
-//! Which change each value of a document comes from.
+//! Finds the change that last modified each value in a document.
 
 use std::collections::HashMap;
 
@@ -11,37 +11,41 @@ use crate::keyspace::printable;
 use crate::kv::Range;
 use crate::watch::ChangeKind;
 
-/// A document and where its values come from.
+/// A document's values, each with the change that last modified it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blame {
-    /// The changes of the key that are kept, the newest first.
+    /// The retained changes of the key, newest first.
     pub changes: Vec<HistoryChange>,
-    /// The leaves of the document as it is now, in its order.
+    /// The leaves of the current document, in document order.
     pub leaves: Vec<BlamedLeaf>,
 }
 
-/// A value in a document that is no array or object with something in it.
+/// A scalar, empty array or empty object in a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlamedLeaf {
-    /// Where it is: names joined by dots, as PHP's extension reads them; empty: the document itself.
+    /// Dot-separated path, as in the PHP extension. Empty for the document root.
     pub path: String,
     /// The value.
     pub value: Value,
-    /// The change in [`Blame::changes`] that it comes from; `None`: that is no longer kept, or can't be opened.
+    /// Index into [`Blame::changes`], or `None` if the change was pruned or cannot be decrypted.
     pub change: Option<usize>,
 }
 
 impl Blame {
-    /// The change that a leaf comes from.
+    /// Returns the change that last modified `leaf`.
     pub fn change_of(&self, leaf: &BlamedLeaf) -> Option<&HistoryChange> {
         self.changes.get(leaf.change?)
     }
 }
 
 impl Client {
-    /// Says of each value of a key's document which change it comes from. Items of lists are told apart by their number. Fails with
-    /// [`ErrorKind::NotFound`] if the key does not exist, with [`ErrorKind::Compacted`] if no history of it is kept, with
-    /// [`ErrorKind::InvalidArgument`] if its value is no document, and with [`ErrorKind::Sealed`] if it can't be opened.
+    /// Finds the change that last modified each value in the key's document. List items are matched by index.
+    ///
+    /// # Errors
+    /// - [`ErrorKind::NotFound`] if the key does not exist.
+    /// - [`ErrorKind::Compacted`] if it has no history.
+    /// - [`ErrorKind::InvalidArgument`] if its value is not a document.
+    /// - [`ErrorKind::Sealed`] if its value cannot be decrypted.
     pub async fn blame(&self, key: impl AsRef<[u8]>) -> Result<Blame> {
         let key = key.as_ref();
         let query = HistoryQuery {
@@ -53,7 +57,8 @@ impl Client {
             Some(newest) if newest.kind == ChangeKind::Put => newest,
             None if self.get(key).await?.is_some() => {
                 let message = format!(
-                    "no history is kept of {}: a retention rule says so, or it is a lease's",
+                    "no history is kept of {}: a retention rule disables it, or the key was created with a \
+                     lease",
                     printable(key)
                 );
                 return Err(Error::new(ErrorKind::Compacted, message));
@@ -68,7 +73,7 @@ impl Client {
         }
         let document = Value::of_stored(&newest.value).map_err(|error| {
             Error::invalid(format!(
-                "the value of {} is no document: {error}; see its history instead",
+                "the value of {} is not a document: {error}; see its history instead",
                 printable(key)
             ))
         })?;
@@ -77,7 +82,7 @@ impl Client {
     }
 }
 
-/// Goes back from the newest change: a leaf comes from the change before which it was not there, or was another.
+/// Attributes each leaf to the newest change before which it was missing or different.
 fn blame(document: &Value, changes: &[HistoryChange]) -> Vec<BlamedLeaf> {
     let mut blamed: Vec<BlamedLeaf> = leaves(document)
         .into_iter()
@@ -87,12 +92,12 @@ fn blame(document: &Value, changes: &[HistoryChange]) -> Vec<BlamedLeaf> {
             change: None,
         })
         .collect();
-    let mut open: Vec<usize> = (0..blamed.len()).collect();
+    let mut unattributed: Vec<usize> = (0..blamed.len()).collect();
     for (number, change) in changes.iter().enumerate() {
         let is_creation = change.version == 1;
         let Some(before) = change.previous_value.as_deref().filter(|_| !is_creation) else {
             if is_creation {
-                for &at in &open {
+                for &at in &unattributed {
                     blamed[at].change = Some(number);
                 }
             }
@@ -100,13 +105,13 @@ fn blame(document: &Value, changes: &[HistoryChange]) -> Vec<BlamedLeaf> {
         };
         let before = Value::of_stored(before).ok();
         let before: HashMap<String, &Value> = before.iter().flat_map(leaves).collect();
-        open.retain(|&at| {
+        unattributed.retain(|&at| {
             let leaf = &mut blamed[at];
-            let stays = before.get(&leaf.path) == Some(&&leaf.value);
-            if !stays {
+            let unchanged = before.get(&leaf.path) == Some(&&leaf.value);
+            if !unchanged {
                 leaf.change = Some(number);
             }
-            stays
+            unchanged
         });
     }
     blamed
@@ -117,8 +122,8 @@ mod tests {
     use super::*;
     use crate::history::Author;
 
-    /// The changes by which a key became these values, one after the other, without the first `forgotten` of them.
-    fn history(values: &[&'static str], forgotten: usize) -> Vec<HistoryChange> {
+    /// Returns the changes that wrote `values` in order, without the first `pruned` changes.
+    fn history(values: &[&'static str], pruned: usize) -> Vec<HistoryChange> {
         let change = |number: usize| HistoryChange {
             kind: ChangeKind::Put,
             key: "k".into(),
@@ -130,30 +135,30 @@ mod tests {
             unopened: None,
             version: number as i64 + 1,
             previous_revision: number as i64 + 1,
-            previous_value: (number > forgotten).then(|| values[number - 1].into()),
+            previous_value: (number > pruned).then(|| values[number - 1].into()),
         };
-        (forgotten..values.len()).rev().map(change).collect()
+        (pruned..values.len()).rev().map(change).collect()
     }
 
-    fn told(values: &[&'static str], forgotten: usize) -> Vec<String> {
-        let changes = history(values, forgotten);
+    fn describe(values: &[&'static str], pruned: usize) -> Vec<String> {
+        let changes = history(values, pruned);
         let document = Value::of_stored(values.last().unwrap().as_bytes()).unwrap();
-        let told = |leaf: &BlamedLeaf| {
+        let describe = |leaf: &BlamedLeaf| {
             let revision = leaf.change.map_or(0, |change| changes[change].revision);
             format!("{} {}", revision, leaf.path)
         };
-        blame(&document, &changes).iter().map(told).collect()
+        blame(&document, &changes).iter().map(describe).collect()
     }
 
     #[test]
-    fn a_leaf_comes_from_the_change_that_made_it() {
+    fn a_leaf_is_attributed_to_its_last_change() {
         let values = [
             r#"{"host": "db1", "port": 1}"#,
             r#"{"host": "db2", "port": 1}"#,
             r#"{"port": 1, "host": "db2", "pool": [8]}"#,
         ];
-        assert_eq!(told(&values, 0), ["2 port", "3 host", "4 pool.0"]);
-        assert_eq!(told(&values, 1), ["0 port", "0 host", "4 pool.0"]);
-        assert_eq!(told(&["not JSON", "1"], 0), ["3 "]);
+        assert_eq!(describe(&values, 0), ["2 port", "3 host", "4 pool.0"]);
+        assert_eq!(describe(&values, 1), ["0 port", "0 host", "4 pool.0"]);
+        assert_eq!(describe(&["not JSON", "1"], 0), ["3 "]);
     }
 }

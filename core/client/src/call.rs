@@ -1,4 +1,7 @@
-//! One call: one deadline, as many attempts as are safe, one clear failure.
+//! Deadlines, retries and error reporting for a single call.
+//!
+//! A write whose outcome is unknown is never retried, because it could be applied twice. Its error has
+//! `maybe_committed` set, and the caller decides what to do.
 
 use std::time::Duration;
 
@@ -11,14 +14,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
 use crate::refusal::{Effect, Failure, advice};
 
-/// Largest answer taken from a server.
-pub(crate) const MAX_ANSWER_BYTES: usize = 1 << 30;
+/// Maximum size of a response message.
+pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
-/// A call, as its failures name it.
+/// Describes a call, for error messages and retry decisions.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub name: &'a str,
-    /// The key, prefix or name it is about; empty: none.
+    /// The key, prefix or name that the call refers to. May be empty.
     pub about: &'a [u8],
     pub writes: bool,
 }
@@ -48,10 +51,10 @@ impl Call<'_> {
         }
     }
 
-    /// The error for a failure that is not tried again.
+    /// Converts a failed attempt into an error for the caller.
     pub fn error(&self, connection: &Connection, failure: &Failure) -> Error {
-        let unsure = self.writes && failure.effect == Effect::Unknown;
-        let next = if unsure {
+        let maybe_committed = self.writes && failure.effect == Effect::Unknown;
+        let next = if maybe_committed {
             "; it may have happened: read before you write again"
         } else {
             advice(failure.kind)
@@ -63,7 +66,7 @@ impl Call<'_> {
             failure.text
         );
         let error = Error::new(failure.kind, message);
-        if unsure {
+        if maybe_committed {
             error.with_unknown_effect()
         } else {
             error
@@ -77,7 +80,7 @@ impl Call<'_> {
             "; the server is overloaded, stuck, or has no leader"
         };
         let message = format!(
-            "{} got no answer from {at} within {:.1} s{next}",
+            "{} got no response from {at} within {:.1} s{next}",
             self.describe(),
             bound.as_secs_f64()
         );
@@ -90,9 +93,9 @@ impl Call<'_> {
     }
 }
 
-/// The error of an attempt that got no answer, with that of an attempt before it. Where only the time was up, that also decides the kind, unless a
-/// write may have happened since.
-fn after(before: Option<&Error>, error: Error) -> Error {
+/// Appends an earlier attempt's error to `error`. A timeout also takes the earlier error's kind, unless a
+/// write may have been committed.
+fn with_previous(before: Option<&Error>, error: Error) -> Error {
     let Some(before) = before else {
         return error;
     };
@@ -104,16 +107,16 @@ fn after(before: Option<&Error>, error: Error) -> Error {
     }
 }
 
-/// A generated client on a connection.
+/// Creates a generated gRPC client on a connection.
 macro_rules! on {
     ($client:ident, $connection:expr) => {{
         let origin = $connection.origin();
-        $client::with_origin($connection, origin).max_decoding_message_size($crate::call::MAX_ANSWER_BYTES)
+        $client::with_origin($connection, origin).max_decoding_message_size($crate::call::MAX_RESPONSE_BYTES)
     }};
 }
 pub(crate) use on;
 
-/// One attempt at a call with a request that may be sent again.
+/// Builds the closure for `Client::call`, which sends a clone of the request on each attempt.
 macro_rules! attempt {
     ($client:ident, $method:ident, $request:expr) => {{
         let request = $request;
@@ -126,7 +129,7 @@ macro_rules! attempt {
 pub(crate) use attempt;
 
 impl Client {
-    /// Makes a call: connects, attempts, and attempts again as long as it is safe and in time.
+    /// Connects and sends a request, retrying until the deadline as long as that is safe.
     pub(crate) async fn call<T, Attempt>(
         &self,
         call: Call<'_>,
@@ -137,35 +140,37 @@ impl Client {
     {
         let deadline = self.deadline();
         let mut backoff = Duration::from_millis(10);
-        // Why the last connection that broke did so, and the last reason that a server gave, which says more.
+        // `last` is the latest transport error. `reason` is the latest server error, which is more
+        // informative.
         let mut last: Option<Error> = None;
         let mut reason: Option<Error> = None;
         loop {
             let began = Instant::now();
             let connection = self.connections().shared(deadline).await;
             let before = reason.as_ref().or(last.as_ref());
-            let connection = connection.map_err(|error| after(before, error))?;
-            let answer = timeout_at(self.attempt_deadline(call, deadline), attempt(connection.clone())).await;
-            let error = match answer {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            let connection = connection.map_err(|error| with_previous(before, error))?;
+            let response =
+                timeout_at(self.attempt_deadline(call, deadline), attempt(connection.clone())).await;
+            let error = match response {
+                Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => {
                     let failure = Failure::of(&status);
                     let read_elsewhere = failure.read_may_succeed_elsewhere();
                     let mut error = call.error(&connection, &failure);
                     error.violations = self.below_prefix(failure.violations);
-                    let again = match failure.effect {
+                    let retry = match failure.effect {
                         Effect::Refused => false,
                         Effect::NotDone => true,
                         Effect::Unknown => !call.writes && read_elsewhere,
                     };
-                    if failure.broken || again {
+                    if failure.broken || retry {
                         self.connections().abandon(&connection);
                     }
-                    if !again {
+                    if !retry {
                         return Err(error);
                     }
                     if failure.broken {
-                        after(reason.as_ref(), last.insert(error).clone())
+                        with_previous(reason.as_ref(), last.insert(error).clone())
                     } else {
                         reason.insert(error).clone()
                     }
@@ -174,7 +179,7 @@ impl Client {
                     self.connections().abandon(&connection);
                     let bound = self.options().call_timeout;
                     let error = call.timed_out(&connection.endpoint().to_string(), bound);
-                    let error = after(before, error);
+                    let error = with_previous(before, error);
                     if call.writes {
                         return Err(error);
                     }
@@ -182,13 +187,14 @@ impl Client {
                 }
             };
             let next = Instant::now() + jittered(backoff);
-            // A write that might be cut off half-way would end less surely than it has now.
-            let takes = if call.writes {
+            // Do not retry a write that is likely to hit the deadline: a definite failure would become an
+            // unknown outcome.
+            let expected_duration = if call.writes {
                 began.elapsed()
             } else {
                 Duration::ZERO
             };
-            if next + takes >= deadline {
+            if next + expected_duration >= deadline {
                 return Err(error);
             }
             tokio::time::sleep_until(next).await;
@@ -196,7 +202,8 @@ impl Client {
         }
     }
 
-    /// A read may be answered by another member, so one that hangs gets half of the time left.
+    /// Limits a read attempt to half of the remaining time, so that another member can be tried if this one
+    /// hangs.
     fn attempt_deadline(&self, call: Call<'_>, deadline: Instant) -> Instant {
         let now = Instant::now();
         if call.writes || self.connections().endpoints().len() < 2 {
@@ -216,9 +223,9 @@ mod tests {
     use crate::address::Address;
     use crate::options::Options;
 
-    /// A client of a socket where connections are accepted and nobody answers.
-    fn client(folder: &tempfile::TempDir) -> (UnixListener, Client) {
-        let socket = folder.path().join("cfgstore.sock");
+    /// Returns a client for a socket that accepts connections but never responds.
+    fn client(dir: &tempfile::TempDir) -> (UnixListener, Client) {
+        let socket = dir.path().join("cfgstore.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let options = Options {
             address: Address::Unix(socket),
@@ -232,32 +239,32 @@ mod tests {
     const REASON: &str = "it belongs to another cluster";
 
     #[tokio::test]
-    async fn a_read_that_is_cut_off_tells_the_reason_of_the_attempt_before() {
-        let folder = tempfile::tempdir().unwrap();
-        let (_listener, client) = client(&folder);
-        let answer = Cell::new(Some(Err(RpcStatus::unavailable(REASON))));
-        let attempt = async |_| match answer.take() {
-            Some(answer) => answer,
+    async fn a_read_timeout_includes_the_previous_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_listener, client) = client(&dir);
+        let response = Cell::new(Some(Err(RpcStatus::unavailable(REASON))));
+        let attempt = async |_| match response.take() {
+            Some(response) => response,
             None => std::future::pending().await,
         };
-        let answer: Result<()> = client.call(Call::read("get", b"a"), attempt).await;
-        let error = answer.unwrap_err();
+        let response: Result<()> = client.call(Call::read("get", b"a"), attempt).await;
+        let error = response.unwrap_err();
         assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
-        assert!(error.message.contains("got no answer"), "{error}");
+        assert!(error.message.contains("got no response"), "{error}");
         assert!(error.message.contains(REASON), "{error}");
     }
 
     #[tokio::test]
-    async fn a_read_whose_server_is_gone_tells_the_reason_that_it_gave() {
-        let folder = tempfile::tempdir().unwrap();
-        let (listener, client) = client(&folder);
+    async fn a_connect_failure_includes_the_previous_server_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let (listener, client) = client(&dir);
         let listener = Cell::new(Some(listener));
         let attempt = async |_| {
             listener.take();
             Err(RpcStatus::unavailable(REASON))
         };
-        let answer: Result<()> = client.call(Call::read("get", b"a"), attempt).await;
-        let error = answer.unwrap_err();
+        let response: Result<()> = client.call(Call::read("get", b"a"), attempt).await;
+        let error = response.unwrap_err();
         assert!(error.message.contains("cannot reach"), "{error}");
         assert!(error.message.contains(REASON), "{error}");
     }

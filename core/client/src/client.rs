@@ -15,7 +15,7 @@ use crate::call::{Call, attempt, on};
 use crate::comment::Comment;
 use crate::connection::{Connection, Connections};
 use crate::error::{Error, ErrorKind, Result};
-use crate::keyspace::{Keyspace, behind_reserved};
+use crate::keyspace::{Keyspace, after_reserved};
 use crate::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
 use crate::lock::{Lock, LockOptions};
 use crate::options::Options;
@@ -26,9 +26,9 @@ use crate::watch::{Watch, WatchOptions};
 /// An asynchronous client. Cheap to clone; clones share one connection. Nothing is connected before the first
 /// call. Every call ends within [`Options::call_timeout`].
 ///
-/// A read is sent again, to another member if there is one, as long as its deadline allows. A write is sent
-/// again only if the earlier attempt certainly had no effect; otherwise its error says
-/// [`maybe_committed`](Error::maybe_committed).
+/// A read is retried until its deadline, on another member if there is one. A write is retried only if the
+/// earlier attempt definitely had no effect. Otherwise its error has
+/// [`maybe_committed`](Error::maybe_committed) set.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -38,23 +38,24 @@ struct Shared {
     options: Options,
     keyspace: Keyspace,
     connections: Connections,
-    /// Of the last write's answer; 0: none yet.
+    /// Cluster id in the last write response, or 0 before the first.
     cluster_id: AtomicU64,
-    /// Something drives the runtime between calls, so that keep-alives can be sent.
+    /// Whether the runtime keeps running between calls, which lease renewal requires.
     always_driven: bool,
 }
 
 impl Client {
-    /// A client with these options, for use inside a tokio runtime that runs all the time. Fails only if the
-    /// options contradict themselves.
+    /// Creates a client for a continuously running tokio runtime. Fails only if the options are invalid.
     pub fn new(options: Options) -> Result<Client> {
         Client::with_driver(options, true)
     }
 
-    /// As [`Client::new`], and talks to no other cluster than `cluster`: a server of another one counts as
-    /// unreachable. For those who try again by themselves: when no member is reachable, a call fails at once.
+    /// Like [`Client::new`], but treats servers outside `cluster` as unreachable. A call fails immediately if
+    /// no member is reachable, so the caller must retry.
     pub fn staying_with(options: Options, cluster: ClusterPin) -> Result<Client> {
-        let connections = Connections::new(&options, true).staying_with(cluster).impatient();
+        let connections = Connections::new(&options, true)
+            .staying_with(cluster)
+            .without_retries();
         Client::with_connections(options, connections, true)
     }
 
@@ -79,18 +80,18 @@ impl Client {
         })
     }
 
-    /// The options it was made with.
+    /// Returns the client's options.
     pub fn options(&self) -> &Options {
         &self.shared.options
     }
 
-    /// Which cluster answered the last write; 0: none yet, or it does not say. Revisions of two clusters can't be compared, and an address
-    /// may come to lead to another.
+    /// Returns the id of the cluster that served the last write, or 0 if unknown. The cluster behind an
+    /// address can change, and revisions of different clusters are not comparable.
     pub fn cluster_id(&self) -> u64 {
         self.shared.cluster_id.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_cluster(&self, header: Option<&pb::ResponseHeader>) {
+    pub(crate) fn record_cluster_id(&self, header: Option<&pb::ResponseHeader>) {
         let id = header.map_or(0, |header| header.cluster_id);
         self.shared.cluster_id.store(id, Ordering::Relaxed);
     }
@@ -107,12 +108,12 @@ impl Client {
         self.shared.always_driven
     }
 
-    /// When a call that starts now must end.
+    /// Returns the deadline of a call that starts now.
     pub(crate) fn deadline(&self) -> Instant {
         self.deadline_after(Duration::ZERO)
     }
 
-    /// As `deadline`, for a call that may wait on the server besides.
+    /// Like `deadline`, for a call that may also block on the server for `wait`.
     pub(crate) fn deadline_after(&self, wait: Duration) -> Instant {
         Instant::now()
             + self
@@ -123,15 +124,16 @@ impl Client {
                 .min(LONGEST_WAIT)
     }
 
-    /// The key's value as of now; `None`: it does not exist. One that is sealed and can't be opened is [`ErrorKind::Sealed`].
+    /// Returns the current value, or `None` if the key does not exist. Fails with [`ErrorKind::Sealed`] if
+    /// the value cannot be decrypted.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>> {
         let key = key.as_ref();
         let request = pb::RangeRequest {
             key: self.keyspace().key(key)?,
             ..Default::default()
         };
-        let answer = self.read_range(Call::read("get", key), request).await?;
-        let Some(kv) = answer.kvs.into_iter().next() else {
+        let response = self.read_range(Call::read("get", key), request).await?;
+        let Some(kv) = response.kvs.into_iter().next() else {
             return Ok(None);
         };
         let kv = KeyValue::from_wire(kv, self.keyspace());
@@ -141,35 +143,35 @@ impl Client {
         }
     }
 
-    /// Reads the keys of a range, all at one revision. Of a sealed value that can't be opened, [`KeyValue::unopened`] says why; the
-    /// others are there all the same.
+    /// Reads a range of keys at one revision. A value that cannot be decrypted has [`KeyValue::unopened`] set
+    /// and does not fail the call.
     pub async fn range(&self, range: &Range) -> Result<RangeResult> {
         let span = range.span(self.keyspace())?;
         let call = Call::read("range", &range.start);
         let request = range.to_wire(&span);
-        let mut answer = self.read_range(call, request.clone()).await?;
-        let received = answer.kvs.len();
-        answer.kvs.retain(|kv| span.wants(&kv.key));
-        let hidden = received - answer.kvs.len();
-        answer.count -= hidden as i64;
-        if hidden > 0 && answer.more {
-            // They took the room of others, all of which come behind them.
-            let shown = answer.kvs.len() as i64;
+        let mut response = self.read_range(call, request.clone()).await?;
+        let received = response.kvs.len();
+        response.kvs.retain(|kv| span.wants(&kv.key));
+        let hidden = received - response.kvs.len();
+        response.count -= hidden as i64;
+        if hidden > 0 && response.more {
+            // Reserved keys used up part of the limit. Fetch the missing keys, which all sort after them.
+            let shown = response.kvs.len() as i64;
             let behind = pb::RangeRequest {
-                key: behind_reserved(),
+                key: after_reserved(),
                 limit: request.limit - shown,
                 revision: match request.revision {
-                    0 => revision(answer.header),
+                    0 => revision(response.header),
                     past => past,
                 },
                 ..request
             };
             let rest = self.read_range(call, behind).await?;
-            answer.kvs.extend(rest.kvs);
-            answer.count = shown + rest.count;
-            answer.more = rest.more;
+            response.kvs.extend(rest.kvs);
+            response.count = shown + rest.count;
+            response.more = rest.more;
         }
-        let kvs = answer
+        let kvs = response
             .kvs
             .into_iter()
             .map(|kv| {
@@ -182,20 +184,21 @@ impl Client {
             .collect();
         Ok(RangeResult {
             kvs,
-            count: answer.count,
-            more: answer.more,
-            revision: revision(answer.header),
-            cluster_id: answer.header.map_or(0, |header| header.cluster_id),
+            count: response.count,
+            more: response.more,
+            revision: revision(response.header),
+            cluster_id: response.header.map_or(0, |header| header.cluster_id),
         })
     }
 
-    /// The revision of the store now.
+    /// Returns the store's current revision.
     pub async fn revision(&self) -> Result<i64> {
         // Any key will do, whether or not it exists.
         Ok(self.range(&Range::key("\0").keys_only()).await?.revision)
     }
 
-    /// A range as the wire has it: the prefix is not applied, nothing is left out. For copies of a whole store.
+    /// Sends a raw range request, without applying the prefix or hiding reserved keys. This is used to copy a
+    /// whole store.
     pub async fn range_as_is(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
         self.read_range(Call::read("range", &request.key.clone()), request)
             .await
@@ -205,8 +208,8 @@ impl Client {
         self.call(call, attempt!(KvClient, range, request)).await
     }
 
-    /// Writes a value, sealed if [`Options::keyring`] says so, and returns the new revision. With [`PutOptions::if_revision`], fails with
-    /// [`ErrorKind::Conflict`] if the key is at another one.
+    /// Writes a value, sealed according to [`Options::keyring`], and returns the new revision. Fails with
+    /// [`ErrorKind::Conflict`] if [`PutOptions::if_revision`] does not match.
     pub async fn put(
         &self,
         key: impl AsRef<[u8]>,
@@ -234,13 +237,13 @@ impl Client {
             let request = comment.on(request.clone());
             async move { on!(KvClient, connection).put(request).await }
         };
-        let answer = self.call(call, attempt).await?;
-        self.note_cluster(answer.header.as_ref());
-        Ok(revision(answer.header))
+        let response = self.call(call, attempt).await?;
+        self.record_cluster_id(response.header.as_ref());
+        Ok(revision(response.header))
     }
 
-    /// Deletes a key. Deleting one that does not exist is no error. With [`DeleteOptions::if_revision`], fails with
-    /// [`ErrorKind::Conflict`] unless the key's last change was in that revision.
+    /// Deletes a key if it exists. Fails with [`ErrorKind::Conflict`] if [`DeleteOptions::if_revision`] does
+    /// not match.
     pub async fn delete(&self, key: impl AsRef<[u8]>, options: &DeleteOptions) -> Result<Deleted> {
         let key = key.as_ref();
         if let Some(if_revision) = options.if_revision {
@@ -264,17 +267,16 @@ impl Client {
             let request = comment.on(request.clone());
             async move { on!(KvClient, connection).delete_range(request).await }
         };
-        let answer = self.call(call, attempt).await?;
-        self.note_cluster(answer.header.as_ref());
+        let response = self.call(call, attempt).await?;
+        self.record_cluster_id(response.header.as_ref());
         Ok(Deleted {
-            revision: revision(answer.header),
-            deleted: answer.deleted > 0,
+            revision: revision(response.header),
+            deleted: response.deleted > 0,
         })
     }
 
-    /// Commits a transaction: all of it or nothing, in one revision. Fails with [`ErrorKind::Conflict`] if a
-    /// condition does not hold and there is no other branch; [`Error::conflicts`] then has the revisions
-    /// found.
+    /// Commits a transaction atomically, in one revision. Fails with [`ErrorKind::Conflict`] if a condition
+    /// is false and there is no else branch. [`Error::conflicts`] then lists the actual revisions.
     pub async fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
         self.commit("transaction", b"", txn).await
     }
@@ -288,9 +290,9 @@ impl Client {
             let request = comment.on(request.clone());
             async move { on!(KvClient, connection).txn(request).await }
         };
-        let answer = self.call(call, attempt).await?;
-        self.note_cluster(answer.header.as_ref());
-        txn.outcome(answer)
+        let response = self.call(call, attempt).await?;
+        self.record_cluster_id(response.header.as_ref());
+        txn.outcome(response)
     }
 
     /// Watches keys. Connects at the first [`Watch::next`].
@@ -298,32 +300,24 @@ impl Client {
         Watch::new(self.clone(), options)
     }
 
-    /// Takes the lock `name`, waiting for it as [`LockOptions::wait`] says.
+    /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`].
     pub async fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Lock> {
         Lock::acquire(self, name.as_ref(), options).await
     }
 
-    /// As [`Client::lock`], with the whole name of the lock's keys: the prefix is not applied. `None`: another has it, and
-    /// the wait was in vain; a [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) is of a call that got no answer.
+    /// Like [`Client::lock`], but uses `name` without any prefix. Returns `None` if another client still
+    /// holds the lock after the wait. [`ErrorKind::Timeout`] means that the server did not respond.
     pub async fn lock_as_is(&self, name: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
         Lock::acquire_as_is(self, name, options).await
     }
 
-    /// Makes a lease that ends after `ttl` without a keep-alive; returns its id. Servers raise a short `ttl`.
+    /// Grants a lease that expires after `ttl` unless renewed, and returns its id. Servers enforce a minimum
+    /// `ttl`.
     pub async fn lease_grant(&self, ttl: Duration) -> Result<i64> {
-        let ttl_secs = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
-        let request = pb::LeaseGrantRequest {
-            ttl: ttl_secs.clamp(1, i64::MAX as u64) as i64,
-            id: 0,
-        };
-        let call = Call::write("lease grant", b"");
-        let answer = self
-            .call(call, attempt!(LeaseClient, lease_grant, request))
-            .await?;
-        Ok(answer.id)
+        Ok(self.lease_grant_as(0, ttl).await?.0)
     }
 
-    /// Ends a lease; the keys attached to it are deleted. An unknown lease is no error.
+    /// Revokes a lease and deletes its keys. An unknown lease is not an error.
     pub async fn lease_revoke(&self, id: i64) -> Result<()> {
         let request = pb::LeaseRevokeRequest { id };
         let call = Call::write("lease revoke", b"");

@@ -1,4 +1,4 @@
-//! The members of a cluster: who they are, and changes of who is one.
+//! Cluster membership.
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
@@ -11,15 +11,15 @@ use crate::error::Result;
 /// A member of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// Member id.
     pub id: u64,
-    /// Its name; empty until it has started.
+    /// Member name. Empty until the member has started.
     pub name: String,
-    /// Where other members reach it.
+    /// URLs for traffic between members.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; empty until it has started.
+    /// URLs for clients. Empty until the member has started.
     pub client_urls: Vec<String>,
-    /// Whether it has no vote.
+    /// Whether the member is a learner, which does not vote.
     pub is_learner: bool,
 }
 
@@ -35,12 +35,12 @@ impl From<pb::Member> for Member {
     }
 }
 
-/// The members, as one that answered, or a change of them, said.
+/// The membership of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     /// Id of the cluster.
     pub cluster_id: u64,
-    /// Its members; after a change, as they are then.
+    /// The members, including the effect of the call that returned them.
     pub members: Vec<Member>,
 }
 
@@ -54,64 +54,64 @@ impl Members {
 }
 
 impl Client {
-    /// The members of the cluster.
+    /// Lists the members of the cluster.
     pub async fn members(&self) -> Result<Members> {
         let request = pb::MemberListRequest { linearizable: true };
         let call = Call::read("member list", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(ClusterClient, member_list, request))
             .await?;
-        Ok(Members::new(answer.header, answer.members))
+        Ok(Members::new(response.header, response.members))
     }
 
-    /// Adds a member, which is then to be started; also returns its id.
+    /// Adds a member and returns its id and the new membership. Start the member afterwards.
     pub async fn add_member(&self, peer_urls: Vec<String>, is_learner: bool) -> Result<(u64, Members)> {
         let request = pb::MemberAddRequest {
             peer_ur_ls: peer_urls,
             is_learner,
         };
         let call = Call::write("member add", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(ClusterClient, member_add, request))
             .await?;
-        let id = answer.member.map_or(0, |member| member.id);
-        Ok((id, Members::new(answer.header, answer.members)))
+        let id = response.member.map_or(0, |member| member.id);
+        Ok((id, Members::new(response.header, response.members)))
     }
 
     /// Removes a member.
     pub async fn remove_member(&self, id: u64) -> Result<Members> {
         let request = pb::MemberRemoveRequest { id };
         let call = Call::write("member remove", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(ClusterClient, member_remove, request))
             .await?;
-        Ok(Members::new(answer.header, answer.members))
+        Ok(Members::new(response.header, response.members))
     }
 
-    /// Changes where other members reach a member.
+    /// Changes a member's peer URLs.
     pub async fn update_member(&self, id: u64, peer_urls: Vec<String>) -> Result<Members> {
         let request = pb::MemberUpdateRequest {
             id,
             peer_ur_ls: peer_urls,
         };
         let call = Call::write("member update", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(ClusterClient, member_update, request))
             .await?;
-        Ok(Members::new(answer.header, answer.members))
+        Ok(Members::new(response.header, response.members))
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voter.
     pub async fn promote_member(&self, id: u64) -> Result<Members> {
         let request = pb::MemberPromoteRequest { id };
         let call = Call::write("member promote", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(ClusterClient, member_promote, request))
             .await?;
-        Ok(Members::new(answer.header, answer.members))
+        Ok(Members::new(response.header, response.members))
     }
 
-    /// Makes another member the leader. Only the leader itself takes this call.
+    /// Transfers leadership to another member. The call must be sent to the leader.
     pub async fn move_leader(&self, target_id: u64) -> Result<()> {
         let request = pb::MoveLeaderRequest { target_id };
         let call = Call::write("move leader", b"");

@@ -1,4 +1,4 @@
-//! Why something is written, in the writer's words, as it goes along with a request.
+//! Comments that record the reason for a write. They are sent as request metadata.
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tonic::Request;
@@ -9,14 +9,13 @@ use crate::error::{Error, Result};
 /// Longest comment that the history keeps, in bytes.
 pub const MAX_COMMENT_BYTES: usize = 1_024;
 
-/// Where it travels.
 const HEADER: &str = "cfgstore-comment";
 
-/// What is not ASCII is encoded in any case.
+/// Non-ASCII bytes are always encoded, in addition to this set.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// Takes a comment as the history keeps it: one line of UTF-8, of at most [`MAX_COMMENT_BYTES`]. Any other is refused with
-/// [`InvalidArgument`](crate::ErrorKind::InvalidArgument), since a server would leave it out without a word.
+/// Validates and trims a comment. Fails with [`InvalidArgument`](crate::ErrorKind::InvalidArgument) unless it
+/// is one line of UTF-8 of at most [`MAX_COMMENT_BYTES`], because the server would silently drop it.
 pub fn checked_comment(comment: &[u8]) -> Result<&str> {
     if comment.len() > MAX_COMMENT_BYTES {
         return Err(Error::invalid(format!(
@@ -30,17 +29,17 @@ pub fn checked_comment(comment: &[u8]) -> Result<&str> {
     }
 }
 
-/// A comment that was checked, as a request carries it.
+/// A validated, percent-encoded comment.
 pub(crate) struct Comment(Option<AsciiMetadataValue>);
 
 impl Comment {
-    /// Of a text; an empty one is none. Fails as [`checked_comment`].
+    /// Validates `text` with [`checked_comment`]. An empty comment is not sent.
     pub fn new(text: &str) -> Result<Comment> {
         let encoded = utf8_percent_encode(checked_comment(text.as_bytes())?, ENCODED).to_string();
         Ok(Comment(encoded.parse().ok().filter(|_| !encoded.is_empty())))
     }
 
-    /// A request that carries it.
+    /// Attaches the comment to a request.
     pub fn on<T>(&self, request: T) -> Request<T> {
         let mut request = Request::new(request);
         if let Some(comment) = &self.0 {
@@ -62,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_travel_as_ascii() {
+    fn comments_are_encoded_as_ascii() {
         assert_eq!(
             carried(" 100% Größe\n").as_deref(),
             Some("100%25 Gr%C3%B6%C3%9Fe")
@@ -72,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_history_would_leave_out_is_refused() {
+    fn invalid_comments_are_rejected() {
         for (bad, why) in [
             (&b"two\nlines"[..], "one line"),
             (b"\xff", "UTF-8"),

@@ -1,13 +1,13 @@
-//! Connections: one HTTP/2 connection each, whose failures say whether a request was sent.
+//! HTTP/2 connections whose errors report whether the request was sent.
 //!
-//! tonic's own channel hides that, reconnects behind the caller's back, and buffers; a write must not be sent
-//! twice, so this crate drives hyper itself.
+//! A write must not be sent twice. tonic's channel buffers requests, reconnects implicitly and does not
+//! report whether a request was sent, so this crate uses hyper directly.
 
 use std::error::Error as _;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ use crate::options::Options;
 use crate::pin::ClusterPin;
 use crate::trust::Planted;
 
-/// What a server may send before this side has taken it in, in bytes.
+/// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]
 struct Windows {
     stream: u32,
@@ -40,30 +40,30 @@ struct Windows {
 }
 
 impl Windows {
-    /// A whole large answer travels without waiting.
+    /// Lets a large response arrive without waiting for window updates.
     const OWN: Windows = Windows {
         stream: 4 << 20,
         connection: 8 << 20,
     };
-    /// Thousands of streams that are not read leave room for one that is.
+    /// Keeps thousands of stalled streams from exhausting the connection's window.
     const FORWARDED: Windows = Windows {
         stream: 256 << 10,
         connection: 1 << 30,
     };
 }
 
-/// Silence after which a TCP peer with a call open is asked for a sign of life; etcd forbids less than 5 s.
+/// Idle time before a TCP connection with an open call is pinged. etcd requires at least 5 s.
 const PING_AFTER: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);
 
-/// Name of the request header with the client's stated name.
+/// Request header that carries the client's self-reported name.
 const CLIENT_NAME_HEADER: &str = "cfgstore-client-name";
 const CLIENT_NAME_MAX_BYTES: usize = 128;
 
-/// A transport that broke under a request.
+/// A connection failure during a request.
 #[derive(Debug)]
 pub(crate) struct TransportError {
     /// The request may have reached the server.
@@ -76,7 +76,7 @@ impl fmt::Display for TransportError {
         let what = if self.sent {
             "the connection broke"
         } else {
-            "the connection was gone"
+            "the connection was already closed"
         };
         write!(f, "{what}: {}", self.cause)
     }
@@ -84,13 +84,14 @@ impl fmt::Display for TransportError {
 
 impl std::error::Error for TransportError {}
 
-/// Whether the server has said that it did not look at the request, as one does that has no place for a connection.
+/// Returns whether the server refused the stream without processing it, for example at its connection limit.
 fn was_refused(error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
     cause.and_then(h2::Error::reason) == Some(h2::Reason::REFUSED_STREAM)
 }
 
-/// One connection to one endpoint. Cheap to clone; closed when the last clone and the last call on it are gone.
+/// One connection to one endpoint. Cheap to clone; closed when the last clone and the last call on it are
+/// gone.
 #[derive(Clone)]
 pub(crate) struct Connection {
     requests: http2::SendRequest<Body>,
@@ -107,10 +108,10 @@ struct Shared {
 impl Connection {
     /// Boxed, so that the HTTP/2 connection is compiled in this crate and not again in each that makes calls.
     fn open<'a>(endpoint: &'a Endpoint, setup: &'a Setup) -> BoxFuture<'a, std::io::Result<Connection>> {
-        Connection::open_here(endpoint, setup).boxed()
+        Connection::open_unboxed(endpoint, setup).boxed()
     }
 
-    async fn open_here(endpoint: &Endpoint, setup: &Setup) -> std::io::Result<Connection> {
+    async fn open_unboxed(endpoint: &Endpoint, setup: &Setup) -> std::io::Result<Connection> {
         let socket = endpoint.connect(setup.may_spawn, setup.connect_timeout).await?;
         let second = socket.second_fd()?;
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -127,7 +128,7 @@ impl Connection {
             .handshake(TokioIo::new(socket))
             .await
             .map_err(std::io::Error::other)?;
-        // Its failure is seen by the calls on the connection.
+        // Errors are reported through the calls on the connection.
         tokio::spawn(driver);
         let origin = format!("http://{}", endpoint.authority())
             .parse()
@@ -167,7 +168,7 @@ impl Service<Request<Body>> for Connection {
     type Future = Pin<Box<dyn Future<Output = std::result::Result<Self::Response, TransportError>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<std::result::Result<(), TransportError>> {
-        // A closed connection is reported by `call`, which can say that nothing was sent.
+        // A closed connection is reported by `call`, which knows that nothing was sent.
         Poll::Ready(Ok(()))
     }
 
@@ -180,9 +181,9 @@ impl Service<Request<Body>> for Connection {
         if let Some(name) = &self.shared.client_name {
             headers.insert(CLIENT_NAME_HEADER, name.clone());
         }
-        let answer = self.requests.try_send_request(request);
+        let response = self.requests.try_send_request(request);
         Box::pin(async move {
-            answer.await.map_err(|mut error| {
+            response.await.map_err(|mut error| {
                 let sent = error.take_message().is_none() && !was_refused(error.error());
                 TransportError {
                     sent,
@@ -193,7 +194,7 @@ impl Service<Request<Body>> for Connection {
     }
 }
 
-/// What connections need to know of the client.
+/// The client options that apply to each connection.
 struct Setup {
     windows: Windows,
     may_spawn: bool,
@@ -206,14 +207,14 @@ pub(crate) struct Connections {
     endpoints: Vec<Endpoint>,
     setup: Setup,
     autostart: Option<Autostart>,
-    /// What serves there, to be named to who has to start it.
+    /// Command that starts the server, for error messages.
     program: String,
     shared: Mutex<Option<Connection>>,
-    /// Held while the shared connection is made, so that calls wait for one instead of making many.
+    /// Held while connecting, so that concurrent calls share one new connection.
     connecting: tokio::sync::Mutex<()>,
     /// The endpoint to try first, modulo their number.
     preferred: AtomicUsize,
-    /// The cluster to stay with, if to one.
+    /// If set, only servers of this cluster are accepted.
     cluster: Option<ClusterPin>,
     /// Whether unreachable endpoints are tried again until the deadline, rather than each once.
     persistent: bool,
@@ -233,9 +234,9 @@ impl Connections {
             program: match &options.address {
                 Address::Agent(members) => {
                     let urls: Vec<String> = members.iter().map(MemberAddress::url).collect();
-                    let folder = options.host_paths();
-                    let folder = folder.data_dir().display();
-                    format!("cfgstored --endpoints {} --data-dir {folder}", urls.join(","))
+                    let dir = options.host_paths();
+                    let dir = dir.data_dir().display();
+                    format!("cfgstored --endpoints {} --data-dir {dir}", urls.join(","))
                 }
                 Address::Embedded | Address::Unix(_) | Address::Members(_) => "cfgstored".to_owned(),
             },
@@ -247,20 +248,20 @@ impl Connections {
         }
     }
 
-    /// Endpoints of another cluster then count as unreachable.
+    /// Treats endpoints of other clusters as unreachable.
     pub fn staying_with(mut self, cluster: ClusterPin) -> Connections {
         self.cluster = Some(cluster);
         self
     }
 
-    /// One stream whose answers nobody takes must not hold up the others of its connection.
+    /// Sizes the windows so that a stalled stream does not block the others on its connection.
     pub fn for_slow_readers(mut self) -> Connections {
         self.setup.windows = Windows::FORWARDED;
         self
     }
 
-    /// Each endpoint is tried once, whatever the deadline.
-    pub fn impatient(mut self) -> Connections {
+    /// Tries each endpoint once instead of retrying until the deadline.
+    pub fn without_retries(mut self) -> Connections {
         self.persistent = false;
         self
     }
@@ -269,13 +270,13 @@ impl Connections {
         &self.endpoints
     }
 
-    /// The connection that calls share, made anew if it is gone.
+    /// Returns the shared connection, reconnecting if it is closed.
     pub async fn shared(&self, deadline: Instant) -> Result<Connection> {
         if let Some(connection) = self.open_shared() {
             return Ok(connection);
         }
         if interrupt::has_interrupted() && self.connecting.try_lock().is_err() {
-            // By a call that goes on only when this one has ended.
+            // The lock may be held by the interrupted call, which cannot resume until this call returns.
             return self.dedicated(deadline).await;
         }
         let Ok(_connecting) = timeout_at(deadline, self.connecting.lock()).await else {
@@ -285,12 +286,12 @@ impl Connections {
             return Ok(connection);
         }
         let connection = self.dedicated(deadline).await?;
-        *lock(&self.shared) = Some(connection.clone());
+        *self.shared.lock().ignore_poison() = Some(connection.clone());
         Ok(connection)
     }
 
     fn open_shared(&self) -> Option<Connection> {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock().ignore_poison();
         if shared
             .as_ref()
             .is_some_and(|connection| connection.requests.is_closed())
@@ -302,7 +303,7 @@ impl Connections {
 
     /// Stops using a connection for new calls, and tries another endpoint first.
     pub fn abandon(&self, connection: &Connection) {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock().ignore_poison();
         if shared.as_ref().is_some_and(|shared| shared.is_same(connection)) {
             *shared = None;
         }
@@ -319,7 +320,7 @@ impl Connections {
         self.preferred.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A connection for one user alone, to the first endpoint that answers before the deadline.
+    /// Opens an unshared connection to the first endpoint that is reachable before the deadline.
     pub async fn dedicated(&self, deadline: Instant) -> Result<Connection> {
         let began = Instant::now();
         let mut backoff = BACKOFF_FIRST;
@@ -334,9 +335,11 @@ impl Connections {
                 let error = match timeout(bound, self.open(endpoint)).await {
                     Ok(Ok(connection)) => return Ok(connection),
                     Ok(Err(error)) => error,
-                    Err(_) => std::io::Error::new(std::io::ErrorKind::TimedOut, "no answer to the connect"),
+                    Err(_) => {
+                        std::io::Error::new(std::io::ErrorKind::TimedOut, "the connection attempt timed out")
+                    }
                 };
-                if let Some(error) = refused_for_good(endpoint, &error) {
+                if let Some(error) = permanent_error(endpoint, &error) {
                     return Err(error);
                 }
                 last = Some((endpoint, error));
@@ -344,7 +347,7 @@ impl Connections {
             }
             if let Some(autostart) = &self.autostart {
                 autostart.ensure(deadline).await?;
-                // Serving now; only a store that ends at once leads here again.
+                // The server is ready, so this fails only if it exits immediately.
                 if let Ok(Ok(connection)) =
                     timeout_at(deadline, Connection::open(&self.endpoints[0], &self.setup)).await
                 {
@@ -393,25 +396,20 @@ impl Connections {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics while it is held, and a connection is whole at any time.
-    mutex.lock().ignore_poison()
-}
-
-/// Failures to connect that waiting does not mend.
-fn refused_for_good(endpoint: &Endpoint, error: &std::io::Error) -> Option<Error> {
+/// Returns an error if retrying the connection cannot help.
+fn permanent_error(endpoint: &Endpoint, error: &std::io::Error) -> Option<Error> {
     use std::io::ErrorKind as Io;
-    if let Some(planted) = error.get_ref().and_then(|cause| cause.downcast_ref::<Planted>()) {
+    if let Some(untrusted) = error.get_ref().and_then(|cause| cause.downcast_ref::<Planted>()) {
         return Some(Error::new(
             ErrorKind::Denied,
-            format!("{endpoint} is not trusted: {planted}"),
+            format!("{endpoint} is not trusted: {untrusted}"),
         ));
     }
     match error.kind() {
         Io::PermissionDenied => Some(Error::new(
             ErrorKind::Denied,
             format!(
-                "no right to connect to {endpoint} as user {}: {error}; add the user to the socket's group",
+                "no permission to connect to {endpoint} as user {}: {error}; add the user to the socket's group",
                 crate::sys::effective_user_id()
             ),
         )),
@@ -436,7 +434,8 @@ fn client_name(stated: &str) -> Option<HeaderValue> {
     }
 }
 
-/// Half to all of `backoff`, so that many clients do not come back in step.
+/// Returns a random duration between half of `backoff` and all of it, so that clients do not retry in
+/// lockstep.
 pub(crate) fn jittered(backoff: Duration) -> Duration {
     let noise = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
@@ -452,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stated_name_fits_into_a_header() {
+    fn the_client_name_is_sanitized_for_the_header() {
         assert_eq!(client_name(" "), None);
         assert_eq!(client_name("shop\r\nx: y é").unwrap(), "shop??x: y ?");
         assert_eq!(
@@ -462,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_keeps_half() {
+    fn jitter_is_between_half_and_full_backoff() {
         for _ in 0..100 {
             let waited = jittered(Duration::from_millis(100));
             assert!((50..=100).contains(&waited.as_millis()), "{waited:?}");

@@ -1,4 +1,4 @@
-//! What differs between two revisions, key by key.
+//! Compares two revisions key by key.
 
 use std::collections::BTreeMap;
 
@@ -14,29 +14,29 @@ use crate::kv::Range;
 /// A key that differs, with its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyDifference {
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Bytes,
-    /// Its value before, opened if it was sealed; `None`: it was not there.
+    /// The old value, decrypted if sealed, or `None` if the key did not exist.
     pub before: Option<Bytes>,
-    /// Its value after, opened if it was sealed; `None`: it was not there.
+    /// The new value, decrypted if sealed, or `None` if the key was deleted.
     pub after: Option<Bytes>,
-    /// Why a sealed one of the values could not be opened; then it stands as it is stored. `None`: there is nothing wrong.
+    /// Set if one of the values could not be decrypted. That value is returned as stored.
     pub unopened: Option<Box<Error>>,
 }
 
-/// What became of a key, or of a place in its document.
+/// How a key, or a path in its document, changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DifferenceKind {
-    /// It was not there before.
+    /// It exists only in the new revision.
     Added,
-    /// It is another.
+    /// Its value differs.
     Changed,
-    /// It is no longer there.
+    /// It exists only in the old revision.
     Deleted,
 }
 
 impl DifferenceKind {
-    /// Of something that was there `before`, and is there `after`.
+    /// Classifies a difference by which of the two values exist.
     pub fn of<T>(before: Option<T>, after: Option<T>) -> DifferenceKind {
         match (before, after) {
             (None, _) => DifferenceKind::Added,
@@ -45,7 +45,7 @@ impl DifferenceKind {
         }
     }
 
-    /// In one word.
+    /// Returns the lowercase name.
     pub fn name(self) -> &'static str {
         match self {
             DifferenceKind::Added => "added",
@@ -56,7 +56,7 @@ impl DifferenceKind {
 }
 
 impl KeyDifference {
-    /// Of stored values.
+    /// Creates a difference from stored values, decrypting sealed ones.
     pub(crate) fn opened(
         keyspace: &Keyspace,
         key: Bytes,
@@ -78,35 +78,36 @@ impl KeyDifference {
         }
     }
 
-    /// What became of the key.
+    /// Returns how the key changed.
     pub fn kind(&self) -> DifferenceKind {
         DifferenceKind::of(self.before.as_ref(), self.after.as_ref())
     }
 
-    /// The documents before and after; `None`: there are not two. [`diff`](cfgstore_documents::diff()) compares them.
+    /// Returns the old and new documents for [`diff`](cfgstore_documents::diff()), or `None` unless both
+    /// values are documents.
     pub fn documents(&self) -> Option<(Value, Value)> {
         let document = |value: &Option<Bytes>| Value::of_stored(value.as_deref()?).ok();
         Some((document(&self.before)?, document(&self.after)?))
     }
 
-    /// Whether nothing differs but how the same document is written.
+    /// Returns whether the values are equal apart from formatting.
     pub fn is_none(&self) -> bool {
         self.before == self.after || self.documents().is_some_and(|(before, after)| before == after)
     }
 }
 
-/// What differs between two revisions.
+/// The differences between two revisions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diff {
-    /// The later revision, which may have been left open.
+    /// The later revision, resolved to a number if the caller passed `None`.
     pub to: i64,
     /// The keys that differ, in order.
     pub keys: Vec<KeyDifference>,
 }
 
 impl Client {
-    /// What differs in a range between two revisions; `to`: `None` is now. Another way to write the same document is no
-    /// difference. Fails as [`Client::keys_at`].
+    /// Compares a range at two revisions, ignoring document formatting. `to` defaults to the current
+    /// revision. Fails like [`Client::keys_at`].
     pub async fn diff(&self, range: &Range, from: i64, to: Option<i64>) -> Result<Diff> {
         let to = match to {
             Some(to) => to,
@@ -157,16 +158,16 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_put_side_by_side() {
+    fn differences_are_matched_by_key() {
         let before = at(&[("a", "1"), ("same", "{\"x\": 1}"), ("z", "gone")]);
         let after = at(&[("a", "2"), ("b", "null"), ("same", "{\"x\":1}")]);
-        let told: Vec<_> = differences(before, after)
+        let kinds: Vec<_> = differences(before, after)
             .iter()
             .map(|difference| (difference.key.clone(), difference.kind()))
             .collect();
         let key = Bytes::from_static;
         assert_eq!(
-            told,
+            kinds,
             [
                 (key(b"a"), DifferenceKind::Changed),
                 (key(b"b"), DifferenceKind::Added),

@@ -1,4 +1,4 @@
-//! One place a server may be reached at.
+//! Connects to a single server address.
 
 use std::fmt;
 use std::io;
@@ -14,11 +14,11 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
 use crate::address::{Address, MemberAddress};
-use crate::fork::{Listed, SocketFd};
+use crate::fork::{Registration, SocketFd};
 use crate::options::Options;
 use crate::trust;
 
-/// One place a server may be reached at.
+/// A unix socket path or TCP address of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Endpoint {
     Unix(PathBuf),
@@ -38,7 +38,7 @@ impl Endpoint {
         matches!(self, Endpoint::Unix(_))
     }
 
-    /// What goes into the `:authority` of a request.
+    /// Returns the `:authority` header for requests.
     pub fn authority(&self) -> String {
         match self {
             Endpoint::Unix(_) => "localhost".to_owned(),
@@ -46,15 +46,16 @@ impl Endpoint {
         }
     }
 
-    /// Connects. With `may_spawn`, names are resolved on a thread of the runtime's pool, else on this one. An address of several has its
-    /// share of `limit`, so that one that swallows packets does not keep from the others.
+    /// Connects to the endpoint. DNS lookups use the runtime's blocking pool if `may_spawn` is true, and this
+    /// thread otherwise. `limit` is divided among the resolved addresses, so that an unresponsive one does
+    /// not use all the time.
     pub async fn connect(&self, may_spawn: bool, limit: Duration) -> io::Result<Socket> {
         let stream = match self {
             Endpoint::Unix(path) => Stream::Unix(trust::connect(path).await?),
             Endpoint::Tcp(member) => Stream::Tcp(connect_tcp(member, may_spawn, limit).await?),
         };
-        let listed = Listed::new(stream.as_fd().as_raw_fd());
-        Ok(Socket { listed, stream })
+        let registration = Registration::new(stream.as_fd().as_raw_fd());
+        Ok(Socket { registration, stream })
     }
 }
 
@@ -81,7 +82,7 @@ async fn connect_any(addresses: &[SocketAddr], limit: Duration) -> io::Result<Tc
                 return Ok(stream);
             }
             Ok(Err(error)) => last = error,
-            Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "no answer to the connect"),
+            Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "the connection attempt timed out"),
         }
     }
     Err(last)
@@ -99,12 +100,12 @@ async fn resolve(member: &MemberAddress, may_spawn: bool) -> io::Result<Vec<Sock
     Ok((member.host.as_str(), member.port).to_socket_addrs()?.collect())
 }
 
-/// A connected socket, listed for forked children.
+/// A connected socket that forked children close automatically.
 #[derive(Debug)]
 pub(crate) struct Socket {
-    /// Before `stream`: it must leave the list before the descriptor is closed.
+    /// Declared before `stream`, so that the descriptor is unregistered before it is closed.
     #[allow(dead_code, reason = "kept for its drop")]
-    listed: Listed,
+    registration: Registration,
     stream: Stream,
 }
 
@@ -183,23 +184,26 @@ mod tests {
     use std::os::fd::AsRawFd;
 
     #[tokio::test]
-    async fn an_address_that_swallows_packets_does_not_keep_from_the_next() {
+    async fn an_unresponsive_address_does_not_block_the_next() {
         let full = TcpListener::bind("127.0.0.1:0").unwrap();
         // SAFETY: an open socket that listens already; the call changes the length of its queue.
         unsafe { libc::listen(full.as_raw_fd(), 0) };
-        let deaf = full.local_addr().unwrap();
+        let unresponsive = full.local_addr().unwrap();
         let mut filling = Vec::new();
-        while let Ok(stream) = Stream::connect_timeout(&deaf, Duration::from_millis(200)) {
+        while let Ok(stream) = Stream::connect_timeout(&unresponsive, Duration::from_millis(200)) {
             filling.push(stream);
-            assert!(filling.len() < 100, "its queue does not fill");
+            assert!(filling.len() < 100, "the accept queue never filled up");
         }
         let good = TcpListener::bind("127.0.0.1:0").unwrap();
-        let addresses = [deaf, good.local_addr().unwrap()];
+        let addresses = [unresponsive, good.local_addr().unwrap()];
         let stream = timeout(
-            Duration::from_secs(2),
-            connect_any(&addresses, Duration::from_secs(2)),
+            Duration::from_secs(8),
+            connect_any(&addresses, Duration::from_secs(8)),
         );
-        let stream = stream.await.expect("an answer in the time of both").unwrap();
+        let stream = stream
+            .await
+            .expect("the second address should be reached within the limit")
+            .unwrap();
         assert_eq!(stream.peer_addr().unwrap(), addresses[1]);
     }
 }

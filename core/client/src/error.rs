@@ -1,28 +1,28 @@
-//! The one vocabulary of failures.
+//! The error type shared by all language bindings.
 
 use std::fmt;
 
 use crate::schemas::Violations;
 
-/// What went wrong, in the words that C, PHP and Python share. The numbers are part of the C ABI.
+/// Category of an error, shared by C, PHP and Python. The numbers are part of the C ABI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum ErrorKind {
     /// The key does not exist.
     NotFound = 1,
-    /// A key is not at the revision that was asked for.
+    /// A key is not at the expected revision.
     Conflict = 2,
-    /// The request makes no sense; sending it again will not help.
+    /// The request is invalid. Retrying will not help.
     InvalidArgument = 3,
     /// A key, value or request is over a limit.
     TooLarge = 4,
     /// No server could be reached, or it cannot serve now.
     Unavailable = 5,
-    /// The deadline passed first.
+    /// The deadline expired.
     Timeout = 6,
-    /// The caller may not do this.
+    /// The caller lacks permission.
     Denied = 7,
-    /// The history asked for is gone.
+    /// The requested history is no longer available.
     Compacted = 8,
     /// The lock is no longer held.
     LockLost = 9,
@@ -32,20 +32,20 @@ pub enum ErrorKind {
     Corrupt = 11,
     /// The host has no copy of the configuration yet.
     NotSynced = 12,
-    /// The other side, or this mode of the client, cannot do this.
+    /// The server or the client's mode does not support the operation.
     Unsupported = 13,
-    /// The caller ended the call.
+    /// The caller canceled the call.
     Canceled = 14,
-    /// A fault in cfgstore.
+    /// A bug in cfgstore.
     Internal = 15,
-    /// A sealed value can't be opened, or one that is to be sealed can't be.
+    /// A value could not be encrypted or decrypted.
     Sealed = 16,
     /// A value violates its schema.
     SchemaViolation = 17,
 }
 
 impl ErrorKind {
-    /// Every kind, in the order of its number.
+    /// All kinds, in numeric order.
     pub const ALL: [ErrorKind; 17] = [
         ErrorKind::NotFound,
         ErrorKind::Conflict,
@@ -66,7 +66,7 @@ impl ErrorKind {
         ErrorKind::SchemaViolation,
     ];
 
-    /// The name, as it is written in this enum.
+    /// Returns the variant's name.
     pub fn name(self) -> &'static str {
         match self {
             ErrorKind::NotFound => "NotFound",
@@ -89,8 +89,7 @@ impl ErrorKind {
         }
     }
 
-    /// Whether the same call may succeed later with nothing changed. For a write, look at
-    /// [`Error::maybe_committed`] first.
+    /// Returns whether the same call may succeed later. For a write, check [`Error::maybe_committed`] first.
     pub fn retryable(self) -> bool {
         matches!(
             self,
@@ -105,30 +104,30 @@ impl fmt::Display for ErrorKind {
     }
 }
 
-/// A key that was not at the revision asked for.
+/// A key that was not at the expected revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RevisionConflict {
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Vec<u8>,
-    /// The revision the caller asked for; 0: the key must not exist; -1: it must exist.
+    /// The expected revision. 0 means that the key must not exist, and -1 that it must exist.
     pub wanted: i64,
-    /// The revision of its last change; 0: it does not exist.
+    /// Revision of the key's last change, or 0 if it does not exist.
     pub current: i64,
 }
 
-/// What happened, to what, and what to do next.
+/// An error from a client call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     /// The kind of failure.
     pub kind: ErrorKind,
-    /// English, complete, for a log or a screen; never a secret or a value.
+    /// Describes the failure and what to do next. It never contains a secret or a value.
     pub message: String,
     /// Only for writes: the write may have happened, or may still happen. Read before sending it again.
     pub maybe_committed: bool,
     /// For [`ErrorKind::Conflict`]: the keys that were not at the wanted revision.
     pub conflicts: Vec<RevisionConflict>,
-    /// For [`ErrorKind::SchemaViolation`]: what is wrong, and with which value.
+    /// For [`ErrorKind::SchemaViolation`]: the violations found.
     pub violations: Violations,
 }
 
@@ -136,7 +135,7 @@ pub struct Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// An error that is certainly without effect.
+    /// Creates an error for a call that definitely had no effect.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
         Error {
             kind,
@@ -147,8 +146,8 @@ impl Error {
         }
     }
 
-    /// Whether the same call may succeed later with nothing changed. A write that may have happened is never
-    /// retryable: sending it again could apply it twice.
+    /// Returns whether the same call may succeed later with nothing changed. A write that may have happened
+    /// is never retryable: sending it again could apply it twice.
     pub fn retryable(&self) -> bool {
         self.kind.retryable() && !self.maybe_committed
     }

@@ -1,4 +1,4 @@
-//! The change log as it grows.
+//! Streams new entries of the change log.
 
 use std::time::Duration;
 
@@ -14,37 +14,39 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::history::{HistoryChange, HistoryQuery, change_from_wire};
 use crate::keyspace::Span;
 use crate::refusal::{Effect, Failure};
-use crate::replaced::{self, StoreNow};
+use crate::replaced::{self, StoreRevision};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
 
-/// Changes as they are made, with who made them and why; made by [`Client::follow`]. It reconnects by itself, to another
-/// member if there is one, and goes on with the revision after the last one it got.
+/// A stream of changes with their authors and comments, created by [`Client::follow`]. It reconnects
+/// automatically, to another member if there is one, and resumes after the last received revision.
 pub struct ChangeFollower {
     client: Client,
     span: Span,
     request: pb::ChangesRequest,
     open: Option<(Connection, Streaming<pb::ChangesResponse>)>,
     backoff: Duration,
-    /// A server has taken the request. Until then, to reach none is an error; from then on it is waited out.
+    /// Whether a server has accepted the request. Connection failures are errors before that, and are retried
+    /// afterwards.
     was_open: bool,
-    /// Names the store whose changes these are; 0: none was reached yet.
+    /// Id of the followed cluster, or 0 before the first connection.
     cluster_id: u64,
-    /// The highest revision that this store is known to have reached. The first that is asked for may be beyond it.
+    /// Highest revision that the store is known to have reached. The start revision may be higher.
     reached: i64,
 }
 
 impl Client {
-    /// Follows the changes that the query selects, from its first revision on, which has to be named; the query has no last
-    /// revision, no limit and no order. Nothing is connected before [`ChangeFollower::next`].
+    /// Follows the changes that match `query`. Connects on the first [`ChangeFollower::next`].
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidArgument`], if the query is none that can be followed.
+    /// Returns [`ErrorKind::InvalidArgument`] if the query has no start revision, or sets an end revision, a
+    /// limit or `newest_first`.
     pub fn follow(&self, query: &HistoryQuery) -> Result<ChangeFollower> {
         if query.from_revision < 1 || query.newest_first || query.limit > 0 || query.to_revision != 0 {
             return Err(Error::invalid(
-                "changes are followed from a revision on, without a last one, a limit, or the newest first",
+                "following changes requires a start revision and does not support an end revision, a limit \
+                 or newest-first order",
             ));
         }
         let span = query.range.span(self.keyspace())?;
@@ -65,11 +67,12 @@ impl Client {
 }
 
 impl ChangeFollower {
-    /// The next changes: those of one or more revisions, of each all that the query selects. Not cancel-safe.
+    /// Returns all matching changes of the next one or more revisions. This method is not cancel-safe.
     ///
     /// # Errors
-    /// [`ErrorKind::Compacted`] if changes that are still to come are no longer kept, or the store was replaced by another, and
-    /// what the server refuses: a further call says the same. [`ErrorKind::Unavailable`] if no server was ever reached.
+    /// Returns [`ErrorKind::Compacted`] if undelivered changes were pruned or the store was replaced. This
+    /// error and rejections by the server are permanent. Returns [`ErrorKind::Unavailable`] if no server was
+    /// ever reached.
     pub async fn next(&mut self) -> Result<Vec<HistoryChange>> {
         loop {
             if let Some((connection, stream)) = &mut self.open {
@@ -78,19 +81,19 @@ impl ChangeFollower {
                         self.backoff = BACKOFF_FIRST;
                         self.request.from_revision = self.request.from_revision.max(batch.revision + 1);
                         self.reached = self.reached.max(batch.revision);
-                        let changes = self.wanted(batch);
+                        let changes = self.matching(batch);
                         if !changes.is_empty() {
                             return Ok(changes);
                         }
                     }
                     Ok(None) => {
                         let connection = connection.clone();
-                        self.broke(&connection, &Status::unavailable("the stream ended"))
+                        self.handle_failure(&connection, &Status::unavailable("the stream ended"))
                             .await?;
                     }
                     Err(status) => {
                         let connection = connection.clone();
-                        self.broke(&connection, &status).await?;
+                        self.handle_failure(&connection, &status).await?;
                     }
                 }
             } else {
@@ -99,12 +102,12 @@ impl ChangeFollower {
         }
     }
 
-    fn wanted(&self, batch: pb::ChangesResponse) -> Vec<HistoryChange> {
-        let wanted = batch
+    fn matching(&self, batch: pb::ChangesResponse) -> Vec<HistoryChange> {
+        let matching = batch
             .changes
             .into_iter()
             .filter(|change| self.span.wants(&change.key));
-        wanted
+        matching
             .map(|change| change_from_wire(self.client.keyspace(), change))
             .collect()
     }
@@ -121,27 +124,27 @@ impl ChangeFollower {
         };
         let mut service = on!(HistoryClient, connection.clone());
         match timeout_at(deadline, service.changes(self.request.clone())).await {
-            Ok(Ok(answer)) => {
-                // Asked after the stream has begun: an agent in between may have changed from one store to another before.
-                let now = StoreNow::read(connection.clone(), self.span.key.clone(), deadline);
+            Ok(Ok(response)) => {
+                // Identify the store after opening the stream, because an agent may switch stores until then.
+                let now = StoreRevision::read(connection.clone(), self.span.key.clone(), deadline);
                 match now.await {
-                    Ok(now) => self.opened(connection, answer.into_inner(), now),
-                    Err(status) => self.broke(&connection, &status).await,
+                    Ok(now) => self.handle_opened(connection, response.into_inner(), now),
+                    Err(status) => self.handle_failure(&connection, &status).await,
                 }
             }
-            Ok(Err(status)) => self.broke(&connection, &status).await,
+            Ok(Err(status)) => self.handle_failure(&connection, &status).await,
             Err(_) => {
-                let silent = Status::unavailable("no answer to the request for changes");
-                self.broke(&connection, &silent).await
+                let timed_out = Status::unavailable("no response to the request for changes");
+                self.handle_failure(&connection, &timed_out).await
             }
         }
     }
 
-    fn opened(
+    fn handle_opened(
         &mut self,
         connection: Connection,
         stream: Streaming<pb::ChangesResponse>,
-        now: StoreNow,
+        now: StoreRevision,
     ) -> Result<()> {
         let is_known = self.cluster_id != 0;
         if is_known && (now.cluster_id != self.cluster_id || now.revision < self.reached) {
@@ -161,8 +164,8 @@ impl ChangeFollower {
         Ok(())
     }
 
-    /// Waits for the next attempt, if there is to be one.
-    async fn broke(&mut self, connection: &Connection, status: &Status) -> Result<()> {
+    /// Backs off before the next attempt, or returns the error if the failure is not retried.
+    async fn handle_failure(&mut self, connection: &Connection, status: &Status) -> Result<()> {
         self.open = None;
         self.client.connections().abandon(connection);
         let failure = Failure::of(status);

@@ -1,8 +1,8 @@
-//! What a forked child must know: that it is one, and that inherited connections are not its own.
+//! Detects forks and closes inherited sockets in the child.
 //!
-//! A child shares the sockets of its parent. If it keeps them open, a server does not notice the parent's death,
-//! and a lock stays held by nobody; if it talks on them, it breaks the parent's calls. So every socket is
-//! listed here, and a handler closes the child's copies right after the fork.
+//! A child inherits its parent's sockets. If it kept them open, the server would not notice the parent's exit
+//! and would keep its locks. If it used them, it would corrupt the parent's calls. Every socket is therefore
+//! registered here. The fork handler only counts the fork and closes the child's copies.
 
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::Once;
@@ -10,15 +10,16 @@ use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
 use crate::sys;
 
-/// Forks seen by the handler in this process's line of descent.
+/// Number of forks that the handler has seen in this process and its ancestors.
 static EPOCH: AtomicU32 = AtomicU32::new(0);
 
-/// Sockets of this process. More than fit here are inherited by children until they exec or exit.
+/// Registered sockets. Sockets that do not fit stay open in children until they exec or exit.
 static SOCKETS: [AtomicI32; 1024] = [const { AtomicI32::new(NONE) }; 1024];
 
 const NONE: i32 = -1;
 
-/// Which process this is. The process id alone could be used again; the epoch alone misses a raw `clone`.
+/// Identifies a process. Both fields are needed: process ids are reused, and a raw `clone` bypasses the fork
+/// handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     epoch: u32,
@@ -47,37 +48,36 @@ extern "C" fn after_fork_in_child() {
 
 fn watch_for_forks() {
     static ONCE: Once = Once::new();
-    // Without memory for the handler, children still see a new process id.
+    // If registration fails for lack of memory, forks are still detected by the process id.
     ONCE.call_once(|| drop(sys::on_fork_in_child(after_fork_in_child)));
 }
 
-/// Lists a socket owned by someone else, from now until it is dropped, which must come before the close.
+/// A socket's entry in `SOCKETS`. It does not own the socket, and must be dropped before the socket is
+/// closed.
 #[derive(Debug)]
-pub(crate) struct Listed {
+pub(crate) struct Registration {
     slot: Option<usize>,
     owner: Identity,
 }
 
-impl Listed {
-    pub fn new(fd: RawFd) -> Listed {
+impl Registration {
+    pub fn new(fd: RawFd) -> Registration {
         watch_for_forks();
         let slot = SOCKETS.iter().position(|slot| {
             slot.compare_exchange(NONE, fd, Ordering::Relaxed, Ordering::Relaxed)
                 .is_ok()
         });
-        Listed {
+        Registration {
             slot,
             owner: Identity::current(),
         }
     }
 
-    /// Whether this process made it, so that the descriptor is still what it was.
+    /// Returns whether this process registered the descriptor, which means that it is still valid.
     fn is_own(&self) -> bool {
         self.owner == Identity::current()
     }
-}
 
-impl Listed {
     fn remove(&mut self) {
         if let (true, Some(slot)) = (self.is_own(), self.slot.take()) {
             SOCKETS[slot].store(NONE, Ordering::Relaxed);
@@ -85,16 +85,16 @@ impl Listed {
     }
 }
 
-impl Drop for Listed {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.remove();
     }
 }
 
-/// A second descriptor of a connection's socket, to wait on and to end it with.
+/// A duplicate descriptor of a connection's socket, used for polling and shutdown.
 #[derive(Debug)]
 pub(crate) struct SocketFd {
-    listed: Listed,
+    registration: Registration,
     /// Taken only by `drop`.
     fd: Option<OwnedFd>,
 }
@@ -103,17 +103,20 @@ impl SocketFd {
     pub fn duplicate(socket: BorrowedFd<'_>) -> std::io::Result<SocketFd> {
         let fd = socket.try_clone_to_owned()?;
         Ok(SocketFd {
-            listed: Listed::new(fd.as_raw_fd()),
+            registration: Registration::new(fd.as_raw_fd()),
             fd: Some(fd),
         })
     }
 
-    /// The descriptor, unless this is a forked child, where it is closed.
+    /// Returns the descriptor, or `None` in a forked child, where it is closed.
     pub fn get(&self) -> Option<BorrowedFd<'_>> {
-        self.fd.as_ref().filter(|_| self.listed.is_own()).map(AsFd::as_fd)
+        self.fd
+            .as_ref()
+            .filter(|_| self.registration.is_own())
+            .map(AsFd::as_fd)
     }
 
-    /// Ends the connection at once, as seen from both sides. Does nothing in a forked child.
+    /// Shuts the connection down in both directions. Does nothing in a forked child.
     pub fn shut_down(&self) {
         if let Some(fd) = self.get() {
             sys::shut_down(fd);
@@ -124,10 +127,10 @@ impl SocketFd {
 impl Drop for SocketFd {
     fn drop(&mut self) {
         let fd = self.fd.take();
-        if self.listed.is_own() {
-            self.listed.remove();
+        if self.registration.is_own() {
+            self.registration.remove();
         } else {
-            // The handler has closed it in this child, and the number may be somebody else's by now.
+            // The fork handler closed the descriptor, and its number may have been reused.
             std::mem::forget(fd);
         }
     }
@@ -139,17 +142,17 @@ mod tests {
 
     use super::*;
 
-    fn is_listed(fd: RawFd) -> bool {
+    fn is_registered(fd: RawFd) -> bool {
         SOCKETS.iter().any(|slot| slot.load(Ordering::Relaxed) == fd)
     }
 
     #[test]
-    fn a_socket_is_listed_as_long_as_it_lives() {
+    fn a_socket_is_registered_until_it_is_dropped() {
         let (socket, _peer) = UnixStream::pair().unwrap();
         let copy = SocketFd::duplicate(socket.as_fd()).unwrap();
         let fd = copy.get().unwrap().as_raw_fd();
-        assert!(is_listed(fd));
+        assert!(is_registered(fd));
         drop(copy);
-        assert!(!is_listed(fd));
+        assert!(!is_registered(fd));
     }
 }

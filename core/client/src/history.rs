@@ -1,5 +1,5 @@
-//! History: who changed what, the keys as they were, and making them so again. Calls of cfgstore's own: an etcd answers
-//! [`Unsupported`](crate::ErrorKind::Unsupported).
+//! Change history, reads of old revisions, and rollback. These calls are cfgstore extensions and fail with
+//! [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -16,29 +16,29 @@ use crate::keyspace::{Keyspace, Span};
 use crate::kv::Range;
 use crate::watch::ChangeKind;
 
-/// Which changes to read. Bounds are inclusive; 0 is no bound. The default, of a range, is all of them, oldest first.
+/// Selects changes from the history. Bounds are inclusive, and 0 means unbounded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryQuery {
-    /// Of which keys; its limit and revision do not count here.
+    /// The keys to select. The range's limit and revision are ignored.
     pub range: Range,
-    /// Made at this revision or later.
+    /// First revision.
     pub from_revision: i64,
-    /// Made at this revision or earlier.
+    /// Last revision.
     pub to_revision: i64,
-    /// Made at this time or later, in milliseconds since 1970.
+    /// Earliest time, in milliseconds since the Unix epoch.
     pub from_time_unix_ms: i64,
-    /// Made at this time or earlier.
+    /// Latest time, in milliseconds since the Unix epoch.
     pub to_time_unix_ms: i64,
-    /// By this user, or by a client of this name that had not authenticated; empty: by anybody.
+    /// A user name, or the client name of an unauthenticated client. Empty matches all authors.
     pub author: String,
-    /// The newest first.
+    /// Whether to return the newest change first.
     pub newest_first: bool,
-    /// At most so many; 0: all.
+    /// Maximum number of changes, or 0 for no limit.
     pub limit: u64,
 }
 
 impl HistoryQuery {
-    /// All changes of a range.
+    /// Selects all changes in `range`, oldest first.
     pub fn of(range: Range) -> HistoryQuery {
         HistoryQuery {
             range,
@@ -69,46 +69,46 @@ impl HistoryQuery {
     }
 }
 
-/// One change of one key, as the history has it.
+/// One change of one key in the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryChange {
-    /// Whether it was put or deleted.
+    /// Whether the key was put or deleted.
     pub kind: ChangeKind,
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Bytes,
-    /// The revision that the change made.
+    /// Revision of the change.
     pub revision: i64,
-    /// When, in milliseconds since 1970.
+    /// Time of the change, in milliseconds since the Unix epoch.
     pub time_unix_ms: i64,
-    /// By whom.
+    /// Author of the change.
     pub author: Author,
-    /// Why, in the author's words; may be empty.
+    /// The author's reason for the change. May be empty.
     pub comment: String,
-    /// The value put, opened if it was sealed; empty if it was deleted.
+    /// The new value, decrypted if sealed. Empty for a delete.
     pub value: Bytes,
-    /// Why a sealed value could not be opened; then `value` is what is stored. `None`: there is nothing wrong.
+    /// Set if a sealed value could not be decrypted. `value` then holds the stored bytes.
     pub unopened: Option<Box<Error>>,
-    /// Number of the value since the key was created; 0 if it was deleted.
+    /// Number of writes since the key was created, or 0 for a delete.
     pub version: i64,
-    /// The revision of the key's change before; 0: there was none.
+    /// Revision of the key's previous change, or 0 if it has none.
     pub previous_revision: i64,
-    /// The value before; `None` if there was none, it is no longer kept, or it is sealed and could not be opened.
+    /// The previous value, or `None` if it did not exist, was pruned or could not be decrypted.
     pub previous_value: Option<Bytes>,
 }
 
-/// Who made a change.
+/// The author of a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Author {
     /// The authenticated user; empty if the caller had not authenticated.
     pub user: String,
-    /// What the client called itself, which nobody has verified; may be empty.
+    /// The client's self-reported, unverified name. May be empty.
     pub client: String,
-    /// Where the call came from: an address, or `unix:uid=33` for a process of the member's host.
+    /// The caller's network address, or for example `unix:uid=33` for a process on the member's host.
     pub address: String,
 }
 
 impl Author {
-    /// The user, else the name that the client stated, which then is not verified; may be empty.
+    /// Returns the user name if there is one, otherwise the unverified client name, which may be empty.
     pub fn name(&self) -> &str {
         if self.user.is_empty() {
             &self.client
@@ -121,26 +121,26 @@ impl Author {
 /// A key as it was at a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyAt {
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Bytes,
-    /// Its value, opened if it was sealed.
+    /// The value, decrypted if sealed.
     pub value: Bytes,
-    /// Why a sealed value could not be opened; then `value` is what is stored. `None`: there is nothing wrong.
+    /// Set if a sealed value could not be decrypted. `value` then holds the stored bytes.
     pub unopened: Option<Box<Error>>,
-    /// The revision of its last change then.
+    /// Revision that wrote this value.
     pub mod_revision: i64,
-    /// Number of its value since it was created.
+    /// Number of writes since the key was created.
     pub version: i64,
 }
 
-/// How much history the keys of a prefix keep.
+/// A rule that limits the history of the keys with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retention {
-    /// The keys begin with it, below the client's prefix; of several rules that with the longest prefix counts.
+    /// Key prefix, relative to the client's prefix. The rule with the longest matching prefix applies.
     pub prefix: Bytes,
-    /// The most changes kept of one key; 0: none.
+    /// Maximum number of changes kept per key. 0 disables history.
     pub count: u32,
-    /// The longest time a change is kept, in seconds; 0: no bound.
+    /// Maximum age of a change in seconds, or 0 for no limit.
     pub max_age_secs: u64,
 }
 
@@ -178,15 +178,16 @@ pub(crate) fn change_from_wire(keyspace: &Keyspace, change: pb::Change) -> Histo
 }
 
 impl Client {
-    /// The kept changes that the query selects. Answers as a whole: for very many, limit it and go on from the last revision.
+    /// Returns all retained changes that match `query`. To page through a long history, set a limit and
+    /// continue from the last revision.
     pub async fn history(&self, query: &HistoryQuery) -> Result<Vec<HistoryChange>> {
         let span = query.range.span(self.keyspace())?;
         let request = query.to_wire(&span);
         let attempt = |connection: Connection| {
             let request = request.clone();
             async move {
-                let answer = on!(HistoryClient, connection).changes(request).await?;
-                let mut batches = answer.into_inner();
+                let response = on!(HistoryClient, connection).changes(request).await?;
+                let mut batches = response.into_inner();
                 let mut changes = Vec::new();
                 while let Some(batch) = batches.message().await? {
                     changes.extend(batch.changes);
@@ -202,8 +203,8 @@ impl Client {
             .collect())
     }
 
-    /// The keys of a range as they were at a revision, in order. Keys that a lease held are left out. Fails with
-    /// [`Compacted`](crate::ErrorKind::Compacted) if the history does not go back that far.
+    /// Returns the keys of a range at a past revision, in key order and without leased keys. Fails with
+    /// [`Compacted`](crate::ErrorKind::Compacted) if the history does not reach back that far.
     pub async fn keys_at(&self, range: &Range, revision: i64) -> Result<Vec<KeyAt>> {
         let span = range.span(self.keyspace())?;
         let request = pb::AtRequest {
@@ -212,8 +213,8 @@ impl Client {
             revision,
         };
         let call = Call::read("read of an old revision", &range.start);
-        let answer = self.call(call, attempt!(HistoryClient, at, request)).await?;
-        let wanted = answer.keys.into_iter().filter(|key| span.wants(&key.key));
+        let response = self.call(call, attempt!(HistoryClient, at, request)).await?;
+        let wanted = response.keys.into_iter().filter(|key| span.wants(&key.key));
         Ok(wanted
             .map(|key| {
                 let (value, unopened) = self.keyspace().open(&key.key, key.value);
@@ -228,9 +229,9 @@ impl Client {
             .collect())
     }
 
-    /// Makes a range what it was at a revision, as one new revision: keys that were not there are deleted, others get their
-    /// value back. With `dry_run`, only tells what would change, and fails where the rollback would. Fails as
-    /// [`Client::keys_at`], and with what a put fails with.
+    /// Restores a range to its state at `revision`, in one new revision. Keys created since then are deleted.
+    /// With `dry_run`, only reports the changes or the error. Can fail like [`Client::keys_at`] and
+    /// [`Client::put`].
     pub async fn rollback(
         &self,
         range: &Range,
@@ -255,17 +256,17 @@ impl Client {
             about: &range.start,
             writes: !dry_run,
         };
-        let answer = self.call(call, attempt).await?;
-        self.note_cluster(answer.header.as_ref());
-        Ok(applied(self.keyspace(), answer))
+        let response = self.call(call, attempt).await?;
+        self.record_cluster_id(response.header.as_ref());
+        Ok(applied(self.keyspace(), response))
     }
 
-    /// Says how much history the keys of a prefix keep; what is beyond that is forgotten at once.
+    /// Sets a retention rule. History beyond its limits is pruned immediately.
     pub async fn set_retention(&self, rule: &Retention) -> Result<()> {
         self.retention_rule(rule, false).await
     }
 
-    /// Removes the rule of a prefix. Of the empty prefix without a client's prefix, it becomes the default again.
+    /// Removes the rule for a prefix. The rule for the whole store is reset to the default instead.
     pub async fn remove_retention(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
         let rule = Retention {
             prefix: Bytes::copy_from_slice(prefix.as_ref()),
@@ -292,15 +293,15 @@ impl Client {
         Ok(())
     }
 
-    /// The retention rules for keys below the client's prefix, in order of their prefixes.
+    /// Lists the retention rules under the client's prefix, sorted by prefix.
     pub async fn retention(&self) -> Result<Vec<Retention>> {
         let request = pb::ListRetentionRequest {};
         let call = Call::read("retention rules", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(HistoryClient, list_retention, request))
             .await?;
         let prefix = self.options().prefix.as_slice();
-        let below = answer.retention.into_iter().filter_map(|rule| {
+        let below = response.retention.into_iter().filter_map(|rule| {
             let below = rule.prefix.strip_prefix(prefix)?;
             Some(Retention {
                 prefix: rule.prefix.slice_ref(below),

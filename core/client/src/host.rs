@@ -1,14 +1,14 @@
-//! Where the files of one host are.
+//! Paths of cfgstore's files on a host.
 
 use std::path::{Path, PathBuf};
 
 use crate::address::MemberAddress;
 
-/// The data folder used when nothing names another.
+/// Returns the default data directory.
 ///
 /// In this order: `$CFGSTORE_DATA_DIR`; `/var/lib/cfgstore` if it exists or the user is root;
-/// `$XDG_DATA_HOME/cfgstore`; `$HOME/.local/share/cfgstore`; `/var/lib/cfgstore`. Empty variables and relative
-/// paths in the XDG variables count as unset.
+/// `$XDG_DATA_HOME/cfgstore`; `$HOME/.local/share/cfgstore`; `/var/lib/cfgstore`. Empty variables and
+/// relative paths in the XDG variables count as unset.
 pub fn default_data_dir() -> PathBuf {
     resolve_data_dir(
         |name| {
@@ -39,8 +39,9 @@ fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool
     SYSTEM_DATA_DIR.into()
 }
 
-/// Where below `data_dir` the agent for exactly these members has its files: `agents/` and 16 hexadecimal digits, a
-/// hash of the members' addresses, whatever their order. So programs that name the same members share one agent.
+/// Returns the data directory of the agent for `members`: `data_dir/agents/` followed by 16 hexadecimal
+/// digits. The digits are a hash of the sorted addresses, so programs that use the same members share one
+/// agent.
 pub fn agent_folder(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
     let mut names: Vec<String> = members
         .iter()
@@ -58,21 +59,21 @@ pub fn agent_folder(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
     data_dir.join("agents").join(format!("{hash:016x}"))
 }
 
-/// The files in the data folder of one host. Nothing here touches the disk.
+/// Paths within a data directory. The methods do not access the disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPaths {
     data_dir: PathBuf,
 }
 
 impl HostPaths {
-    /// The files below `data_dir`.
+    /// Creates the paths for `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> HostPaths {
         HostPaths {
             data_dir: data_dir.into(),
         }
     }
 
-    /// The folder itself.
+    /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
@@ -82,27 +83,27 @@ impl HostPaths {
         self.data_dir.join("cfgstore.sock")
     }
 
-    /// Locked by the one `cfgstored` that owns the folder, for as long as it lives.
+    /// File that `cfgstored` keeps locked while it runs.
     pub fn lock(&self) -> PathBuf {
         self.data_dir.join("lock")
     }
 
-    /// Locked by the one process that is starting `cfgstored`.
+    /// File that a client locks while it starts `cfgstored`.
     pub fn autostart_lock(&self) -> PathBuf {
         self.data_dir.join("autostart.lock")
     }
 
-    /// Symbolic link to the folder of the shared-memory mirror.
+    /// Symbolic link to the directory of the shared-memory mirror.
     pub fn mirror_link(&self) -> PathBuf {
         self.data_dir.join("mirror")
     }
 
-    /// What an autostarted `cfgstored` writes on stderr.
+    /// Log file that receives the stderr of an autostarted `cfgstored`.
     pub fn log(&self) -> PathBuf {
         self.data_dir.join("cfgstored.log")
     }
 
-    /// The mirror's last copy on a real disk.
+    /// The last copy of the mirror saved to disk.
     pub fn last_copy(&self) -> PathBuf {
         self.data_dir.join("last.snap")
     }
@@ -113,14 +114,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agents_folder_is_named_by_its_members_in_any_order() {
-        let folder = |text: &str| match crate::Address::parse(text).unwrap() {
+    fn the_agent_directory_does_not_depend_on_member_order() {
+        let directory = |text: &str| match crate::Address::parse(text).unwrap() {
             crate::Address::Agent(members) => agent_folder(Path::new("/d"), &members),
             other => panic!("{other:?}"),
         };
-        assert_eq!(folder("agent:a:1"), Path::new("/d/agents/e661e41904a09e69"));
-        assert_eq!(folder("agent:http://a:1,b"), folder("agent:B:2379, A:1/,b"));
-        assert_ne!(folder("agent:a:1"), folder("agent:a:1,b"));
+        assert_eq!(directory("agent:a:1"), Path::new("/d/agents/e661e41904a09e69"));
+        assert_eq!(directory("agent:http://a:1,b"), directory("agent:B:2379, A:1/,b"));
+        assert_ne!(directory("agent:a:1"), directory("agent:a:1,b"));
     }
 
     fn resolve(variables: &[(&str, &str)], use_system: bool) -> PathBuf {
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_data_folder_is_found_in_the_documented_order() {
+    fn the_data_directory_is_found_in_the_documented_order() {
         let all = [
             ("CFGSTORE_DATA_DIR", "/d"),
             ("XDG_DATA_HOME", "/x"),

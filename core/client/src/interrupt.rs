@@ -1,73 +1,76 @@
-//! Letting a program's signal handlers run while a blocking call waits.
+//! Lets a program's signal handlers run while a blocking call waits.
+//!
+//! A blocking call leaves its runtime several times a second and invokes a callback, in which PHP runs its
+//! handlers. A handler may use the same client, so it must never have to wait for a resource that the
+//! interrupted call holds.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// How often a waiting call asks whether it is to go on.
-pub(crate) const ASK_EVERY: Duration = Duration::from_millis(100);
+/// Interval at which a waiting call invokes the callback.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-type GoesOn = fn() -> bool;
+type Callback = fn() -> bool;
 
 thread_local! {
-    static GOES_ON: Cell<Option<GoesOn>> = const { Cell::new(None) };
-    /// How many calls of this thread stand still, as `goes_on` runs.
+    static CALLBACK: Cell<Option<Callback>> = const { Cell::new(None) };
+    /// Number of calls on this thread that are paused while the callback runs.
     static INTERRUPTED: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs `body`. Blocking calls in it ask `goes_on` several times a second while they wait; if it answers `false`, they end with
-/// [`ErrorKind::Canceled`].
+/// Runs `body`. Blocking calls inside it invoke `should_continue` several times a second while they wait, and
+/// fail with [`ErrorKind::Canceled`] if it returns false.
 ///
-/// `goes_on` runs on this thread and outside of any runtime. It may make other calls, also of the same client, and it may fork: in
-/// the child, the call that waited ends with an error.
-pub fn interruptible<T>(goes_on: fn() -> bool, body: impl FnOnce() -> T) -> T {
-    struct Restore(Option<GoesOn>);
+/// `should_continue` runs on this thread, outside any runtime. It may make other calls, even on the same
+/// client. It may also fork, in which case the waiting call fails in the child.
+pub fn interruptible<T>(should_continue: fn() -> bool, body: impl FnOnce() -> T) -> T {
+    struct Restore(Option<Callback>);
     impl Drop for Restore {
         fn drop(&mut self) {
-            GOES_ON.set(self.0);
+            CALLBACK.set(self.0);
         }
     }
-    let _restore = Restore(GOES_ON.replace(Some(goes_on)));
+    let _restore = Restore(CALLBACK.replace(Some(should_continue)));
     body()
 }
 
-/// Whether calls of this thread can be interrupted now.
+/// Returns whether calls of this thread can be interrupted now.
 pub(crate) fn is_possible() -> bool {
-    GOES_ON.get().is_some()
+    CALLBACK.get().is_some()
 }
 
-/// Whether another call of this thread stands still until the present one has ended: what it holds must not be waited for.
+/// Returns whether another call on this thread is paused. Waiting for a resource that it holds would
+/// deadlock.
 pub(crate) fn has_interrupted() -> bool {
     INTERRUPTED.get() > 0
 }
 
-/// Asks whether to go on waiting; for waits that are not calls of a client.
+/// Invokes the callback of [`interruptible`]. Use this in waits outside client calls.
 ///
 /// # Errors
-/// [`ErrorKind::Canceled`] if not.
+/// Returns [`ErrorKind::Canceled`] if the callback returns false.
 pub fn check_interrupt() -> Result<()> {
-    struct GoesOnAgain;
-    impl Drop for GoesOnAgain {
+    struct ResumeGuard;
+    impl Drop for ResumeGuard {
         fn drop(&mut self) {
             INTERRUPTED.set(INTERRUPTED.get() - 1);
         }
     }
-    let Some(goes_on) = GOES_ON.get() else {
+    let Some(should_continue) = CALLBACK.get() else {
         return Ok(());
     };
     INTERRUPTED.set(INTERRUPTED.get() + 1);
-    let _interrupted = GoesOnAgain;
-    if goes_on() {
+    let _interrupted = ResumeGuard;
+    if should_continue() {
         Ok(())
     } else {
-        Err(given_up(
-            "the program has ended it, as a signal handler asked for",
-        ))
+        Err(canceled("a signal handler interrupted it"))
     }
 }
 
-/// Whether a write has happened is not known then.
-pub(crate) fn given_up(why: &str) -> Error {
-    Error::new(ErrorKind::Canceled, format!("the call was given up: {why}")).with_unknown_effect()
+/// Creates the error for a canceled call. The outcome of a canceled write is unknown.
+pub(crate) fn canceled(why: &str) -> Error {
+    Error::new(ErrorKind::Canceled, format!("the call was canceled: {why}")).with_unknown_effect()
 }

@@ -1,4 +1,8 @@
-//! Prefixes, limits of keys, the keys that belong to cfgstore itself, and which values are sealed.
+//! Key prefixes, key limits, reserved keys and sealing.
+//!
+//! Values are sealed before a request is built and decrypted after the response is read. Members, agents and
+//! the mirror therefore see only envelopes. If the keyring cannot be read, writes fail instead of storing
+//! plaintext.
 
 use std::sync::Arc;
 
@@ -7,10 +11,10 @@ use cfgstore_seal::LiveKeyring;
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// Longest key, its prefix included.
+/// Maximum key length, including the client's prefix.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
 
-/// Keys below this belong to cfgstore. Ranges and watches of shorter prefixes leave them out.
+/// Prefix of cfgstore's internal keys. Ranges and watches on shorter prefixes omit them.
 pub const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
 
 const LOCKS: &[u8] = b"lock/";
@@ -22,12 +26,12 @@ pub(crate) struct Keyspace {
     keyring: Option<Arc<LiveKeyring>>,
 }
 
-/// Start and end as etcd's requests have them.
+/// A key range in etcd's wire format.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
     pub key: Bytes,
     pub range_end: Bytes,
-    /// Reserved keys lie inside, but were not asked for.
+    /// The range includes reserved keys that must be filtered out.
     pub hides_reserved: bool,
 }
 
@@ -46,7 +50,7 @@ impl Keyspace {
         Keyspace { keyring, ..self }
     }
 
-    /// The value as it is to be stored under a whole key.
+    /// Seals `value` if the keyring requires it. `key` includes the prefix.
     pub fn seal(&self, key: &[u8], value: Bytes) -> Result<Bytes> {
         match self.keyring_of(key) {
             Some(keyring) => Ok(keyring.seal(key, &value)?.map_or(value, Bytes::from)),
@@ -54,7 +58,8 @@ impl Keyspace {
         }
     }
 
-    /// A stored value of a whole key as it was put; or as it is stored, and why it can't be opened.
+    /// Decrypts a sealed value. On failure, returns the stored bytes and the error. `key` includes the
+    /// prefix.
     pub fn open(&self, key: &[u8], value: Bytes) -> (Bytes, Option<Box<Error>>) {
         match self.keyring_of(key).map(|keyring| keyring.open(key, &value)) {
             None | Some(Ok(None)) => (value, None),
@@ -69,7 +74,7 @@ impl Keyspace {
             .filter(|_| !key.starts_with(RESERVED_PREFIX))
     }
 
-    /// The whole key of `key`.
+    /// Validates `key` and prepends the prefix.
     pub fn key(&self, key: &[u8]) -> Result<Bytes> {
         if key.is_empty() {
             return Err(Error::invalid("the key is empty; name at least one byte"));
@@ -77,7 +82,7 @@ impl Keyspace {
         self.joined(key)
     }
 
-    /// The keys that begin with `below`, which may be empty.
+    /// Returns the range of keys that start with `below`, which may be empty.
     pub fn below(&self, below: &[u8]) -> Result<Span> {
         let start = self.joined(below)?;
         let hides_reserved = !start.starts_with(RESERVED_PREFIX) && RESERVED_PREFIX.starts_with(&start);
@@ -96,20 +101,20 @@ impl Keyspace {
         })
     }
 
-    /// The name under which etcd's Lock service knows the lock `name`.
+    /// Returns the full name of a lock for etcd's Lock service.
     pub fn lock(&self, name: &[u8]) -> Result<Bytes> {
         if name.is_empty() {
             return Err(Error::invalid("the lock has no name; name at least one byte"));
         }
         let whole = [RESERVED_PREFIX, LOCKS, &self.prefix, name].concat();
-        // "/" and 16 hexadecimal digits of the lease follow.
+        // The server appends "/" and the lease id in up to 16 hexadecimal digits.
         if whole.len() + 17 > MAX_KEY_BYTES {
             return Err(too_large(whole.len() + 17));
         }
         Ok(whole.into())
     }
 
-    /// `key` without the prefix. A key that a server sends from elsewhere stays as it is.
+    /// Removes the prefix from `key`, if present.
     pub fn strip(&self, key: Bytes) -> Bytes {
         if key.starts_with(&self.prefix) {
             key.slice(self.prefix.len()..)
@@ -132,7 +137,7 @@ impl Keyspace {
 }
 
 impl Span {
-    /// Whether a key that a server sent belongs to what was asked for.
+    /// Returns false for reserved keys that the caller did not request.
     pub fn wants(&self, key: &[u8]) -> bool {
         !(self.hides_reserved && key.starts_with(RESERVED_PREFIX))
     }
@@ -145,12 +150,12 @@ fn too_large(length: usize) -> Error {
     )
 }
 
-/// The smallest key above every reserved one.
-pub(crate) fn behind_reserved() -> Bytes {
+/// Returns the smallest key that sorts after all reserved keys.
+pub(crate) fn after_reserved() -> Bytes {
     end_of_prefix(RESERVED_PREFIX)
 }
 
-/// The smallest key above every key that begins with `prefix`.
+/// Returns the smallest key that sorts after all keys with `prefix`.
 fn end_of_prefix(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|&byte| byte != 0xff) {
         Some(last) => {
@@ -158,12 +163,12 @@ fn end_of_prefix(prefix: &[u8]) -> Bytes {
             end[last] += 1;
             end.into()
         }
-        // Nothing is above: "\0" means to the end.
+        // No such key exists. In etcd, "\0" means the end of the key space.
         None => Bytes::from_static(b"\0"),
     }
 }
 
-/// A key as it can be shown in a message: text as it is, quoted, anything else escaped; long ones cut.
+/// Quotes, escapes and truncates a key for use in a message.
 pub(crate) fn printable(key: &[u8]) -> String {
     const SHOWN: usize = 120;
     let shown = &key[..key.len().min(SHOWN)];
@@ -183,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_go_below_the_prefix_and_come_back_without_it() {
+    fn the_prefix_is_added_and_stripped() {
         let shop = keyspace("/shop/");
         assert_eq!(shop.key(b"a").unwrap(), "/shop/a");
         assert_eq!(shop.strip("/shop/a".into()), "a");

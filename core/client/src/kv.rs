@@ -9,11 +9,11 @@ use crate::keyspace::{Keyspace, Span};
 /// A key with its value and revisions. Revisions count every change of the whole store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyValue {
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Bytes,
-    /// The value; the one that was put, if it was sealed.
+    /// The value, decrypted if sealed.
     pub value: Bytes,
-    /// Why a sealed value could not be opened; then `value` is what is stored. `None`: there is nothing wrong.
+    /// Set if a sealed value could not be decrypted. `value` then holds the stored bytes.
     pub unopened: Option<Box<Error>>,
     /// Revision in which the key was created.
     pub create_revision: i64,
@@ -21,7 +21,7 @@ pub struct KeyValue {
     pub mod_revision: i64,
     /// Number of changes since it was created; 1 for a new key.
     pub version: i64,
-    /// The lease it dies with; 0: none.
+    /// Id of the attached lease, or 0 for none.
     pub lease: i64,
 }
 
@@ -41,7 +41,7 @@ impl KeyValue {
         }
     }
 
-    /// Of an answer that leaves the value out.
+    /// Converts an entry of a keys-only response.
     pub(crate) fn without_value(kv: mvccpb::KeyValue, keyspace: &Keyspace) -> KeyValue {
         KeyValue {
             key: keyspace.strip(kv.key),
@@ -55,28 +55,28 @@ impl KeyValue {
     }
 }
 
-/// Options of a put. The default writes whatever is there.
+/// Options for a put. The default writes unconditionally.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PutOptions {
-    /// Write only if the key's last change was in this revision; 0: only if the key does not exist.
+    /// Writes only if the key was last changed at this revision. 0 requires that the key does not exist.
     pub if_revision: Option<i64>,
-    /// The lease with which the key dies; 0: none.
+    /// Id of the lease to attach the key to, or 0 for none.
     pub lease: i64,
-    /// Why, for the history: one line of UTF-8, at most [`MAX_COMMENT_BYTES`](crate::MAX_COMMENT_BYTES); empty: no reason. An
-    /// etcd ignores it.
+    /// Optional reason for the change, recorded in the history: one line of UTF-8 of at most
+    /// [`MAX_COMMENT_BYTES`](crate::MAX_COMMENT_BYTES). etcd ignores it.
     pub comment: String,
 }
 
-/// Options of a delete. The default deletes whatever is there.
+/// Options for a delete. The default deletes unconditionally.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteOptions {
-    /// Delete only if the key's last change was in this revision; 0: only if the key does not exist.
+    /// Deletes only if the key was last changed at this revision. 0 requires that the key does not exist.
     pub if_revision: Option<i64>,
-    /// Why; see [`PutOptions::comment`].
+    /// Reason for the change. See [`PutOptions::comment`].
     pub comment: String,
 }
 
-/// What a delete did.
+/// Result of a delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deleted {
     /// Revision of the store after the delete.
@@ -85,7 +85,7 @@ pub struct Deleted {
     pub deleted: bool,
 }
 
-/// Which keys to read.
+/// Selects the keys to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Range {
     pub(crate) start: Vec<u8>,
@@ -110,42 +110,43 @@ impl Range {
         }
     }
 
-    /// One key.
+    /// Selects one key.
     pub fn key(key: impl AsRef<[u8]>) -> Range {
         Range::new(key.as_ref(), true)
     }
 
-    /// Every key that begins with `prefix`; empty: every key below the client's prefix. In ascending order.
+    /// Selects all keys that start with `prefix`, in ascending order. An empty prefix selects all keys under
+    /// the client's prefix.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Range {
         Range::new(prefix.as_ref(), false)
     }
 
-    /// At most so many keys; 0: no limit.
+    /// Limits the number of keys returned. 0 means no limit.
     pub fn limit(mut self, keys: u32) -> Range {
         self.limit = i64::from(keys);
         self
     }
 
-    /// Only the keys of the prefix that come after this one: the next page, when `key` is the last of a page. Without
-    /// effect on a range of one key.
+    /// Selects only keys that sort after `key`, for pagination. Has no effect on a single-key range.
     pub fn after(mut self, key: impl AsRef<[u8]>) -> Range {
         self.after = Some(key.as_ref().to_vec());
         self
     }
 
-    /// As it was at this revision; 0: now.
+    /// Reads at a past revision. 0 means the current revision.
     pub fn revision(mut self, revision: i64) -> Range {
         self.revision = revision;
         self
     }
 
-    /// Without the values.
+    /// Omits the values.
     pub fn keys_only(mut self) -> Range {
         self.keys_only = true;
         self
     }
 
-    /// From the member that is asked, without asking the others: faster, works without a leader, may be stale.
+    /// Reads from the member's local state. This is faster and works without a leader, but may return stale
+    /// data.
     pub fn serializable(mut self) -> Range {
         self.serializable = true;
         self
@@ -162,7 +163,7 @@ impl Range {
         }
         let mut span = keyspace.below(&self.start)?;
         if let Some(after) = &self.after {
-            // The smallest key above it.
+            // Appending a zero byte gives the next possible key.
             let next = keyspace.key(&[after, &b"\0"[..]].concat())?;
             span.key = span.key.max(next);
         }
@@ -182,17 +183,19 @@ impl Range {
     }
 }
 
-/// What a [`Range`] found.
+/// Result of reading a [`Range`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeResult {
     /// The keys, in ascending order.
     pub kvs: Vec<KeyValue>,
-    /// Number of keys in the range, whatever the limit says. Reserved keys that come after the last of `kvs` count too.
+    /// Number of keys in the range, ignoring the limit. Includes reserved keys that sort after the last of
+    /// `kvs`.
     pub count: i64,
-    /// The limit cut the result short.
+    /// Whether the limit truncated the result.
     pub more: bool,
     /// Revision of the store when it was read.
     pub revision: i64,
-    /// Names the store that the revision is of; see [`WatchOptions::of_cluster`](crate::WatchOptions::of_cluster).
+    /// Cluster id that `revision` refers to. See
+    /// [`WatchOptions::of_cluster`](crate::WatchOptions::of_cluster).
     pub cluster_id: u64,
 }

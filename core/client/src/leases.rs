@@ -1,23 +1,25 @@
-//! Leases by their ids, as an operator sees them.
+//! Lease administration.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
+use tonic::{Response, Status};
 
 use crate::call::{Call, attempt, on};
 use crate::client::Client;
+use crate::connection::Connection;
 use crate::error::Result;
 
-/// A lease.
+/// The state of a lease.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaseTime {
-    /// What is left of its time to live.
+    /// Remaining time to live.
     pub remaining: Duration,
-    /// What it was granted.
+    /// Time to live that was granted.
     pub granted: Duration,
-    /// The keys attached to it, as the server has them, whatever the client's prefix.
+    /// Full names of the attached keys. The client's prefix is not applied.
     pub keys: Vec<Bytes>,
 }
 
@@ -27,8 +29,9 @@ fn seconds(ttl: i64) -> Option<Duration> {
 }
 
 impl Client {
-    /// Makes a lease with an id of the caller's choice (0: the server's); returns its id and the time to live it got.
-    /// Fails with [`ErrorKind::Conflict`](crate::ErrorKind::Conflict) if the id is taken.
+    /// Grants a lease with the given id, or with a server-chosen id if `id` is 0. Returns the id and the
+    /// granted time to live. Fails with [`ErrorKind::Conflict`](crate::ErrorKind::Conflict) if the id is in
+    /// use.
     pub async fn lease_grant_as(&self, id: i64, ttl: Duration) -> Result<(i64, Duration)> {
         let ttl_secs = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         let request = pb::LeaseGrantRequest {
@@ -36,52 +39,57 @@ impl Client {
             id,
         };
         let call = Call::write("lease grant", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(LeaseClient, lease_grant, request))
             .await?;
-        Ok((answer.id, seconds(answer.ttl).unwrap_or_default()))
+        Ok((response.id, seconds(response.ttl).unwrap_or_default()))
     }
 
-    /// What is left of a lease, with the keys attached to it if `keys`; `None`: there is no such lease.
+    /// Returns the state of a lease, or `None` if it does not exist. Includes the attached keys if `keys` is
+    /// true.
     pub async fn lease_time(&self, id: i64, keys: bool) -> Result<Option<LeaseTime>> {
         let request = pb::LeaseTimeToLiveRequest { id, keys };
         let call = Call::read("lease timetolive", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(LeaseClient, lease_time_to_live, request))
             .await?;
-        Ok(seconds(answer.ttl).map(|remaining| LeaseTime {
+        Ok(seconds(response.ttl).map(|remaining| LeaseTime {
             remaining,
-            granted: seconds(answer.granted_ttl).unwrap_or_default(),
-            keys: answer.keys,
+            granted: seconds(response.granted_ttl).unwrap_or_default(),
+            keys: response.keys,
         }))
     }
 
-    /// The ids of all leases.
+    /// Lists the ids of all leases.
     pub async fn leases(&self) -> Result<Vec<i64>> {
         let call = Call::read("lease list", b"");
-        let answer = self
+        let response = self
             .call(
                 call,
                 attempt!(LeaseClient, lease_leases, pb::LeaseLeasesRequest {}),
             )
             .await?;
-        Ok(answer.leases.into_iter().map(|lease| lease.id).collect())
+        Ok(response.leases.into_iter().map(|lease| lease.id).collect())
     }
 
-    /// Gives a lease its whole time to live again, and returns that; `None`: there is no such lease.
+    /// Renews a lease and returns its new time to live, or `None` if it does not exist.
     pub async fn lease_renew(&self, id: i64) -> Result<Option<Duration>> {
         let call = Call::read("lease keep-alive", b"");
-        let answer = self
-            .call(call, |connection| async move {
-                let request = pb::LeaseKeepAliveRequest { id };
-                let mut service = on!(LeaseClient, connection);
-                let mut answers = service.lease_keep_alive(tokio_stream::once(request)).await?;
-                match answers.get_mut().message().await? {
-                    Some(answer) => Ok(tonic::Response::new(answer)),
-                    None => Err(tonic::Status::unavailable("the stream ended")),
-                }
-            })
-            .await?;
-        Ok(seconds(answer.ttl).filter(|ttl| !ttl.is_zero()))
+        let response = self.call(call, |connection| renew(connection, id)).await?;
+        Ok(seconds(response.ttl).filter(|ttl| !ttl.is_zero()))
     }
+}
+
+/// Sends one keep-alive request, without retrying.
+pub(crate) async fn renew(
+    connection: Connection,
+    id: i64,
+) -> std::result::Result<Response<pb::LeaseKeepAliveResponse>, Status> {
+    let request = pb::LeaseKeepAliveRequest { id };
+    let mut service = on!(LeaseClient, connection);
+    let mut responses = service.lease_keep_alive(tokio_stream::once(request)).await?;
+    let response = responses.get_mut().message().await?;
+    response
+        .map(Response::new)
+        .ok_or_else(|| Status::unavailable("the stream ended"))
 }

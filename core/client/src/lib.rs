@@ -1,21 +1,22 @@
 //! The client core of cfgstore.
 //!
-//! One implementation of addresses, connections, retries, watches, locks and the start of an embedded
-//! `cfgstored`, for every language. It speaks etcd v3, so it works against a cfgstore member, a host agent and
-//! a real etcd alike; what only an agent can do (a lock bound to the life of a connection) it says clearly.
+//! This crate implements addresses, connections, retries, watches, locks and autostart for all language
+//! bindings. It speaks etcd v3, so it works with a cfgstore member, a host agent or etcd. Operations that a
+//! server lacks fail with [`ErrorKind::Unsupported`].
 //!
 //! - [`Client`] is the asynchronous client. It needs a tokio runtime with I/O and time enabled.
 //! - [`blocking::Client`] is the same for programs without a runtime: with no thread at all (PHP), or with
 //!   one background thread (C, Python).
-//! - [`host`] knows where the files of a host are, and [`trust`] whose word counts there.
+//! - [`host`] provides the paths of a host's files, and [`trust`] checks their ownership.
 //!
-//! Keys and values are bytes. Every key is seen below [`Options::prefix`]: it is put before keys on the way in
-//! and taken off on the way out. Keys below [`RESERVED_PREFIX`] belong to cfgstore itself.
+//! Keys and values are bytes. [`Options::prefix`] is prepended to keys in requests and removed from keys in
+//! responses. Keys under [`RESERVED_PREFIX`] belong to cfgstore itself.
 //!
-//! With a [keyring](Options::keyring), values are sealed on the way in and opened on the way out.
+//! With a [keyring](Options::keyring), values are sealed (encrypted) when written and opened (decrypted) when
+//! read.
 //!
-//! Every failure is an [`Error`] with a [`kind`](ErrorKind) that C, PHP and Python share, and says whether a
-//! write may have happened.
+//! Every failure is an [`Error`] with a [`kind`](ErrorKind) that C, PHP and Python share, and reports whether
+//! a write may have happened.
 
 mod address;
 mod apply;
@@ -81,5 +82,5 @@ pub use status::{AgentStatus, Status};
 pub use txn::{Txn, TxnOutcome};
 pub use watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
 
-/// Version of this crate, and so of the client core.
+/// Version of the client core.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

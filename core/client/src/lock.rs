@@ -1,4 +1,4 @@
-//! Locks: a name that one holder has at a time, and a fencing token that always grows.
+//! Distributed locks with increasing fencing tokens.
 
 mod agent;
 mod lease;
@@ -13,13 +13,13 @@ use crate::keyspace::printable;
 use agent::AgentHold;
 use lease::LeaseHold;
 
-/// How to take a lock.
+/// Options for acquiring a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockOptions {
-    /// How long the lock outlives a holder, or its agent, that dies without a word. Servers round up to whole
-    /// seconds and to a minimum of their own. Default: 10 s.
+    /// How long the lock stays held after its holder or agent crashes. Servers round up to whole seconds and
+    /// enforce a minimum. Default: 10 s.
     pub ttl: Duration,
-    /// How long to wait while another has it; zero: not at all. Default: zero.
+    /// Maximum time to wait while another client holds the lock. Default: zero.
     pub wait: Duration,
 }
 
@@ -32,11 +32,11 @@ impl Default for LockOptions {
     }
 }
 
-/// A lock that is held. Dropping it frees it, as soon as the runtime gets to it; [`Lock::release`] waits until it
-/// is free.
+/// A held lock. Dropping it releases it in the background, while [`Lock::release`] waits for confirmation.
 ///
-/// Behind a unix socket with an agent, the agent keeps it alive, and frees it at once when this process
-/// ends. Elsewhere a task of this client keeps it alive, and it outlives a killed process by its time to live.
+/// Over a unix socket, the host's agent keeps the lock alive and releases it as soon as this process exits.
+/// Otherwise a task of this client renews a lease, and the lock of a killed process expires after its time to
+/// live.
 pub struct Lock {
     name: String,
     key: Bytes,
@@ -55,7 +55,7 @@ impl Lock {
         let key = client.keyspace().lock(name)?;
         let name = printable(name);
         let taken = Lock::take(client, name.clone(), key, options).await?;
-        taken.ok_or_else(|| waited_in_vain(&name, options.wait))
+        taken.ok_or_else(|| wait_timed_out(&name, options.wait))
     }
 
     pub(crate) async fn acquire_as_is(
@@ -69,7 +69,7 @@ impl Lock {
         Lock::take(client, printable(&name), name, options).await
     }
 
-    /// `None`: another has it, and the wait was in vain.
+    /// Returns `None` if another client still holds the lock after the wait.
     async fn take(client: &Client, name: String, key: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
         if options.ttl.is_zero() {
             return Err(Error::invalid("a lock needs a time to live of more than zero"));
@@ -93,18 +93,18 @@ impl Lock {
         }))
     }
 
-    /// The fencing token: greater than that of every earlier holder. Pass it to what the lock protects, which
-    /// refuses smaller ones.
+    /// Returns the fencing token, which is greater than that of every earlier holder. Pass it to the
+    /// protected resource, which should reject smaller tokens.
     pub fn token(&self) -> i64 {
         self.token
     }
 
-    /// The whole key that exists as long as the lock is held; not below the client's prefix.
+    /// Returns the full key that exists while the lock is held. It is not relative to the client's prefix.
     pub fn key(&self) -> &[u8] {
         &self.key
     }
 
-    /// The lease it lives with; 0: the host's agent keeps it, and tells none.
+    /// Returns the lease id, or 0 if the host's agent manages the lease.
     pub fn lease(&self) -> i64 {
         match &self.hold {
             Some(Hold::Lease(hold)) => hold.lease(),
@@ -112,7 +112,8 @@ impl Lock {
         }
     }
 
-    /// Waits until its lease is lost, and says why; for ever if the host's agent keeps it. Cancel-safe.
+    /// Waits until the lease is lost and returns the reason. Never completes if the host's agent manages the
+    /// lease. This method is cancel-safe.
     pub async fn lease_lost(&self) -> String {
         match &self.hold {
             Some(Hold::Lease(hold)) => hold.wait_until_lost().await,
@@ -120,12 +121,12 @@ impl Lock {
         }
     }
 
-    /// Whether it is still held, as far as this side can know now. Does not wait for the server.
+    /// Returns whether the lock is still held according to local state. Does not wait for the server.
     pub fn is_held(&mut self) -> bool {
         self.check().is_ok()
     }
 
-    /// [`ErrorKind::LockLost`] unless it is still held.
+    /// Fails with [`ErrorKind::LockLost`] if the lock is no longer held.
     pub fn check(&mut self) -> Result<()> {
         if self.lost.is_none() {
             self.lost = match &mut self.hold {
@@ -140,8 +141,8 @@ impl Lock {
         }
     }
 
-    /// Frees it and waits until it is free. Fails with [`ErrorKind::LockLost`] if it was lost before; releasing
-    /// twice does nothing.
+    /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
+    /// already lost. A second call does nothing.
     pub async fn release(&mut self) -> Result<()> {
         let Some(mut hold) = self.hold.take() else {
             return Ok(());
@@ -160,7 +161,8 @@ impl Lock {
         }
     }
 
-    /// Ends it from this side without the runtime, if that can be done: the agent sees the connection close.
+    /// Releases an agent's lock by closing the connection, which needs no runtime. Does nothing for other
+    /// locks.
     pub(crate) fn abandon(&self) {
         if let Some(Hold::Agent(hold)) = &self.hold {
             hold.shut_down();
@@ -180,22 +182,24 @@ impl std::fmt::Debug for Lock {
 pub(crate) fn lost(name: &str, reason: &str) -> Error {
     Error::new(
         ErrorKind::LockLost,
-        format!("lock {name} is no longer held: {reason}; stop what it protects, and take it again"),
+        format!(
+            "lock {name} is no longer held: {reason}; stop the protected work and acquire the lock again"
+        ),
     )
 }
 
-fn waited_in_vain(name: &str, wait: Duration) -> Error {
+fn wait_timed_out(name: &str, wait: Duration) -> Error {
     let waited = match wait {
         Duration::ZERO => "did not wait".to_owned(),
         wait => format!("waited {:.1} s", wait.as_secs_f64()),
     };
     Error::new(
         ErrorKind::Timeout,
-        format!("lock {name} is held by another; {waited}"),
+        format!("lock {name} is held by another client; {waited}"),
     )
 }
 
-/// As the wire wants it: whole, and never 0 for something that is not.
+/// Converts to milliseconds, rounding up so that a non-zero duration never becomes 0.
 fn millis(duration: Duration) -> u64 {
     let rounded_up = duration.as_nanos().div_ceil(1_000_000);
     rounded_up.try_into().unwrap_or(u64::MAX)

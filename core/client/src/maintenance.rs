@@ -1,4 +1,4 @@
-//! What an operator asks of a member or a cluster.
+//! Maintenance calls: status, hashes, alarms, compaction and snapshots.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
@@ -14,22 +14,22 @@ use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::refusal::Failure;
 
-/// What a member says of itself.
+/// The status that a member reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its id.
+    /// Member id.
     pub member_id: u64,
-    /// Id of its cluster.
+    /// Cluster id.
     pub cluster_id: u64,
-    /// Its version, as it reports it.
+    /// Server version.
     pub version: String,
     /// Size of its stored data, in bytes.
     pub db_size_bytes: i64,
-    /// What of it is in use, in bytes.
+    /// Bytes of the stored data that are in use.
     pub db_size_in_use_bytes: i64,
-    /// The leader's member id; 0: none known.
+    /// The leader's member id, or 0 if unknown.
     pub leader_id: u64,
-    /// Whether it has no vote.
+    /// Whether the member is a learner, which does not vote.
     pub is_learner: bool,
     /// Raft term.
     pub raft_term: u64,
@@ -39,77 +39,77 @@ pub struct MemberStatus {
     pub raft_applied_index: u64,
     /// Revision of the store.
     pub revision: i64,
-    /// What is wrong, in its words.
+    /// Problems that the member reports.
     pub errors: Vec<String>,
 }
 
-/// A hash over every revision of every key up to one revision; equal on all members that hold the same.
+/// A hash of all keys and their history up to a revision. Members with the same data have the same hash.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct KvHash {
     /// The hash.
     pub hash: u32,
-    /// The revision compacted, which is where it begins.
+    /// Revision of the last compaction, where the hashed history starts.
     pub compact_revision: i64,
-    /// The revision it reaches to; 0: the server does not say (etcd before 3.6).
+    /// Last hashed revision, or 0 if the server does not report it (etcd before 3.6).
     pub hash_revision: i64,
 }
 
-/// An alarm that is raised.
+/// An active alarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alarm {
-    /// Where.
+    /// Id of the affected member.
     pub member_id: u64,
-    /// What: `NOSPACE` or `CORRUPT`.
+    /// `NOSPACE` or `CORRUPT`.
     pub kind: &'static str,
 }
 
-fn alarms(answer: pb::AlarmResponse) -> Vec<Alarm> {
+fn alarms(response: pb::AlarmResponse) -> Vec<Alarm> {
     let alarm = |alarm: pb::AlarmMember| Alarm {
         member_id: alarm.member_id,
         kind: alarm.alarm().as_str_name(),
     };
-    answer.alarms.into_iter().map(alarm).collect()
+    response.alarms.into_iter().map(alarm).collect()
 }
 
 impl Client {
-    /// What the member that answers says of itself. Needs no leader.
+    /// Returns the status of the connected member. Works without a leader.
     pub async fn member_status(&self) -> Result<MemberStatus> {
         let call = Call::read("status", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(MaintenanceClient, status, pb::StatusRequest {}))
             .await?;
-        let header = answer.header.unwrap_or_default();
+        let header = response.header.unwrap_or_default();
         Ok(MemberStatus {
             member_id: header.member_id,
             cluster_id: header.cluster_id,
-            version: answer.version,
-            db_size_bytes: answer.db_size,
-            db_size_in_use_bytes: answer.db_size_in_use,
-            leader_id: answer.leader,
-            is_learner: answer.is_learner,
-            raft_term: answer.raft_term,
-            raft_index: answer.raft_index,
-            raft_applied_index: answer.raft_applied_index,
+            version: response.version,
+            db_size_bytes: response.db_size,
+            db_size_in_use_bytes: response.db_size_in_use,
+            leader_id: response.leader,
+            is_learner: response.is_learner,
+            raft_term: response.raft_term,
+            raft_index: response.raft_index,
+            raft_applied_index: response.raft_applied_index,
             revision: header.revision,
-            errors: answer.errors,
+            errors: response.errors,
         })
     }
 
-    /// The hash of the member that answers, up to a revision; 0: the current one.
+    /// Returns the connected member's hash up to `revision`. 0 means the current revision.
     pub async fn kv_hash(&self, revision: i64) -> Result<KvHash> {
         let request = pb::HashKvRequest { revision };
         let call = Call::read("hash", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(MaintenanceClient, hash_kv, request))
             .await?;
         Ok(KvHash {
-            hash: answer.hash,
-            compact_revision: answer.compact_revision,
-            hash_revision: answer.hash_revision,
+            hash: response.hash,
+            compact_revision: response.compact_revision,
+            hash_revision: response.hash_revision,
         })
     }
 
-    /// The alarms that are raised.
+    /// Lists the active alarms.
     pub async fn alarms(&self) -> Result<Vec<Alarm>> {
         Ok(alarms(self.raised().await?))
     }
@@ -120,9 +120,9 @@ impl Client {
         self.call(call, attempt!(MaintenanceClient, alarm, request)).await
     }
 
-    /// Ends all alarms; returns those it ended. Servers end one at a time.
+    /// Clears all alarms, with one request each, and returns those that were cleared.
     pub async fn disarm_alarms(&self) -> Result<Vec<Alarm>> {
-        let mut ended = Vec::new();
+        let mut cleared = Vec::new();
         for raised in self.raised().await?.alarms {
             let request = pb::AlarmRequest {
                 action: AlarmAction::Deactivate.into(),
@@ -130,15 +130,15 @@ impl Client {
                 alarm: raised.alarm,
             };
             let call = Call::write("alarm disarm", b"");
-            let answer = self
+            let response = self
                 .call(call, attempt!(MaintenanceClient, alarm, request))
                 .await?;
-            ended.extend(alarms(answer));
+            cleared.extend(alarms(response));
         }
-        Ok(ended)
+        Ok(cleared)
     }
 
-    /// Has the member that answers give unused space back. An etcd serves nothing else meanwhile.
+    /// Makes the connected member release unused disk space. etcd serves no requests during this call.
     pub async fn defragment(&self) -> Result<()> {
         let call = Call::write("defragment", b"");
         self.call(
@@ -149,8 +149,8 @@ impl Client {
         Ok(())
     }
 
-    /// Forgets what was before a revision: it becomes the oldest that can be read. With `physical`, waits until the
-    /// space is free to be used again.
+    /// Discards the watch history before `revision`, which becomes the oldest readable revision. With
+    /// `physical`, waits until the space can be reused.
     pub async fn compact(&self, revision: i64, physical: bool) -> Result<()> {
         let request = pb::CompactionRequest { revision, physical };
         let call = Call::write("compaction", b"");
@@ -158,12 +158,12 @@ impl Client {
         Ok(())
     }
 
-    /// A snapshot of everything, from one member, as etcd's file.
+    /// Streams a snapshot of the whole store from one member, in etcd's file format.
     pub async fn snapshot(&self) -> Result<Snapshot> {
         let connection = self.connections().dedicated(self.deadline()).await?;
         let mut service = on!(MaintenanceClient, connection.clone());
         let chunks = self
-            .in_time(&connection, service.snapshot(pb::SnapshotRequest {}))
+            .with_timeout(&connection, service.snapshot(pb::SnapshotRequest {}))
             .await?
             .into_inner();
         Ok(Snapshot {
@@ -173,20 +173,20 @@ impl Client {
         })
     }
 
-    async fn in_time<T>(
+    async fn with_timeout<T>(
         &self,
         connection: &Connection,
-        answer: impl Future<Output = std::result::Result<T, tonic::Status>>,
+        response: impl Future<Output = std::result::Result<T, tonic::Status>>,
     ) -> Result<T> {
         let call = Call::read("snapshot", b"");
         let bound = self.options().call_timeout;
-        match timeout(bound, answer).await {
-            Ok(Ok(answer)) => Ok(answer),
+        match timeout(bound, response).await {
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => Err(call.error(connection, &Failure::of(&status))),
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
                 format!(
-                    "snapshot: {} was silent for {:.1} s; try another member, or allow more time",
+                    "snapshot: {} sent no data for {:.1} s; try another member, or allow more time",
                     connection.endpoint(),
                     bound.as_secs_f64()
                 ),
@@ -195,7 +195,7 @@ impl Client {
     }
 }
 
-/// A snapshot as it arrives: etcd's database, then the SHA-256 of it.
+/// A snapshot download: etcd's database file, followed by its SHA-256.
 pub struct Snapshot {
     client: Client,
     connection: Connection,
@@ -203,7 +203,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// The next part; `None` after the last. The server may be silent for [`Options::call_timeout`] at a time.
+    /// Returns the next chunk, or `None` after the last. [`Options::call_timeout`] applies to each chunk.
     ///
     /// [`Options::call_timeout`]: crate::Options::call_timeout
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
@@ -212,7 +212,7 @@ impl Snapshot {
             connection,
             chunks,
         } = self;
-        let chunk = client.in_time(connection, chunks.message()).await?;
+        let chunk = client.with_timeout(connection, chunks.message()).await?;
         Ok(chunk.map(|chunk| chunk.blob))
     }
 }

@@ -1,24 +1,25 @@
-//! Who is told when keys change, and how JSON says it.
+//! Notification targets and their JSON form.
 
 use serde_json::{Map, Value, json};
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// Who is told. Secrets are references: `env:NAME` or `file:PATH`, which the members look up.
+/// The destination of notifications. Secrets are given as `env:NAME` or `file:PATH` references, which the
+/// members resolve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotificationTarget {
-    /// A POST of JSON.
+    /// An HTTP POST with a JSON body.
     Webhook {
-        /// Where to.
+        /// Destination URL.
         url: String,
-        /// Where the secret of the signature is found; empty: not signed.
+        /// Reference to the signing secret. If empty, requests are not signed.
         secret: String,
     },
     /// A POST in the format of Slack's incoming webhooks.
     Slack {
-        /// Where the URL is found, or the URL.
+        /// The webhook URL, or a reference to it.
         url: String,
-        /// Empty: the webhook's own.
+        /// Channel name. If empty, the webhook's default is used.
         channel: String,
     },
     /// An e-mail.
@@ -29,15 +30,15 @@ pub enum NotificationTarget {
         from: String,
         /// The recipients' addresses.
         to: Vec<String>,
-        /// Name at the server; empty: without.
+        /// SMTP user name. If empty, no authentication is used.
         user: String,
-        /// Where the password is found.
+        /// Reference to the SMTP password.
         password: String,
     },
 }
 
 impl NotificationTarget {
-    /// As JSON: `{"webhook": {"url", "secret"}}`, `{"slack": {"url", "channel"}}` or
+    /// Returns `{"webhook": {"url", "secret"}}`, `{"slack": {"url", "channel"}}` or
     /// `{"email": {"server", "from", "to", "user", "password"}}`.
     pub fn to_json(&self) -> Value {
         match self {
@@ -59,62 +60,66 @@ impl NotificationTarget {
         }
     }
 
-    /// Reads what [`NotificationTarget::to_json`] writes; `secret`, `channel`, `user` and `password` may be missing. Whether
-    /// what the members say is right, as of a URL, is not checked here, but by the cluster.
+    /// Parses the output of [`NotificationTarget::to_json`]. `secret`, `channel`, `user` and `password` are
+    /// optional. Only the structure is checked here. The cluster validates the values, such as URLs.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidArgument`], which names the member that is wrong, and repeats no value.
+    /// Returns [`ErrorKind::InvalidArgument`]. The message names the invalid field but never quotes its
+    /// value.
     pub fn from_json(json: &Value) -> Result<NotificationTarget> {
         let mut kinds = json.as_object().into_iter().flatten();
-        let (Some((kind, members)), None) = (kinds.next(), kinds.next()) else {
-            return Err(refused("give one of webhook, slack and email"));
+        let (Some((kind, fields)), None) = (kinds.next(), kinds.next()) else {
+            return Err(invalid("give one of webhook, slack and email"));
         };
-        let Some(object) = members.as_object() else {
-            return Err(refused(&format!("{kind} is not an object")));
+        let Some(object) = fields.as_object() else {
+            return Err(invalid(&format!("{kind} is not an object")));
         };
-        let members = Members { kind, object };
+        let fields = Fields { kind, object };
         match kind.as_str() {
             "webhook" => {
-                members.only(&["url", "secret"])?;
+                fields.only(&["url", "secret"])?;
                 Ok(NotificationTarget::Webhook {
-                    url: members.text("url")?,
-                    secret: members.text_or_empty("secret")?,
+                    url: fields.text("url")?,
+                    secret: fields.text_or_empty("secret")?,
                 })
             }
             "slack" => {
-                members.only(&["url", "channel"])?;
+                fields.only(&["url", "channel"])?;
                 Ok(NotificationTarget::Slack {
-                    url: members.text("url")?,
-                    channel: members.text_or_empty("channel")?,
+                    url: fields.text("url")?,
+                    channel: fields.text_or_empty("channel")?,
                 })
             }
             "email" => {
-                members.only(&["server", "from", "to", "user", "password"])?;
+                fields.only(&["server", "from", "to", "user", "password"])?;
                 Ok(NotificationTarget::Email {
-                    server: members.text("server")?,
-                    from: members.text("from")?,
-                    to: members.texts("to")?,
-                    user: members.text_or_empty("user")?,
-                    password: members.text_or_empty("password")?,
+                    server: fields.text("server")?,
+                    from: fields.text("from")?,
+                    to: fields.texts("to")?,
+                    user: fields.text_or_empty("user")?,
+                    password: fields.text_or_empty("password")?,
                 })
             }
-            other => Err(refused(&format!("{other:?} is none of webhook, slack and email"))),
+            other => Err(invalid(&format!("{other:?} is not webhook, slack or email"))),
         }
     }
 }
 
-/// The members of a target of one kind.
-struct Members<'a> {
+/// The JSON fields of a target.
+struct Fields<'a> {
     kind: &'a str,
     object: &'a Map<String, Value>,
 }
 
-impl Members<'_> {
+impl Fields<'_> {
     fn only(&self, known: &[&str]) -> Result<()> {
         match self.object.keys().find(|name| !known.contains(&name.as_str())) {
             Some(name) => {
                 let known = known.join(", ");
-                Err(refused(&format!("{} has no {name:?}, but {known}", self.kind)))
+                Err(invalid(&format!(
+                    "{} has no field {name:?}; expected {known}",
+                    self.kind
+                )))
             }
             None => Ok(()),
         }
@@ -123,8 +128,8 @@ impl Members<'_> {
     fn text(&self, name: &str) -> Result<String> {
         match self.object.get(name) {
             Some(Value::String(text)) => Ok(text.clone()),
-            Some(_) => Err(self.refused(name, "is not a string")),
-            None => Err(self.refused(name, "is missing")),
+            Some(_) => Err(self.invalid(name, "is not a string")),
+            None => Err(self.invalid(name, "is missing")),
         }
     }
 
@@ -137,21 +142,21 @@ impl Members<'_> {
 
     fn texts(&self, name: &str) -> Result<Vec<String>> {
         let Some(value) = self.object.get(name) else {
-            return Err(self.refused(name, "is missing"));
+            return Err(self.invalid(name, "is missing"));
         };
         let items = value.as_array().map(|items| items.iter().map(Value::as_str));
         let texts: Option<Vec<String>> =
             items.and_then(|items| items.map(|item| item.map(str::to_owned)).collect());
-        texts.ok_or_else(|| self.refused(name, "is not a list of strings"))
+        texts.ok_or_else(|| self.invalid(name, "is not a list of strings"))
     }
 
-    fn refused(&self, name: &str, why: &str) -> Error {
-        refused(&format!("{}.{name} {why}", self.kind))
+    fn invalid(&self, name: &str, why: &str) -> Error {
+        invalid(&format!("{}.{name} {why}", self.kind))
     }
 }
 
-fn refused(why: &str) -> Error {
-    let message = format!("the target of the notification: {why}");
+fn invalid(why: &str) -> Error {
+    let message = format!("invalid notification target: {why}");
     Error::new(ErrorKind::InvalidArgument, message)
 }
 
@@ -159,14 +164,14 @@ fn refused(why: &str) -> Error {
 mod tests {
     use super::*;
 
-    fn refusal(json: &Value) -> String {
+    fn error_message(json: &Value) -> String {
         let error = NotificationTarget::from_json(json).unwrap_err();
         assert_eq!(error.kind, ErrorKind::InvalidArgument);
-        error.message["the target of the notification: ".len()..].to_owned()
+        error.message["invalid notification target: ".len()..].to_owned()
     }
 
     #[test]
-    fn json_says_the_same() {
+    fn json_round_trip() {
         let text = |text: &str| text.to_owned();
         let targets = [
             NotificationTarget::Webhook {
@@ -194,28 +199,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_target_is_refused_by_name() {
+    fn errors_name_the_invalid_field() {
         let none = "give one of webhook, slack and email";
-        assert_eq!(refusal(&json!([])), none);
-        assert_eq!(refusal(&json!({ "webhook": {}, "slack": {} })), none);
+        assert_eq!(error_message(&json!([])), none);
+        assert_eq!(error_message(&json!({ "webhook": {}, "slack": {} })), none);
         assert_eq!(
-            refusal(&json!({ "pager": {} })),
-            r#""pager" is none of webhook, slack and email"#
+            error_message(&json!({ "pager": {} })),
+            r#""pager" is not webhook, slack or email"#
         );
         assert_eq!(
-            refusal(&json!({ "webhook": "http://a" })),
+            error_message(&json!({ "webhook": "http://a" })),
             "webhook is not an object"
         );
-        assert_eq!(refusal(&json!({ "webhook": {} })), "webhook.url is missing");
+        assert_eq!(error_message(&json!({ "webhook": {} })), "webhook.url is missing");
         assert_eq!(
-            refusal(&json!({ "slack": { "url": 1 } })),
+            error_message(&json!({ "slack": { "url": 1 } })),
             "slack.url is not a string"
         );
         assert_eq!(
-            refusal(&json!({ "webhook": { "url": "a", "sekret": "hunter2" } })),
-            r#"webhook has no "sekret", but url, secret"#
+            error_message(&json!({ "webhook": { "url": "a", "sekret": "hunter2" } })),
+            r#"webhook has no field "sekret"; expected url, secret"#
         );
-        let to = |to: Value| refusal(&json!({ "email": { "server": "a", "from": "b", "to": to } }));
+        let to = |to: Value| error_message(&json!({ "email": { "server": "a", "from": "b", "to": to } }));
         assert_eq!(to(json!("c")), "email.to is not a list of strings");
         assert_eq!(to(json!(["c", 1])), "email.to is not a list of strings");
     }

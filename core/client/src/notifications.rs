@@ -1,4 +1,4 @@
-//! Who is told when keys change.
+//! Notification rules and dead letters.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -11,55 +11,57 @@ use crate::error::Result;
 use crate::notification_target::NotificationTarget;
 use crate::watch::ChangeKind;
 
-/// A rule: which changes are told of, and to whom.
+/// A rule that selects changes and sends them to a target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotificationRule {
-    /// Names it: letters, digits, `-`, `_` and `.`, at most 64.
+    /// Rule name: at most 64 letters, digits, `-`, `_` and `.`.
     pub name: String,
-    /// The keys begin with this; empty: every key. Below the client's prefix.
+    /// Key prefix, relative to the client's prefix. Empty matches all keys.
     pub prefix: Vec<u8>,
-    /// The kinds of change; empty: all.
+    /// Kinds of change to report. Empty matches all kinds.
     pub kinds: Vec<ChangeKind>,
-    /// Who is told.
+    /// Destination of the notifications.
     pub target: NotificationTarget,
-    /// Whether the old and the new value go along. Sealed values never do.
+    /// Whether to include the old and new values. Sealed values are never included.
     pub values: bool,
 }
 
-/// A rule, and how far it has got.
+/// A rule and its delivery progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotificationStatus {
-    /// The rule; `None` if it was set by a newer version, and can't be read.
+    /// The rule; `None` if it was set by a newer version, and cannot be read.
     pub rule: Option<NotificationRule>,
-    /// Its name.
+    /// Rule name.
     pub name: String,
     /// Every change up to this revision has been delivered or has become a dead letter.
     pub done_through_revision: i64,
-    /// How many dead letters there are.
+    /// Number of dead letters.
     pub dead_letters: u64,
-    /// Why the last attempt failed; empty: it did not, or the member that answers does not lead and so does not know.
+    /// Error of the last delivery attempt. Empty if it succeeded, or if the responding member is not the
+    /// leader.
     pub last_error: String,
 }
 
-/// What could not be delivered.
+/// A notification that could not be delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// The rule.
+    /// Rule name.
     pub name: String,
-    /// First revision that it would have told of.
+    /// First revision in the notification.
     pub from_revision: i64,
-    /// Last revision that it would have told of.
+    /// Last revision in the notification.
     pub to_revision: i64,
     /// Why it could not be delivered.
     pub reason: String,
-    /// When it was given up, in milliseconds since 1970.
+    /// Time when delivery was abandoned, in milliseconds since the Unix epoch.
     pub time_unix_ms: i64,
-    /// Names it among those of its rule.
+    /// Id of the dead letter, unique within its rule.
     pub id: u64,
 }
 
 impl Client {
-    /// Sets a rule, or replaces it. A new one begins with the next change; a replaced one goes on where it was.
+    /// Creates or replaces a rule. A new rule starts at the next change, and a replaced rule keeps its
+    /// progress.
     pub async fn set_notification(&self, rule: &NotificationRule) -> Result<()> {
         let span = self.keyspace().below(&rule.prefix)?;
         let request = pb::SetNotificationRequest {
@@ -71,7 +73,7 @@ impl Client {
         Ok(())
     }
 
-    /// Removes a rule. What was not sent never will be.
+    /// Removes a rule and discards its pending notifications.
     pub async fn remove_notification(&self, name: &str) -> Result<()> {
         let request = pb::RemoveNotificationRequest {
             name: name.to_owned(),
@@ -82,11 +84,11 @@ impl Client {
         Ok(())
     }
 
-    /// The rules of the whole cluster, in order of their names; secrets that stand in a URL are left out.
+    /// Lists the rules of the whole cluster, sorted by name. Secrets in URLs are redacted.
     pub async fn notifications(&self) -> Result<Vec<NotificationStatus>> {
         let request = pb::ListNotificationsRequest {};
         let call = Call::read("listing the notifications", b"");
-        let answer = self
+        let response = self
             .call(call, attempt!(NotificationsClient, list, request))
             .await?;
         let status = |status: pb::NotificationStatus| {
@@ -99,16 +101,16 @@ impl Client {
                 last_error: status.last_error,
             }
         };
-        Ok(answer.notifications.into_iter().map(status).collect())
+        Ok(response.notifications.into_iter().map(status).collect())
     }
 
-    /// What could not be delivered of a rule, or, if `name` is empty, of all, oldest first.
+    /// Lists the dead letters of a rule, oldest first. An empty `name` selects all rules.
     pub async fn dead_letters(&self, name: &str) -> Result<Vec<DeadLetter>> {
         let request = pb::DeadLettersRequest {
             name: name.to_owned(),
         };
         let call = Call::read("listing the dead letters", name.as_bytes());
-        let answer = self
+        let response = self
             .call(call, attempt!(NotificationsClient, dead_letters, request))
             .await?;
         let letter = |letter: pb::DeadLetter| DeadLetter {
@@ -119,11 +121,12 @@ impl Client {
             time_unix_ms: letter.time_unix_ms,
             id: letter.id,
         };
-        Ok(answer.dead_letters.into_iter().map(letter).collect())
+        Ok(response.dead_letters.into_iter().map(letter).collect())
     }
 
-    /// Sends dead letters of a rule once more, for some seconds, and forgets what was delivered; or, with `only_forget`, only
-    /// forgets them. No `ids`: all of them. Answers how many were delivered, and how many dead letters the rule has then.
+    /// Resends a rule's dead letters for a few seconds and removes the delivered ones. With `only_forget`,
+    /// discards them without sending. Empty `ids` selects all. Returns the numbers of delivered and remaining
+    /// dead letters.
     pub async fn retry_dead_letters(&self, name: &str, ids: &[u64], only_forget: bool) -> Result<(u64, u64)> {
         let request = pb::RetryDeadLettersRequest {
             name: name.to_owned(),
@@ -131,10 +134,10 @@ impl Client {
             only_forget,
         };
         let call = Call::write("retrying the dead letters", name.as_bytes());
-        let answer = self
+        let response = self
             .call(call, attempt!(NotificationsClient, retry_dead_letters, request))
             .await?;
-        Ok((answer.delivered, answer.left))
+        Ok((response.delivered, response.left))
     }
 }
 
@@ -188,7 +191,7 @@ fn from_wire(wire: pb::Notification) -> Option<NotificationRule> {
     };
     Some(NotificationRule {
         name: wire.name,
-        // All keys begin at "\0", which is what every key of the store begins with, in order.
+        // On the wire, the range of all keys starts at "\0".
         prefix: if wire.key == b"\0"[..] {
             Vec::new()
         } else {

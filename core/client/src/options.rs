@@ -1,4 +1,4 @@
-//! How a client is set up.
+//! Client settings.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,37 +9,39 @@ use cfgstore_seal::LiveKeyring;
 use crate::address::Address;
 use crate::host::{self, HostPaths};
 
-/// Settings of a client. Start from [`Options::default`] and change what differs.
+/// Settings for a client. Start from [`Options::default`].
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Whom to talk to. Default: the embedded store of this host.
+    /// Servers to connect to. Default: this host's embedded store.
     pub address: Address,
-    /// Seals values under its patterns before they leave the process, and opens sealed ones that are read; patterns mean whole keys,
-    /// the prefix included. Keys below [`RESERVED_PREFIX`](crate::RESERVED_PREFIX) are never sealed. Default: none, which sees sealed
-    /// values as they are stored.
+    /// Keyring that seals matching values before they leave the process and decrypts values that are read.
+    /// Its patterns match full keys, including the prefix. Keys under
+    /// [`RESERVED_PREFIX`](crate::RESERVED_PREFIX) are never sealed. Default: none, so sealed values are
+    /// returned as stored.
     pub keyring: Option<Arc<LiveKeyring>>,
-    /// Put before every key, for example `/shop/prod/`; taken off keys in results. Default: empty.
+    /// Prefix that is prepended to every key and removed from results, for example `/shop/prod/`. Default:
+    /// empty.
     pub prefix: Vec<u8>,
-    /// Data folder of the embedded store; agents have theirs below it. Default: [`host::default_data_dir`].
+    /// Data directory of the embedded store. Agents use subdirectories of it. Default:
+    /// [`host::default_data_dir`].
     pub data_dir: Option<PathBuf>,
-    /// Folder for the shared-memory mirror, told to a `cfgstored` that is started. Default: its own choice.
+    /// Mirror directory for an autostarted `cfgstored`. By default, the server chooses it.
     pub mirror_dir: Option<PathBuf>,
-    /// Start `cfgstored` when nothing answers and the address is the embedded store or an agent for members.
-    /// Default: true.
+    /// Whether to start the embedded store or the agent if it is not running. Default: true.
     pub autostart: bool,
     /// The `cfgstored` binary to start. Default: searched, see [`crate::autostart::find_binary`].
     pub cfgstored: Option<PathBuf>,
-    /// A seed: a copy of the members' store, made on another machine, told to an agent that is started: what it serves until a
-    /// member answers for the first time. Default: none; `cfgstored` itself looks at `$CFGSTORE_SEED`.
+    /// Seed file for an autostarted agent: a copy of the store that it serves until it first reaches a
+    /// member. If `None`, `cfgstored` checks `$CFGSTORE_SEED`.
     pub seed: Option<PathBuf>,
-    /// Name this client states to servers, unverified, for logs and history; at most 128 bytes of visible
-    /// ASCII, anything else is replaced. Default: empty.
+    /// Unverified client name for server logs and the history. It is truncated to 128 bytes, and characters
+    /// other than printable ASCII become `?`. Default: empty.
     pub client_name: String,
-    /// Bound of one whole call, connecting and retries included. Default: 5 s.
+    /// Timeout for a whole call, including connecting and retries. Default: 5 s.
     pub call_timeout: Duration,
-    /// Bound of one attempt to connect to one address. Default: 1 s.
+    /// Timeout for one connection attempt. Default: 1 s.
     pub connect_timeout: Duration,
-    /// Bound of waiting for a `cfgstored` that is being started; the call's own bound also holds. Default: 10 s.
+    /// Timeout for an autostarted `cfgstored` to become ready. `call_timeout` also applies. Default: 10 s.
     pub start_timeout: Duration,
 }
 
@@ -63,7 +65,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The files of this host: those of the embedded store, or of the agent for the members named.
+    /// Returns the paths of the embedded store, or of the agent if the address selects one.
     pub fn host_paths(&self) -> HostPaths {
         let data_dir = self.data_dir.clone().unwrap_or_else(host::default_data_dir);
         match &self.address {

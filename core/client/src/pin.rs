@@ -1,4 +1,4 @@
-//! Which cluster a client talks to, so that it never mixes two.
+//! Pins clients to one cluster, so that they never mix data from two.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -12,39 +12,40 @@ use crate::call::on;
 use crate::connection::Connection;
 use crate::fork::SocketFd;
 
-/// Names the response metadata in which a member lists the stores that its own continues, since it was restored from a backup:
-/// their ids in hexadecimal, separated by commas. It comes with the answer to `MemberList`.
+/// Metadata key of the `MemberList` response that lists the cluster's ancestors: the clusters from whose
+/// backups it was restored. The value is a comma-separated list of hexadecimal ids.
 pub const ANCESTORS_HEADER: &str = "cfgstore-ancestors";
 
-/// The one cluster that clients stay with: the one given, or else the first they reach. Clones are the same one.
+/// Restricts clients to one cluster: a given one, or the first that they reach. Clones share their state.
 ///
-/// Revisions of two clusters have nothing to do with each other, so a copy of one must not go on with the changes of
-/// another that has taken its addresses. Only a cluster that was restored from a backup of this one takes its place: it can name it.
-/// The clients then stay with that one, and never return; connections to members of the old one, which may still run, are ended.
+/// Revisions of different clusters are unrelated, so a copy of one cluster must not receive changes from
+/// another at the same addresses. The cluster id of every connection is checked before use. The pin moves
+/// only to a cluster that lists the pinned one as an ancestor. It never moves back, and connections to the
+/// old cluster are closed.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterPin(Arc<Mutex<Pinned>>);
 
 #[derive(Debug, Default)]
 struct Pinned {
-    /// 0: none was reached yet.
+    /// 0 until a cluster is known.
     id: u64,
-    /// Of the connections to its members.
+    /// Sockets connected to members of the pinned cluster.
     sockets: Vec<Weak<SocketFd>>,
 }
 
 impl ClusterPin {
-    /// The cluster with this id; 0: the first one reached.
+    /// Pins the cluster `id`, or the first cluster reached if `id` is 0.
     pub fn new(id: u64) -> ClusterPin {
         let sockets = Vec::new();
         ClusterPin(Arc::new(Mutex::new(Pinned { id, sockets })))
     }
 
-    /// Its id; 0: none was reached yet.
+    /// Returns the pinned cluster id, or 0 if no cluster is known yet.
     pub fn id(&self) -> u64 {
         self.pinned().id
     }
 
-    /// The cluster is this one, unless one is known already.
+    /// Pins the cluster `id` unless one is already pinned.
     pub fn learn(&self, id: u64) {
         let mut pinned = self.pinned();
         if pinned.id == 0 {
@@ -53,19 +54,18 @@ impl ClusterPin {
     }
 
     fn pinned(&self) -> MutexGuard<'_, Pinned> {
-        // Nothing panics while it is held.
         self.0.lock().ignore_poison()
     }
 
-    /// An error unless the server is a member of this cluster, or of one that was restored from a backup of it.
+    /// Fails unless the server belongs to the pinned cluster or to one restored from its backup.
     pub(crate) async fn check(&self, connection: &Connection) -> io::Result<()> {
         let request = pb::MemberListRequest::default();
-        let answer = on!(ClusterClient, connection.clone())
+        let response = on!(ClusterClient, connection.clone())
             .member_list(request)
             .await
             .map_err(|status| io::Error::other(status.message().to_owned()))?;
-        let ancestors = ancestors(answer.metadata());
-        let found = answer.into_inner().header.map_or(0, |header| header.cluster_id);
+        let ancestors = ancestors(response.metadata());
+        let found = response.into_inner().header.map_or(0, |header| header.cluster_id);
         self.accept(found, &ancestors, connection.socket())
     }
 
@@ -75,9 +75,9 @@ impl ClusterPin {
         if known != found {
             if known != 0 && !ancestors.contains(&known) {
                 return Err(io::Error::other(format!(
-                    "it belongs to cluster {found:016x}, which was not restored from a backup of cluster {known:016x}, of which this \
-                     host has a copy: another store; name that one's members, or end the agent and remove its folder to follow the \
-                     other store"
+                    "it belongs to cluster {found:016x}, which was not restored from a backup of cluster \
+                     {known:016x}, of which this host has a copy; use the members of the original cluster, \
+                     or stop the agent and remove its directory to switch to another store"
                 )));
             }
             pinned.id = found;
@@ -91,13 +91,13 @@ impl ClusterPin {
     }
 }
 
-/// The stores that a member's own continues; none, if it is an etcd's.
+/// Parses the ancestor ids. etcd sends none.
 fn ancestors(metadata: &MetadataMap) -> Vec<u64> {
     let listed = metadata
         .get(ANCESTORS_HEADER)
         .and_then(|value| value.to_str().ok());
     let ids = listed.unwrap_or_default().split(',');
-    // A backup need not say which store it is of: that one is 0.
+    // 0 stands for a backup that did not record its cluster id.
     ids.filter_map(|id| u64::from_str_radix(id, 16).ok())
         .filter(|id| *id != 0)
         .collect()
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_successor_takes_the_place_of_a_cluster() {
+    fn only_a_restored_cluster_replaces_the_pinned_one() {
         let pin = ClusterPin::default();
         let (old, mut old_end) = socket();
         let (new, mut new_end) = socket();
@@ -132,8 +132,12 @@ mod tests {
         let still_open = old_end.read(&mut [0]).unwrap_err();
         assert_eq!(still_open.kind(), io::ErrorKind::WouldBlock);
         pin.accept(3, &[7, 1], &new).unwrap();
-        assert_eq!(old_end.read(&mut [0]).unwrap(), 0, "it is ended");
-        // A member of the old cluster that still runs is left alone.
+        assert_eq!(
+            old_end.read(&mut [0]).unwrap(),
+            0,
+            "the old connection should be closed"
+        );
+        // A member of the old cluster is now rejected.
         pin.accept(1, &[], &old).unwrap_err();
         assert_eq!(pin.id(), 3);
         let still_open = new_end.read(&mut [0]).unwrap_err();

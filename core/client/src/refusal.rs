@@ -1,4 +1,4 @@
-//! What a failed call means: the one table of etcd's texts, and what each says about a write.
+//! Classifies failed calls: maps a gRPC status to an error kind and to its effect on a write.
 
 use std::error::Error as _;
 
@@ -8,14 +8,14 @@ use crate::connection::TransportError;
 use crate::error::ErrorKind;
 use crate::schemas::Violations;
 
-/// What a failure says about the write that met it.
+/// The effect that a failed write had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// None, and the same request will be refused again.
+    /// Not applied, and a retry would be rejected too.
     Refused,
-    /// None; another attempt, perhaps elsewhere, may succeed.
+    /// Not applied. A retry, possibly on another member, may succeed.
     NotDone,
-    /// It may have been applied, or may yet be.
+    /// The write may have been applied, or may be applied later.
     Unknown,
 }
 
@@ -24,17 +24,17 @@ pub(crate) enum Effect {
 pub(crate) struct Failure {
     pub kind: ErrorKind,
     pub effect: Effect,
-    /// The server's words, or what broke.
+    /// The server's message or the transport error.
     pub text: String,
-    /// The connection is of no more use.
+    /// Whether the connection is unusable.
     pub broken: bool,
-    /// What is wrong with a value that a schema refuses.
+    /// Details of a schema violation.
     pub violations: Violations,
 }
 
 use Effect::{NotDone, Refused, Unknown};
 
-/// etcd's exact texts. Clients are meant to compare them; each is sent with the code that etcd gives it.
+/// etcd's exact error messages. They are part of its API, and clients match on them.
 const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     (
         "etcdserver: authentication failed, invalid user ID or password",
@@ -104,23 +104,24 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     ("etcdserver: user name is empty", ErrorKind::Denied, Refused),
 ];
 
-/// How an agent begins to say that no member was asked, so that a write has certainly no effect.
+/// Prefix of an agent's error for a request that reached no member and therefore had no effect.
 pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 
-/// How a member begins to say that a key to be changed has been changed since the revision that the caller named.
+/// Prefix of a member's error for a key that changed after the caller's revision.
 pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since revision ";
 
-/// How a member begins to say that its history does not go back to the revision that the caller named.
+/// Prefix of a member's error for a revision that is older than its history.
 const NOT_KEPT: &str = "cfgstore: the state at revision ";
 
-/// How members begin to say that others were faster, each time they tried: certainly nothing was done.
+/// Prefixes of a member's errors for a request that conflicted with concurrent writes on every attempt and
+/// had no effect.
 const OVERTAKEN: [&str; 3] = [
     "cfgstore: the keys were changed by others ",
     "cfgstore: the schemas have changed meanwhile",
     "cfgstore: values under the pattern have changed meanwhile",
 ];
 
-/// What a server's status means. Texts that are not in the table go by their code.
+/// Classifies a server's status by its message, or by its code if the message is unknown.
 fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     if let Some((_, kind, effect)) = TEXTS.iter().find(|(known, ..)| *known == text) {
         return (*kind, *effect);
@@ -137,7 +138,7 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     if text.starts_with(NOT_KEPT) {
         return (ErrorKind::Compacted, Refused);
     }
-    // The transport's own limit on a message, in the words of grpc-go and of tonic.
+    // These are the message size errors of grpc-go and tonic.
     if text.contains("message larger than max") || text.contains("message length too large") {
         return (ErrorKind::TooLarge, Refused);
     }
@@ -160,7 +161,7 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
 
 impl Failure {
     pub fn of(status: &Status) -> Failure {
-        // A status with a source was made on this side, from a broken transport; a server's has none.
+        // Only local transport errors have a source. A status from the server does not.
         let Some(source) = status.source() else {
             if let Some(violations) = Violations::of_status(status) {
                 return Failure {
@@ -203,12 +204,12 @@ impl Failure {
         }
     }
 
-    /// Whether another attempt at a read may succeed.
+    /// Returns whether another attempt at a read may succeed.
     pub fn read_may_succeed_elsewhere(&self) -> bool {
         self.effect != Refused && self.kind != ErrorKind::Canceled && self.kind != ErrorKind::Internal
     }
 
-    /// What a reason in a watch's cancellation means: etcd sends the text, sometimes inside gRPC's own words.
+    /// Classifies a watch's cancel reason. etcd sometimes wraps it in a gRPC error string.
     pub fn of_watch_reason(reason: &str) -> Failure {
         let text = reason.rsplit_once("desc = ").map_or(reason, |(_, text)| text);
         let (kind, effect) = TEXTS
@@ -227,18 +228,18 @@ impl Failure {
     }
 }
 
-/// What a user can do about it, to follow the server's words.
+/// Returns advice to append to the server's message.
 pub(crate) fn advice(kind: ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::Compacted => "; that history is gone: read the current state and go on from there",
-        ErrorKind::Denied => "; ask an administrator for the right",
+        ErrorKind::Compacted => "; that history is gone: read the current state and continue from there",
+        ErrorKind::Denied => "; ask an administrator for permission",
         ErrorKind::TooLarge => "; store less under one key, or change fewer keys at once",
         ErrorKind::Exhausted => "; free space or wait, then try again",
         ErrorKind::Unsupported => {
-            "; the server does not offer this: an etcd has none of the calls that cfgstore adds, and an old one lacks some of \
-             etcd's; ask members of cfgstored, or a newer etcd"
+            "; the server does not offer this call: etcd lacks cfgstore's extensions, and old versions \
+             lack some etcd calls; use cfgstored or a newer etcd"
         }
-        ErrorKind::Corrupt => "; the cluster needs its operator",
+        ErrorKind::Corrupt => "; contact the cluster's operator",
         ErrorKind::SchemaViolation => "; nothing was written: correct the value, or change the schema first",
         _ => "",
     }
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_servers_refusal_is_certain_and_its_timeout_is_not() {
+    fn a_rejection_has_no_effect_and_a_timeout_has_an_unknown_effect() {
         let of = |code, text: &str| {
             let failure = Failure::of(&Status::new(code, text));
             (failure.kind, failure.effect)
@@ -282,7 +283,7 @@ mod tests {
             (ErrorKind::Unavailable, Unknown)
         );
         assert_eq!(
-            of(Code::Unavailable, "a text of tomorrow"),
+            of(Code::Unavailable, "an unknown message"),
             (ErrorKind::Unavailable, Unknown)
         );
         assert_eq!(
@@ -307,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_reason_is_found_inside_grpcs_words() {
+    fn a_watch_reason_is_extracted_from_a_grpc_error_string() {
         let failure = Failure::of_watch_reason(
             "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
         );
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_broke_on_this_side_says_whether_it_was_sent() {
+    fn a_transport_error_reports_whether_the_request_was_sent() {
         let broken = |sent| {
             let error = TransportError {
                 sent,

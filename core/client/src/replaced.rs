@@ -1,6 +1,8 @@
-//! Noticing that another store has taken the place of the one that is followed: one that was restored from a backup, say.
+//! Detects that the followed store was replaced, for example by a restore from a backup.
 //!
-//! Revisions of two stores can't be compared. Whoever went on from a revision of the old one would miss changes without a word.
+//! Revisions of different stores are not comparable, so resuming from an old revision would silently miss
+//! changes. Watches and followers therefore track the cluster id with their revision. They fail if the id
+//! changes or the revision decreases.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
@@ -12,55 +14,59 @@ use crate::call::on;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind};
 
-/// The store behind a connection, and its revision.
+/// The cluster id and current revision of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct StoreNow {
+pub(crate) struct StoreRevision {
     pub cluster_id: u64,
     pub revision: i64,
 }
 
-impl StoreNow {
-    /// Asks for them by a linearizable read of one key: a member that lags answers once it has caught up.
-    pub async fn read(connection: Connection, key: Bytes, deadline: Instant) -> Result<StoreNow, Status> {
+impl StoreRevision {
+    /// Fetches both with a linearizable read, so a lagging member responds only after it has caught up.
+    pub async fn read(
+        connection: Connection,
+        key: Bytes,
+        deadline: Instant,
+    ) -> Result<StoreRevision, Status> {
         let request = pb::RangeRequest {
             key,
             count_only: true,
             ..Default::default()
         };
         let mut service = on!(KvClient, connection);
-        let answer = timeout_at(deadline, service.range(request))
+        let response = timeout_at(deadline, service.range(request))
             .await
-            .map_err(|_| Status::unavailable("no answer to the question for the present revision"))??;
-        let header = answer.into_inner().header.unwrap_or_default();
-        Ok(StoreNow {
+            .map_err(|_| Status::unavailable("no response to the request for the current revision"))??;
+        let header = response.into_inner().header.unwrap_or_default();
+        Ok(StoreRevision {
             cluster_id: header.cluster_id,
             revision: header.revision,
         })
     }
 }
 
-/// Why `what` can't go on from `next_revision` of the store `before`.
+/// Creates the error for a stream `what` that cannot resume at `next_revision` of the cluster `before`.
 pub(crate) fn error(
     what: &str,
     next_revision: i64,
     before: u64,
     connection: &Connection,
-    now: StoreNow,
+    now: StoreRevision,
 ) -> Error {
     let at = connection.endpoint();
     let why = if now.cluster_id == before {
         format!(
-            "the store at {at} has gone back to revision {}: its data folder was replaced by an older copy",
+            "the store at {at} has gone back to revision {}: its data directory was replaced by an older copy",
             now.revision
         )
     } else {
         format!(
-            "at {at} another store has taken the place of the one that was followed (cluster {:x}, before {before:x})",
+            "at {at} another store has replaced the one that was followed (cluster {:x}, before {before:x})",
             now.cluster_id
         )
     };
     let message = format!(
-        "{what} cannot go on from revision {next_revision}: {why}; read the current state and go on from there"
+        "{what} cannot continue from revision {next_revision}: {why}; read the current state and continue from there"
     );
     Error::new(ErrorKind::Compacted, message)
 }

@@ -1,4 +1,4 @@
-//! Schemas: what values may be.
+//! JSON Schemas that constrain values.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -10,32 +10,31 @@ use crate::call::{Call, attempt};
 use crate::client::Client;
 use crate::error::{Error, Result};
 
-/// One thing that is wrong with a value.
+/// One schema violation in a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Bytes,
-    /// Where in the value: a JSON Pointer (RFC 6901); empty: the value as a whole. Of a member that is missing, where it
-    /// should be.
+    /// JSON Pointer (RFC 6901) to the invalid or missing part of the value. Empty for the whole value.
     pub path: String,
-    /// What it violates there, in a sentence without its subject. Never quotes the value.
+    /// Description of the violation, phrased to follow the path. It never quotes the value.
     pub message: String,
-    /// The pattern whose schema it violates, with the client's prefix.
+    /// Pattern of the violated schema, including the client's prefix.
     pub pattern: String,
-    /// Where in the schema: a JSON Pointer to the keyword.
+    /// JSON Pointer to the violated keyword in the schema.
     pub schema_path: String,
 }
 
-/// What is wrong with values.
+/// A list of schema violations, possibly truncated.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Violations {
-    /// The first ones, at most a hundred; with a refusal, as many as fit in four kilobytes.
+    /// The first violations: at most 100, and in an error only as many as fit in 4 kB.
     pub list: Vec<Violation>,
-    /// How many there are.
+    /// Total number of violations.
     pub count: u64,
 }
 
-/// A schema that is bound to keys, or is to be.
+/// A schema and the keys that it applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoundSchema {
     /// A key, or a prefix followed by `*`, below the client's prefix.
@@ -61,7 +60,7 @@ impl Violations {
         }
     }
 
-    /// Those that a server's refusal carries; `None`: it refuses for another reason.
+    /// Extracts the violations from a status. Returns `None` for other errors.
     pub(crate) fn of_status(status: &Status) -> Option<Violations> {
         let details = status
             .metadata()
@@ -73,10 +72,10 @@ impl Violations {
 }
 
 impl Client {
-    /// Binds a schema in place of the one bound to the pattern before. Fails with
-    /// [`ErrorKind::SchemaViolation`](crate::ErrorKind::SchemaViolation) if existing values violate it, with
-    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if it is no schema or could take too long. With
-    /// `dry_run`, binds nothing and fails for the same reasons.
+    /// Binds a schema to a pattern, replacing any previous one. Fails with
+    /// [`SchemaViolation`](crate::ErrorKind::SchemaViolation) if existing values violate it, and with
+    /// [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if it is invalid or too expensive to evaluate.
+    /// With `dry_run`, only performs these checks.
     pub async fn bind_schema(&self, schema: &BoundSchema, dry_run: bool) -> Result<()> {
         let request = pb::BindSchemaRequest {
             schema: Some(pb::Schema {
@@ -94,7 +93,8 @@ impl Client {
         Ok(())
     }
 
-    /// Unbinds the schema of a pattern. Fails with [`ErrorKind::NotFound`](crate::ErrorKind::NotFound) if there is none.
+    /// Unbinds the schema of a pattern. Fails with [`ErrorKind::NotFound`](crate::ErrorKind::NotFound) if no
+    /// schema is bound.
     pub async fn unbind_schema(&self, pattern: &str) -> Result<()> {
         let request = pb::UnbindSchemaRequest {
             pattern: self.whole_pattern(pattern)?,
@@ -104,11 +104,11 @@ impl Client {
         Ok(())
     }
 
-    /// The schemas whose patterns are below the client's prefix, in order of the patterns.
+    /// Lists the schemas under the client's prefix, sorted by pattern.
     pub async fn schemas(&self) -> Result<Vec<BoundSchema>> {
         let request = pb::ListSchemasRequest {};
         let call = Call::read("list schemas", b"");
-        let answer = self.call(call, attempt!(SchemasClient, list, request)).await?;
+        let response = self.call(call, attempt!(SchemasClient, list, request)).await?;
         let prefix = &self.options().prefix;
         let below = |schema: pb::Schema| {
             let pattern = schema.pattern.as_bytes().strip_prefix(&prefix[..])?;
@@ -118,10 +118,11 @@ impl Client {
                 sealed: schema.sealed,
             })
         };
-        Ok(answer.schemas.into_iter().filter_map(below).collect())
+        Ok(response.schemas.into_iter().filter_map(below).collect())
     }
 
-    /// What a put of the value, sealed as there, would be refused for. Writes nothing.
+    /// Returns the violations that a put of `value` would cause, without writing. The value is sealed as for
+    /// a put.
     pub async fn check_value(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Result<Violations> {
         let key = key.as_ref();
         let whole_key = self.keyspace().key(key)?;
@@ -130,12 +131,12 @@ impl Client {
             key: whole_key,
         };
         let call = Call::read("check value", key);
-        let answer = self.call(call, attempt!(SchemasClient, check, request)).await?;
-        let violations = Violations::of_wire(answer.violations.unwrap_or_default());
+        let response = self.call(call, attempt!(SchemasClient, check, request)).await?;
+        let violations = Violations::of_wire(response.violations.unwrap_or_default());
         Ok(self.below_prefix(violations))
     }
 
-    /// Keys as the caller knows them.
+    /// Removes the client's prefix from the keys.
     pub(crate) fn below_prefix(&self, mut violations: Violations) -> Violations {
         for violation in &mut violations.list {
             violation.key = self.keyspace().strip(std::mem::take(&mut violation.key));

@@ -1,4 +1,4 @@
-//! What a server says of itself.
+//! Status of servers and agents.
 
 use std::path::PathBuf;
 
@@ -11,16 +11,16 @@ use crate::call::{Call, on};
 use crate::client::{Client, revision};
 use crate::error::{ErrorKind, Result};
 
-/// What a server says of itself.
+/// The status that a server reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
-    /// Where it was reached.
+    /// Address of the server.
     pub endpoint: String,
-    /// Its version: etcd's, as it reports it.
+    /// The etcd version that the server reports.
     pub version: String,
-    /// Its member id.
+    /// Member id.
     pub member_id: u64,
-    /// The leader's member id; 0: none known.
+    /// The leader's member id, or 0 if unknown.
     pub leader_id: u64,
     /// Revision of the store.
     pub revision: i64,
@@ -28,53 +28,53 @@ pub struct Status {
     pub term: u64,
     /// Size of its stored data.
     pub db_size_bytes: i64,
-    /// What the host's agent adds; `None` when the server is none.
+    /// The agent's status, or `None` if the server is not a host agent.
     pub agent: Option<AgentStatus>,
 }
 
-/// What a host's agent says of itself.
+/// The status that a host agent reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AgentStatus {
     /// Version of cfgstore.
     pub version: String,
-    /// Its process id.
+    /// Process id.
     pub pid: u32,
-    /// Its data folder.
+    /// Data directory.
     pub data_dir: PathBuf,
-    /// Folder of its shared-memory mirror.
+    /// Directory of its shared-memory mirror.
     pub mirror_dir: PathBuf,
-    /// Generation of the mirror last published; 0: none yet.
+    /// Last published mirror generation, or 0 before the first.
     pub mirror_generation: u64,
-    /// Revision the mirror holds; 0: none yet.
+    /// Revision of the mirror, or 0 before the first generation.
     pub mirror_revision: i64,
-    /// Why the mirror does not follow the members at present; empty: it does.
+    /// Error that currently keeps the mirror from being updated. Empty if the mirror is healthy.
     pub last_error: String,
-    /// The last try to publish the mirror failed: it shows no later revision before another succeeds. A failure that the next full
-    /// copy mends, as when the mirror's folder was removed, does not count.
+    /// Whether the last publish failed, so that the mirror is stuck at its revision. Excludes failures that
+    /// the next full copy fixes, such as a removed mirror directory.
     pub publish_failed: bool,
 }
 
 impl Client {
-    /// What the server that answers says of itself.
+    /// Returns the status of the connected server.
     pub async fn status(&self) -> Result<Status> {
         let call = Call::read("status", b"");
-        let (endpoint, answer) = self
+        let (endpoint, response) = self
             .call(call, |connection| async move {
                 let endpoint = connection.endpoint().to_string();
-                let answer = on!(MaintenanceClient, connection)
+                let response = on!(MaintenanceClient, connection)
                     .status(pb::StatusRequest {})
                     .await?;
-                Ok(answer.map(|answer| (endpoint, answer)))
+                Ok(response.map(|response| (endpoint, response)))
             })
             .await?;
         let mut status = Status {
             endpoint,
-            version: answer.version,
-            member_id: answer.header.as_ref().map_or(0, |header| header.member_id),
-            leader_id: answer.leader,
-            revision: revision(answer.header),
-            term: answer.raft_term,
-            db_size_bytes: answer.db_size,
+            version: response.version,
+            member_id: response.header.as_ref().map_or(0, |header| header.member_id),
+            leader_id: response.leader,
+            revision: revision(response.header),
+            term: response.raft_term,
+            db_size_bytes: response.db_size,
             agent: None,
         };
         if self.connections().endpoints()[0].is_unix() {
@@ -83,24 +83,23 @@ impl Client {
         Ok(status)
     }
 
-    /// What the agent behind a unix socket says of itself, without asking the members behind it; `None`: no agent is
-    /// there.
+    /// Returns the agent's status without contacting the members, or `None` if the server is not an agent.
     pub async fn agent_status(&self) -> Result<Option<AgentStatus>> {
-        let answer = self
+        let response = self
             .call(Call::read("agent status", b""), |connection| async move {
                 on!(AgentClient, connection).status(agent::StatusRequest {}).await
             })
             .await;
-        match answer {
-            Ok(answer) => Ok(Some(AgentStatus {
-                version: answer.version,
-                pid: answer.pid,
-                data_dir: answer.data_dir.into(),
-                mirror_dir: answer.mirror_dir.into(),
-                mirror_generation: answer.mirror_generation,
-                mirror_revision: answer.mirror_revision,
-                last_error: answer.last_error,
-                publish_failed: answer.publish_failed,
+        match response {
+            Ok(response) => Ok(Some(AgentStatus {
+                version: response.version,
+                pid: response.pid,
+                data_dir: response.data_dir.into(),
+                mirror_dir: response.mirror_dir.into(),
+                mirror_generation: response.mirror_generation,
+                mirror_revision: response.mirror_revision,
+                last_error: response.last_error,
+                publish_failed: response.publish_failed,
             })),
             Err(error) if error.kind == ErrorKind::Unsupported => Ok(None),
             Err(error) => Err(error),

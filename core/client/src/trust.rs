@@ -1,8 +1,10 @@
-//! Whether what stands at a path was put there by somebody who may decide for this process.
+//! Rejects paths that an untrusted user could have created.
 //!
-//! Where only an owner and a group may write, whoever stands there was let in by them. Where everybody may write (`/tmp`,
-//! `/dev/shm`), any user could have come first: what stands there counts only if it is root's, this user's, or belongs to
-//! the owner of a link, itself in such a safe place, that led there.
+//! Data directories, sockets and mirrors are checked before use, including every symbolic link on the way.
+//! Entries of a directory that only its owner and group can write to are trusted. In a world-writable
+//! directory such as `/tmp` or `/dev/shm`, any user could have created an entry first. Such an entry must
+//! belong to root, to this user, or to the owner of a link that leads to it from a directory that is not
+//! world-writable.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -14,16 +16,16 @@ use tokio::net::UnixStream;
 
 use crate::sys;
 
-const WRITABLE_BY_EVERYBODY: u32 = 0o002;
-/// As the kernel bounds it.
+const WORLD_WRITABLE: u32 = 0o002;
+/// The kernel's limit on symbolic links per path.
 const MAX_LINKS: usize = 40;
 
-/// Something that any user of the host could have put there, and that is neither root's nor this user's.
+/// An entry of a world-writable directory that belongs to an untrusted user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Planted {
-    /// What it is.
+    /// Path of the entry.
     pub path: PathBuf,
-    /// Whose it is.
+    /// User id of its owner.
     pub owner: u32,
 }
 
@@ -31,8 +33,8 @@ impl fmt::Display for Planted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} belongs to user {} and is in a folder that everybody may write to, so that anybody could have put it there: \
-             use a folder that only its owner may write to",
+            "{} belongs to user {} and is in a world-writable directory, so any user could have created \
+             it: use a directory that only its owner may write to",
             self.path.display(),
             self.owner
         )
@@ -42,27 +44,27 @@ impl fmt::Display for Planted {
 impl std::error::Error for Planted {}
 
 impl From<Planted> for io::Error {
-    fn from(planted: Planted) -> io::Error {
-        io::Error::new(io::ErrorKind::PermissionDenied, planted)
+    fn from(untrusted: Planted) -> io::Error {
+        io::Error::new(io::ErrorKind::PermissionDenied, untrusted)
     }
 }
 
-/// Refuses a path on which something was planted, links included. What is not there, or can't be looked at, is no
-/// failure: whoever uses the path finds out.
+/// Checks every component of `path`, following symbolic links. Missing or inaccessible components pass,
+/// because using the path will fail anyway.
 ///
 /// # Errors
-/// [`Planted`].
+/// Returns the first untrusted component.
 pub fn check(path: &Path) -> Result<(), Planted> {
     Walk::new(path).run()
 }
 
-/// Connects to a unix socket, and sees to it that whoever answers was not planted.
+/// Connects to a unix socket and checks that both the path and the listening process are trusted.
 pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(path).await?;
     check(path)?;
-    // The socket may have changed since it was connected to; who listens there has not.
-    let folder = path.parent().unwrap_or(Path::new("/"));
-    if std::fs::metadata(folder).is_ok_and(|folder| is_open(&folder)) {
+    // The socket file may have been replaced since the connect, but the peer's credentials cannot change.
+    let dir = path.parent().unwrap_or(Path::new("/"));
+    if std::fs::metadata(dir).is_ok_and(|dir| is_world_writable(&dir)) {
         let owner = stream.peer_cred()?.uid();
         if ![0, sys::effective_user_id()].contains(&owner) {
             let path = path.to_path_buf();
@@ -72,37 +74,37 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-fn is_open(folder: &std::fs::Metadata) -> bool {
-    folder.mode() & WRITABLE_BY_EVERYBODY != 0
+fn is_world_writable(dir: &std::fs::Metadata) -> bool {
+    dir.mode() & WORLD_WRITABLE != 0
 }
 
-/// A walk along a path as the kernel does it, one component after another.
+/// Resolves a path one component at a time, as the kernel does.
 struct Walk {
-    /// Where it is; no link.
-    at: PathBuf,
-    /// What is still to go, the next last.
+    /// The part resolved so far, which contains no links.
+    resolved: PathBuf,
+    /// Remaining components, in reverse order.
     rest: Vec<OsString>,
-    /// The owner of the last link in a safe place.
-    guide: Option<u32>,
+    /// Owner of the last link found outside a world-writable directory.
+    link_owner: Option<u32>,
     links: usize,
 }
 
 impl Walk {
     fn new(path: &Path) -> Walk {
         let mut walk = Walk {
-            at: PathBuf::from("/"),
+            resolved: PathBuf::from("/"),
             rest: Vec::new(),
-            guide: None,
+            link_owner: None,
             links: 0,
         };
-        walk.turn(&std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()));
+        walk.prepend(&std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()));
         walk
     }
 
-    /// Puts another path before what is still to go.
-    fn turn(&mut self, path: &Path) {
+    /// Inserts `path` before the remaining components.
+    fn prepend(&mut self, path: &Path) {
         if path.is_absolute() {
-            self.at = PathBuf::from("/");
+            self.resolved = PathBuf::from("/");
         }
         for component in path.components().rev() {
             match component {
@@ -116,20 +118,22 @@ impl Walk {
     fn run(mut self) -> Result<(), Planted> {
         while let Some(name) = self.rest.pop() {
             if name == ".." {
-                self.at.pop();
+                self.resolved.pop();
                 continue;
             }
-            let path = self.at.join(name);
-            let (Ok(folder), Ok(found)) = (std::fs::metadata(&self.at), std::fs::symlink_metadata(&path))
-            else {
+            let path = self.resolved.join(name);
+            let (Ok(dir), Ok(found)) = (
+                std::fs::metadata(&self.resolved),
+                std::fs::symlink_metadata(&path),
+            ) else {
                 return Ok(());
             };
-            let (open, owner) = (is_open(&folder), found.uid());
-            if open && ![Some(0), Some(sys::effective_user_id()), self.guide].contains(&Some(owner)) {
+            let (open, owner) = (is_world_writable(&dir), found.uid());
+            if open && ![Some(0), Some(sys::effective_user_id()), self.link_owner].contains(&Some(owner)) {
                 return Err(Planted { path, owner });
             }
             if !found.is_symlink() {
-                self.at = path;
+                self.resolved = path;
                 continue;
             }
             self.links += 1;
@@ -140,9 +144,9 @@ impl Walk {
                 return Ok(());
             }
             if !open {
-                self.guide = Some(owner);
+                self.link_owner = Some(owner);
             }
-            self.turn(&target);
+            self.prepend(&target);
         }
         Ok(())
     }
@@ -158,8 +162,8 @@ mod tests {
     const OTHER: u32 = 65_534;
     const GUEST: u32 = 65_533;
 
-    /// A folder with a safe part and one that everybody may write to.
-    fn folders() -> tempfile::TempDir {
+    /// Creates the directories `safe` and the world-writable `open`.
+    fn dirs() -> tempfile::TempDir {
         let temp = tempfile::tempdir().unwrap();
         for (name, mode) in [("safe", 0o755), ("open", 0o1777)] {
             let path = temp.path().join(name);
@@ -169,64 +173,72 @@ mod tests {
         temp
     }
 
-    fn folder_of(path: &Path, owner: u32) {
+    fn create_dir_as(path: &Path, owner: u32) {
         std::fs::create_dir(path).unwrap();
         chown(path, Some(owner), None).unwrap();
     }
 
-    fn link_of(target: &Path, path: &Path, owner: u32) {
+    fn create_link_as(target: &Path, path: &Path, owner: u32) {
         symlink(target, path).unwrap();
         std::os::unix::fs::lchown(path, Some(owner), None).unwrap();
     }
 
     #[test]
-    fn what_is_planted_is_refused_and_what_was_let_in_is_not() {
-        let temp = folders();
+    fn what_is_untrusted_is_refused_and_what_was_let_in_is_not() {
+        let temp = dirs();
         let (safe, open) = (temp.path().join("safe"), temp.path().join("open"));
         for (path, owner) in [(&safe, OTHER), (&open, 0)] {
-            let folder = path.join("store");
-            folder_of(&folder, owner);
-            assert_eq!(check(&folder.join("cfgstore.sock")), Ok(()), "not there yet");
+            let dir = path.join("store");
+            create_dir_as(&dir, owner);
+            assert_eq!(
+                check(&dir.join("cfgstore.sock")),
+                Ok(()),
+                "a missing path should pass"
+            );
         }
-        let planted = open.join("planted");
-        folder_of(&planted, OTHER);
+        let untrusted = open.join("untrusted");
+        create_dir_as(&untrusted, OTHER);
         let refused = Planted {
-            path: planted.clone(),
+            path: untrusted.clone(),
             owner: OTHER,
         };
-        assert_eq!(check(&planted), Err(refused.clone()));
-        assert_eq!(check(&planted.join("not/there")), Err(refused.clone()));
-        assert_eq!(check(&safe.join("../open/planted")), Err(refused));
+        assert_eq!(check(&untrusted), Err(refused.clone()));
+        assert_eq!(check(&untrusted.join("not/there")), Err(refused.clone()));
+        assert_eq!(check(&safe.join("../open/untrusted")), Err(refused));
     }
 
     #[test]
-    fn a_link_vouches_for_its_owners_folders_alone() {
-        let temp = folders();
+    fn a_link_extends_trust_only_to_directories_of_its_owner() {
+        let temp = dirs();
         let (safe, open) = (temp.path().join("safe"), temp.path().join("open"));
         let (others, guests) = (open.join("others"), open.join("guests"));
-        folder_of(&others, OTHER);
-        folder_of(&guests, GUEST);
+        create_dir_as(&others, OTHER);
+        create_dir_as(&guests, GUEST);
 
-        // As an agent's mirror: its link, in its data folder, to its folder in shared memory.
-        link_of(&others, &safe.join("mirror"), OTHER);
+        // This is an agent's layout: a link in its data directory points to its mirror in shared memory.
+        create_link_as(&others, &safe.join("mirror"), OTHER);
         assert_eq!(check(&safe.join("mirror/control")), Ok(()));
-        // Its name is taken by another user, after a reboot.
+        // Another user takes the directory's name after a reboot.
         for (name, owner) in [("of-other", OTHER), ("of-root", 0)] {
-            link_of(&guests, &safe.join(name), owner);
+            create_link_as(&guests, &safe.join(name), owner);
             let refused = check(&safe.join(name)).unwrap_err();
             assert_eq!((refused.path, refused.owner), (guests.clone(), GUEST), "{name}");
         }
-        // Nobody vouches for a link that is itself planted, though it leads to a safe place.
-        link_of(&safe, &open.join("link"), OTHER);
+        // An untrusted link is rejected even if its target is safe.
+        create_link_as(&safe, &open.join("link"), OTHER);
         let refused = check(&open.join("link")).unwrap_err();
         assert_eq!((refused.path, refused.owner), (open.join("link"), OTHER));
-        link_of(&open.join("round"), &open.join("round"), 0);
-        assert_eq!(check(&open.join("round")), Ok(()), "the kernel will say so");
+        create_link_as(&open.join("round"), &open.join("round"), 0);
+        assert_eq!(
+            check(&open.join("round")),
+            Ok(()),
+            "link loops are left to the kernel"
+        );
     }
 
     #[tokio::test]
-    async fn whoever_listens_in_an_open_folder_must_be_root_or_this_user() {
-        let temp = folders();
+    async fn a_socket_in_a_world_writable_directory_must_belong_to_root_or_this_user() {
+        let temp = dirs();
         let path = temp.path().join("open/s");
         let _listener = std::os::unix::net::UnixListener::bind(&path).unwrap();
         connect(&path).await.unwrap();

@@ -23,9 +23,9 @@ pub struct Txn {
 #[derive(Debug, Clone)]
 struct Condition {
     key: Vec<u8>,
-    /// As [`RevisionConflict::wanted`]; of a lock, its token.
+    /// See [`RevisionConflict::wanted`]. For a lock, this is the fencing token.
     wanted: i64,
-    /// The key is a lock's, as it is, and not below the client's prefix.
+    /// Whether `key` is a lock's full key, to which the client's prefix is not applied.
     is_lock: bool,
 }
 
@@ -37,22 +37,22 @@ enum Write {
     Delete { key: Vec<u8> },
 }
 
-/// What a transaction did.
+/// Result of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnOutcome {
-    /// Revision of the store afterwards; the transaction's own if it changed something.
+    /// Revision of the store after the transaction.
     pub revision: i64,
-    /// Whether the conditions held; false: the other branch was written.
+    /// Whether all conditions were true. If not, the else branch was applied.
     pub succeeded: bool,
 }
 
 impl Txn {
-    /// An empty transaction.
+    /// Creates an empty transaction.
     pub fn new() -> Txn {
         Txn::default()
     }
 
-    /// Why; see [`PutOptions::comment`](crate::PutOptions::comment).
+    /// Sets the reason for the change. See [`PutOptions::comment`](crate::PutOptions::comment).
     pub fn comment(mut self, comment: &str) -> Txn {
         comment.clone_into(&mut self.comment);
         self
@@ -62,7 +62,7 @@ impl Txn {
         &self.comment
     }
 
-    /// Only if the key's last change was in this revision; 0: only if it does not exist.
+    /// Requires that the key was last changed at `revision`. 0 requires that it does not exist.
     pub fn if_revision(mut self, key: impl AsRef<[u8]>, revision: i64) -> Txn {
         self.conditions.push(Condition {
             key: key.as_ref().to_vec(),
@@ -72,8 +72,8 @@ impl Txn {
         self
     }
 
-    /// Only if a lock is still held, of which these are [`Lock::key`](crate::Lock::key) and
-    /// [`Lock::token`](crate::Lock::token). If it is not, the transaction ends in [`ErrorKind::LockLost`].
+    /// Requires that the lock with this [`key`](crate::Lock::key) and [`token`](crate::Lock::token) is still
+    /// held. Otherwise a transaction without an else branch fails with [`ErrorKind::LockLost`].
     pub fn if_held(mut self, key: impl AsRef<[u8]>, token: i64) -> Txn {
         self.conditions.push(Condition {
             key: key.as_ref().to_vec(),
@@ -83,12 +83,12 @@ impl Txn {
         self
     }
 
-    /// Only if the key exists.
+    /// Requires that the key exists.
     pub fn if_exists(self, key: impl AsRef<[u8]>) -> Txn {
         self.if_revision(key, MUST_EXIST)
     }
 
-    /// Only if the key does not exist.
+    /// Requires that the key does not exist.
     pub fn if_absent(self, key: impl AsRef<[u8]>) -> Txn {
         self.if_revision(key, 0)
     }
@@ -98,7 +98,7 @@ impl Txn {
         self.put_with_lease(key, value, 0)
     }
 
-    /// Writes a value that dies with a lease; 0: none.
+    /// Writes a value and attaches it to a lease. 0 means no lease.
     pub fn put_with_lease(mut self, key: impl AsRef<[u8]>, value: impl Into<Bytes>, lease: i64) -> Txn {
         self.then.push(Write::Put {
             key: key.as_ref().to_vec(),
@@ -134,7 +134,7 @@ impl Txn {
         self
     }
 
-    /// Whether it has neither conditions nor writes.
+    /// Returns whether the transaction has no conditions and no writes.
     pub fn is_empty(&self) -> bool {
         self.conditions.is_empty() && !self.writes()
     }
@@ -155,7 +155,7 @@ impl Txn {
             request.failure.push(write.to_wire(keyspace)?);
         }
         if self.otherwise.is_empty() {
-            // Reads the revisions found in the same moment, for the error.
+            // Read the actual revisions in the same transaction, for the error message.
             for compare in &request.compare {
                 let read = pb::RangeRequest {
                     key: compare.key.clone(),
@@ -170,19 +170,19 @@ impl Txn {
         Ok(request)
     }
 
-    pub(crate) fn outcome(&self, answer: pb::TxnResponse) -> Result<TxnOutcome> {
-        if answer.succeeded || !self.otherwise.is_empty() {
+    pub(crate) fn outcome(&self, response: pb::TxnResponse) -> Result<TxnOutcome> {
+        if response.succeeded || !self.otherwise.is_empty() {
             return Ok(TxnOutcome {
-                revision: revision(answer.header),
-                succeeded: answer.succeeded,
+                revision: revision(response.header),
+                succeeded: response.succeeded,
             });
         }
-        if answer.responses.len() != self.conditions.len() {
-            let message = "the server's answer to a transaction lacks parts of it; is it an etcd v3 server?";
+        if response.responses.len() != self.conditions.len() {
+            let message = "the server's response to a transaction is incomplete; is it an etcd v3 server?";
             return Err(Error::new(ErrorKind::Internal, message));
         }
         let mut conflicts = Vec::new();
-        for (condition, response) in self.conditions.iter().zip(answer.responses) {
+        for (condition, response) in self.conditions.iter().zip(response.responses) {
             let found = match &response.response {
                 Some(Response::ResponseRange(found)) => found.kvs.first(),
                 _ => None,

@@ -1,4 +1,4 @@
-//! Passing calls on to members as they are, for the agent of a host.
+//! Forwards calls unchanged from a host's agent to the members.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,14 +22,15 @@ use crate::options::Options;
 use crate::pin::ClusterPin;
 use crate::refusal::{Effect, Failure, NOTHING_SENT};
 
-/// A call that its caller gave up after so long says that the member may hang: the next one goes to another.
-const SUSPICIOUS: Duration = Duration::from_secs(1);
+/// If a caller cancels after waiting this long, the member may be stuck, so the next call goes to another
+/// member.
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
-/// Passes gRPC calls on to members, as bytes, whatever the service.
+/// Forwards gRPC calls of any service to the members, without decoding them.
 ///
-/// A call is passed on again, to another member, only if it is a read or was certainly without effect; each member is
-/// tried once, for the caller has more patience than this and tries again by itself. What could be sent to no member
-/// is answered Unavailable, in words that the client core knows to mean "nothing has happened".
+/// A call is retried on another member only if it is a read or definitely had no effect. Each member is tried
+/// once, because the caller has its own retry loop. A call that reached no member fails with `Unavailable`
+/// and a message that the client core recognizes as safe to retry.
 #[derive(Clone)]
 pub struct Forwarder {
     shared: Arc<Shared>,
@@ -38,18 +39,18 @@ pub struct Forwarder {
 struct Shared {
     connect_timeout: Duration,
     calls: Connections,
-    /// Beside the calls: streams that live long and are read slowly can't use up what calls need.
+    /// Streams use a separate connection, so that slow readers cannot starve unary calls.
     streams: Connections,
 }
 
 impl Forwarder {
-    /// To the members that the options name; [`Options::connect_timeout`] bounds the attempt at each of them.
+    /// Creates a forwarder to the members in `options`. [`Options::connect_timeout`] applies to each member.
     pub fn new(options: &Options, cluster: &ClusterPin) -> Forwarder {
         let connections = || {
             Connections::new(options, true)
                 .for_slow_readers()
                 .staying_with(cluster.clone())
-                .impatient()
+                .without_retries()
         };
         Forwarder {
             shared: Arc::new(Shared {
@@ -60,44 +61,44 @@ impl Forwarder {
         }
     }
 
-    /// Passes on a call with one request message and an answer that does not wait for others.
+    /// Forwards a unary call that does not wait for other clients.
     pub async fn call(&self, path: &PathAndQuery, headers: &HeaderMap, message: Bytes) -> Response<Body> {
         let connections = &self.shared.calls;
         let reads = is_read(path.path());
-        // One more than there are members: the shared connection may be one that has ended unnoticed.
+        // Allow one extra attempt, because the shared connection may have been closed unnoticed.
         let mut attempts = connections.endpoints().len() + 1;
         loop {
             let mut connection = match self.connection(connections).await {
                 Ok(connection) => connection,
-                Err(answer) => return answer,
+                Err(response) => return response,
             };
             attempts -= 1;
             let request = request(&connection, path, headers, Body::new(Full::new(message.clone())));
-            let mut suspicion = Suspicion::of(connections, &connection);
-            let answer = connection.call(request).await;
-            suspicion.dispel();
-            let failure = match &answer {
+            let mut guard = StallGuard::of(connections, &connection);
+            let response = connection.call(request).await;
+            guard.disarm();
+            let failure = match &response {
                 Err(error) => Some(Failure::of_transport(error)),
-                Ok(answer) => Status::from_header_map(answer.headers())
+                Ok(response) => Status::from_header_map(response.headers())
                     .filter(|status| status.code() != Code::Ok)
                     .map(|status| Failure::of(&status)),
             };
-            let again = failure.as_ref().is_some_and(|failure| {
+            let retry = failure.as_ref().is_some_and(|failure| {
                 failure.effect == Effect::NotDone || (reads && failure.read_may_succeed_elsewhere())
             });
-            if again || failure.is_some_and(|failure| failure.broken) {
+            if retry || failure.is_some_and(|failure| failure.broken) {
                 connections.abandon(&connection);
             }
-            if !again || attempts == 0 {
-                return match answer {
-                    Ok(answer) => answer.map(Body::new),
+            if !retry || attempts == 0 {
+                return match response {
+                    Ok(response) => response.map(Body::new),
                     Err(error) => broken(&connection, &error),
                 };
             }
         }
     }
 
-    /// Passes on a call that streams, or waits for others.
+    /// Forwards a call that streams or waits for other clients.
     pub async fn stream<B>(&self, request_head: (&PathAndQuery, &HeaderMap), messages: B) -> Response<Body>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
@@ -106,22 +107,22 @@ impl Forwarder {
         let (path, headers) = request_head;
         let mut connection = match self.connection(&self.shared.streams).await {
             Ok(connection) => connection,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
         let request = request(&connection, path, headers, Body::new(messages));
         match connection.call(request).await {
-            Ok(answer) => {
+            Ok(response) => {
                 let guarded = |body| GuardedBody {
                     body,
                     forwarder: self.clone(),
                     connection: connection.clone(),
                 };
-                if Status::from_header_map(answer.headers())
+                if Status::from_header_map(response.headers())
                     .is_some_and(|status| status.code() == Code::Unavailable)
                 {
                     self.shared.streams.abandon(&connection);
                 }
-                answer.map(|body| Body::new(guarded(body)))
+                response.map(|body| Body::new(guarded(body)))
             }
             Err(error) => {
                 self.shared.streams.abandon(&connection);
@@ -155,7 +156,7 @@ pub fn is_read(path: &str) -> bool {
     )
 }
 
-/// Whether a call streams, or waits for what others do.
+/// Returns whether a call streams, or waits for what others do.
 pub fn is_long(path: &str) -> bool {
     matches!(
         path,
@@ -191,47 +192,47 @@ fn nothing_sent(error: &Error) -> Response<Body> {
 }
 
 fn broken(connection: &Connection, error: &TransportError) -> Response<Body> {
-    let words = format!("{}: {error}", connection.endpoint());
+    let message = format!("{}: {error}", connection.endpoint());
     if error.sent {
-        Status::unavailable(format!("cfgstore agent: {words}")).into_http()
+        Status::unavailable(format!("cfgstore agent: {message}")).into_http()
     } else {
-        Status::unavailable(format!("{NOTHING_SENT}{words}")).into_http()
+        Status::unavailable(format!("{NOTHING_SENT}{message}")).into_http()
     }
 }
 
-/// What to think of a member whose caller went away before it answered.
-struct Suspicion<'a> {
+/// Abandons the connection if the caller cancels after waiting for at least `STALL_THRESHOLD`.
+struct StallGuard<'a> {
     connections: &'a Connections,
     connection: Option<Connection>,
     since: Instant,
 }
 
-impl<'a> Suspicion<'a> {
-    fn of(connections: &'a Connections, connection: &Connection) -> Suspicion<'a> {
-        Suspicion {
+impl<'a> StallGuard<'a> {
+    fn of(connections: &'a Connections, connection: &Connection) -> StallGuard<'a> {
+        StallGuard {
             connections,
             connection: Some(connection.clone()),
             since: Instant::now(),
         }
     }
 
-    fn dispel(&mut self) {
+    fn disarm(&mut self) {
         self.connection = None;
     }
 }
 
-impl Drop for Suspicion<'_> {
+impl Drop for StallGuard<'_> {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.take()
-            && self.since.elapsed() >= SUSPICIOUS
+            && self.since.elapsed() >= STALL_THRESHOLD
         {
             self.connections.abandon(&connection);
         }
     }
 }
 
-/// The answers of a stream. One that ends Unavailable, for lack of a leader, say, leads the next streams to another
-/// member.
+/// A streaming response body. If it ends with `Unavailable`, for example because the member has no leader,
+/// later streams go to another member.
 struct GuardedBody {
     body: Incoming,
     forwarder: Forwarder,
@@ -239,7 +240,7 @@ struct GuardedBody {
 }
 
 impl GuardedBody {
-    fn look_at(&self, frame: &Option<std::result::Result<Frame<Bytes>, hyper::Error>>) {
+    fn inspect(&self, frame: &Option<std::result::Result<Frame<Bytes>, hyper::Error>>) {
         let unavailable = match frame {
             Some(Ok(frame)) => frame
                 .trailers_ref()
@@ -263,7 +264,7 @@ impl HttpBody for GuardedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<std::result::Result<Frame<Bytes>, hyper::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        self.look_at(&frame);
+        self.inspect(&frame);
         Poll::Ready(frame)
     }
 

@@ -24,37 +24,38 @@ use crate::connection::{Connection, jittered};
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::{Keyspace, Span, printable};
 use crate::refusal::{Effect, Failure};
-use crate::replaced::{self, StoreNow};
+use crate::replaced::{self, StoreRevision};
 pub(crate) use events::{Backlog, Received};
 pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
 
-/// A watch. It reconnects by itself, to another member if there is one, and goes on where it was.
+/// A stream of changes. It reconnects automatically, to another member if there is one, and resumes where it
+/// stopped.
 ///
-/// Between two calls it may hold up to 1,024 revisions, or some 8 MiB; then the server waits.
+/// It buffers up to 1,024 revisions or about 8 MiB, and then applies backpressure to the server.
 pub struct Watch {
     client: Client,
     span: Span,
     with_previous: bool,
     what: String,
-    /// Changes from this revision on are still to come; 0: not known before the server's first answer.
+    /// First revision not received yet, or 0 if unknown before the first response.
     next_revision: i64,
-    /// Names the store whose revisions these are; 0: not known before the server's first answer.
+    /// Id of the watched cluster, or 0 if unknown before the first response.
     cluster_id: u64,
     /// The highest revision that this store is known to have reached. A watch may begin beyond it.
     reached: i64,
     state: State,
     backoff: Duration,
-    /// Until the first connection, being unreachable is an error; from then on it is waited out.
-    give_up_at: Option<Instant>,
+    /// Deadline for the first connection. Later reconnects are retried indefinitely.
+    connect_deadline: Option<Instant>,
     has_been_open: bool,
-    /// Why it is not open, since it was last.
+    /// Latest connection error. Cleared when the watch opens.
     last_error: Option<String>,
     queue: Backlog,
     failed: Option<Error>,
-    /// The failure was reported; it is reported again on demand, but announces itself no longer.
+    /// The error was returned once. Later calls return it again, but it no longer wakes event loops.
     failure_reported: bool,
 }
 
@@ -63,13 +64,14 @@ enum State {
     Waiting(Pin<Box<Sleep>>),
     Connecting(Pin<Box<dyn Future<Output = Result<Connection>> + Send>>),
     Requesting(Connection, Opening),
-    /// The server confirmed it at a revision that is older than what was seen: does it lag, or has the store gone back?
+    /// The server reported an older revision than was already seen. A linearizable read is checking whether
+    /// the member lags or the store was replaced.
     Comparing(Box<OpenStream>, Comparing),
     Open(Box<OpenStream>),
 }
 
 type Opening = Pin<Box<dyn Future<Output = std::result::Result<OpenStream, Status>> + Send>>;
-type Comparing = Pin<Box<dyn Future<Output = std::result::Result<StoreNow, Status>> + Send>>;
+type Comparing = Pin<Box<dyn Future<Output = std::result::Result<StoreRevision, Status>> + Send>>;
 
 struct OpenStream {
     connection: Connection,
@@ -106,14 +108,14 @@ impl Watch {
             what: format!("watch of {}", printable(&options.start)),
             next_revision: options.from_revision,
             cluster_id: options.cluster_id,
-            // Who names the store has read it up to there.
+            // A caller that passes a cluster id has read that cluster up to the start revision.
             reached: match options.cluster_id {
                 0 => 0,
                 _ => options.from_revision - 1,
             },
             state: State::Idle,
             backoff: Duration::ZERO,
-            give_up_at: None,
+            connect_deadline: None,
             has_been_open: false,
             last_error: None,
             queue: Backlog::default(),
@@ -122,25 +124,25 @@ impl Watch {
         })
     }
 
-    /// The next changes. Cancel-safe: dropping the future loses nothing.
+    /// Returns the changes of the next revision. This method is cancel-safe.
     ///
     /// # Errors
-    /// [`ErrorKind::Compacted`] if changes were missed because history is gone, or the store was replaced by another, and what the server refuses;
-    /// the watch is then over and every further call says the same. [`ErrorKind::Unavailable`] if no server was
-    /// ever reached; the next call tries again.
+    /// Returns [`ErrorKind::Compacted`] if undelivered changes were compacted or the store was replaced. This
+    /// error and rejections by the server are permanent. Returns [`ErrorKind::Unavailable`] if no server was
+    /// ever reached, in which case the next call tries again.
     pub async fn next(&mut self) -> Result<ChangeBatch> {
         std::future::poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Waits until a server has confirmed it: it then tells of every change made from now on, or from its first revision on.
-    /// Cancel-safe.
+    /// Waits until a server has confirmed the watch, after which no change can be missed. This method is
+    /// cancel-safe.
     ///
     /// # Errors
-    /// As [`Watch::next`].
+    /// See [`Watch::next`].
     pub async fn opened(&mut self) -> Result<()> {
         std::future::poll_fn(|cx| {
             while !self.has_been_open {
-                // Before it was open there are no changes.
+                // Before the watch opens, the only possible result is an error.
                 if let Some(failed) = self.take_received() {
                     return Poll::Ready(failed.map(drop));
                 }
@@ -151,13 +153,13 @@ impl Watch {
         .await
     }
 
-    /// As [`Watch::next`], for hand-written futures.
+    /// Polling version of [`Watch::next`].
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<ChangeBatch>> {
         let received = ready!(self.poll_received(cx));
         Poll::Ready(received.map(|received| received.open(self.keyspace())))
     }
 
-    /// As [`Watch::poll_next`], without opening what is sealed: for a thread that others wait for.
+    /// Like [`Watch::poll_next`], but does not decrypt sealed values, which could block the thread.
     pub(crate) fn poll_received(&mut self, cx: &mut Context<'_>) -> Poll<Result<Received>> {
         loop {
             if let Some(taken) = self.take_received() {
@@ -167,14 +169,14 @@ impl Watch {
         }
     }
 
-    /// The revision from which a new watch would go on without a gap once everything delivered so far is
-    /// handled; 0: no server was reached yet.
+    /// Returns the revision at which a new watch must start to receive all undelivered changes, or 0 if it is
+    /// not known yet.
     pub fn position(&self) -> i64 {
         self.queue.first_revision().unwrap_or(self.next_revision)
     }
 
-    /// Names the store that [`Watch::position`] is of; 0 unless that store is known to have got so far, as a watch may begin beyond it.
-    pub(crate) fn store_of_position(&self) -> u64 {
+    /// Returns the cluster id that [`Watch::position`] refers to, or 0 if the position is a future revision.
+    pub(crate) fn position_cluster_id(&self) -> u64 {
         if self.position() <= self.reached + 1 {
             self.cluster_id
         } else {
@@ -182,27 +184,26 @@ impl Watch {
         }
     }
 
-    /// What the received changes are opened with.
     pub(crate) fn keyspace(&self) -> &Keyspace {
         self.client.keyspace()
     }
 
-    /// Names the store whose changes it tells of, as the `cluster_id` of an answer's header does; 0: no server was reached yet.
+    /// Returns the id of the watched cluster, or 0 if it is not known yet.
     pub fn cluster_id(&self) -> u64 {
         self.cluster_id
     }
 
-    /// Whether it is connected and the server has confirmed it.
+    /// Returns whether the watch is connected and confirmed by the server.
     pub fn is_open(&self) -> bool {
         matches!(self.state, State::Open(_)) && self.has_been_open
     }
 
-    /// What last kept it from being open, while it is not.
+    /// Returns the latest connection error while the watch is not open.
     pub fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()
     }
 
-    /// A change or a failure that is there already.
+    /// Returns a buffered batch or error without waiting.
     pub(crate) fn take(&mut self) -> Option<Result<ChangeBatch>> {
         let received = self.take_received()?;
         Some(received.map(|received| received.open(self.keyspace())))
@@ -213,43 +214,44 @@ impl Watch {
             return Some(Ok(received));
         }
         let error = self.failed.clone()?;
-        self.failure_reported = self.is_over();
+        self.failure_reported = self.has_fatal_error();
         if !self.failure_reported {
             self.failed = None;
         }
         Some(Err(error))
     }
 
-    fn is_over(&self) -> bool {
+    fn has_fatal_error(&self) -> bool {
         self.failed
             .as_ref()
             .is_some_and(|error| error.kind != ErrorKind::Unavailable)
     }
 
-    pub(crate) fn has_something_to_take(&self) -> bool {
+    pub(crate) fn has_result(&self) -> bool {
         !self.queue.is_empty() || self.failed.is_some()
     }
 
-    /// Whether an event loop should be told that there is something to take.
-    pub(crate) fn announces_something(&self) -> bool {
+    /// Returns whether an event loop should be woken.
+    pub(crate) fn needs_wakeup(&self) -> bool {
         !self.queue.is_empty() || (self.failed.is_some() && !self.failure_reported)
     }
 
-    /// It takes in no more before something is taken.
+    /// Returns whether receiving is paused until the caller takes a result.
     pub(crate) fn is_full(&self) -> bool {
         self.failed.is_some() || self.queue.is_full()
     }
 
-    /// Takes in whatever has arrived, up to a bound, without waiting. Returns whether anything moved.
+    /// Buffers available responses without waiting, until the watch is full. Returns whether it made
+    /// progress.
     pub(crate) fn fill(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut moved = false;
+        let mut progressed = false;
         while !self.is_full() && self.poll_progress(cx).is_ready() {
-            moved = true;
+            progressed = true;
         }
-        moved
+        progressed
     }
 
-    /// The connection to wait on, if there is one.
+    /// Returns the current connection, if any.
     pub(crate) fn connection(&self) -> Option<&Connection> {
         match &self.state {
             State::Requesting(connection, _) => Some(connection),
@@ -258,22 +260,22 @@ impl Watch {
         }
     }
 
-    /// When it wants to be driven again although its connection is silent.
-    pub(crate) fn wants_driving_after(&self) -> Option<Duration> {
+    /// Returns the delay after which the watch must be polled even if no data arrives.
+    pub(crate) fn next_poll_after(&self) -> Option<Duration> {
         match &self.state {
             _ if self.failed.is_some() => None,
             State::Idle => Some(Duration::ZERO),
             State::Waiting(sleep) => Some(sleep.deadline().saturating_duration_since(Instant::now())),
             State::Connecting(_) => Some(Duration::from_millis(10)),
             State::Requesting(..) | State::Comparing(..) => Some(Duration::from_millis(100)),
-            // So that pings go out and a dead peer is noticed.
+            // Polling sends the pings that detect a dead peer.
             State::Open(stream) => {
                 (!stream.connection.endpoint().is_unix()).then_some(Duration::from_secs(5))
             }
         }
     }
 
-    /// Goes one step on. Ready: something moved, perhaps only inside.
+    /// Advances the state machine by one step. `Ready` does not imply that a result is available.
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.failed.is_some() {
             return Poll::Ready(());
@@ -294,7 +296,7 @@ impl Watch {
                 Ok(stream) => self.state = State::Open(Box::new(stream)),
                 Err(status) => {
                     let connection = connection.clone();
-                    self.broke(&connection, &Failure::of(&status));
+                    self.handle_failure(&connection, &Failure::of(&status));
                 }
             },
             State::Comparing(stream, comparing) => {
@@ -306,9 +308,9 @@ impl Watch {
                 let event = ready!(Pin::new(&mut stream.responses).poll_next(cx));
                 let connection = stream.connection.clone();
                 match event {
-                    Some(Ok(response)) => self.take_in(&connection, response),
-                    Some(Err(status)) => self.broke(&connection, &Failure::of(&status)),
-                    None => self.broke(
+                    Some(Ok(response)) => self.handle_response(&connection, response),
+                    Some(Err(status)) => self.handle_failure(&connection, &Failure::of(&status)),
+                    None => self.handle_failure(
                         &connection,
                         &Failure::of(&Status::unavailable("the stream ended")),
                     ),
@@ -322,7 +324,9 @@ impl Watch {
         let bound = if self.has_been_open {
             self.client.deadline()
         } else {
-            *self.give_up_at.get_or_insert_with(|| self.client.deadline())
+            *self
+                .connect_deadline
+                .get_or_insert_with(|| self.client.deadline())
         };
         let client = self.client.clone();
         self.state = State::Connecting(Box::pin(
@@ -332,7 +336,8 @@ impl Watch {
 
     fn connect_failed(&mut self, mut error: Error) {
         self.last_error = Some(error.message.clone());
-        // A store that starts slowly, for one. It may be there at the next call, and a timeout would be the caller's.
+        // This happens when the store starts slowly. The next call may succeed, and `Timeout` would be
+        // mistaken for the caller's own timeout.
         if error.kind == ErrorKind::Timeout {
             error.kind = ErrorKind::Unavailable;
         }
@@ -340,7 +345,7 @@ impl Watch {
             self.wait();
         } else {
             self.state = State::Idle;
-            self.give_up_at = None;
+            self.connect_deadline = None;
             self.failed = Some(error);
         }
     }
@@ -357,35 +362,35 @@ impl Watch {
         let deadline = self.client.deadline();
         Box::pin(async move {
             let (requests, outgoing) = mpsc::channel(1);
-            // There is room for one.
+            // The channel is empty, so this cannot fail.
             let _ = requests.try_send(pb::WatchRequest {
                 request_union: Some(RequestUnion::CreateRequest(create)),
             });
             let mut request = Request::new(ReceiverStream::new(outgoing));
-            // A member without a leader ends the watch instead of falling silent.
+            // With this header, a member that has no leader cancels the watch instead of stalling it.
             request
                 .metadata_mut()
                 .insert("hasleader", MetadataValue::from_static("true"));
             let mut service = on!(WatchClient, connection.clone());
             match timeout_at(deadline, service.watch(request)).await {
-                Ok(answer) => Ok(OpenStream {
+                Ok(response) => Ok(OpenStream {
                     connection,
-                    responses: answer?.into_inner(),
+                    responses: response?.into_inner(),
                     _requests: requests,
                 }),
-                Err(_) => Err(Status::unavailable("no answer to the request for a watch")),
+                Err(_) => Err(Status::unavailable("no response to the request for a watch")),
             }
         })
     }
 
-    fn take_in(&mut self, connection: &Connection, response: pb::WatchResponse) {
+    fn handle_response(&mut self, connection: &Connection, response: pb::WatchResponse) {
         if response.canceled {
             return self.canceled(connection, &response);
         }
         let header = response.header.unwrap_or_default();
         let current = header.revision;
         if response.created {
-            let now = StoreNow {
+            let now = StoreRevision {
                 cluster_id: header.cluster_id,
                 revision: current,
             };
@@ -406,13 +411,13 @@ impl Watch {
             // A progress report: everything up to its revision has been delivered.
             self.next_revision = self.next_revision.max(current + 1);
         } else {
-            self.take_events(response.events);
+            self.handle_events(response.events);
         }
         self.reached = self.reached.max(current);
     }
 
-    fn take_events(&mut self, events: Vec<cfgstore_proto::mvccpb::Event>) {
-        // Servers never split a revision over two responses, so what is older than the last one is a repetition.
+    fn handle_events(&mut self, events: Vec<cfgstore_proto::mvccpb::Event>) {
+        // Servers never split a revision across responses, so events before `next_revision` are duplicates.
         let expected = self.next_revision;
         for event in events {
             let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision >= expected) else {
@@ -426,17 +431,17 @@ impl Watch {
         }
     }
 
-    /// Finds out whether the store as a whole is behind what was seen.
+    /// Starts checking whether the whole store, and not only this member, is behind the revisions seen.
     fn compare(&mut self, connection: &Connection) {
         if let State::Open(stream) = std::mem::replace(&mut self.state, State::Idle) {
-            let now = StoreNow::read(connection.clone(), self.span.key.clone(), self.client.deadline());
+            let now = StoreRevision::read(connection.clone(), self.span.key.clone(), self.client.deadline());
             self.state = State::Comparing(stream, Box::pin(now));
         }
     }
 
-    fn compared(&mut self, connection: &Connection, now: std::result::Result<StoreNow, Status>) {
+    fn compared(&mut self, connection: &Connection, now: std::result::Result<StoreRevision, Status>) {
         match now {
-            Err(status) => self.broke(connection, &Failure::of(&status)),
+            Err(status) => self.handle_failure(connection, &Failure::of(&status)),
             Ok(now) if now.cluster_id != self.cluster_id || now.revision < self.reached => {
                 self.replaced(connection, now);
             }
@@ -448,7 +453,7 @@ impl Watch {
         }
     }
 
-    fn replaced(&mut self, connection: &Connection, now: StoreNow) {
+    fn replaced(&mut self, connection: &Connection, now: StoreRevision) {
         self.fail(replaced::error(
             &self.what,
             self.next_revision,
@@ -461,7 +466,7 @@ impl Watch {
     fn canceled(&mut self, connection: &Connection, response: &pb::WatchResponse) {
         if response.compact_revision != 0 {
             let message = format!(
-                "{} cannot go on from revision {}: history before {} is gone (compacted); read the current \
+                "{} cannot continue from revision {}: history before {} is gone (compacted); read the current \
                  state and watch from there",
                 self.what, self.next_revision, response.compact_revision
             );
@@ -475,27 +480,19 @@ impl Watch {
                 connection.endpoint()
             )));
         }
-        self.broke(connection, &Failure::of_watch_reason(reason));
+        self.handle_failure(connection, &Failure::of_watch_reason(reason));
     }
 
-    fn broke(&mut self, connection: &Connection, failure: &Failure) {
+    fn handle_failure(&mut self, connection: &Connection, failure: &Failure) {
         self.client.connections().abandon(connection);
         self.last_error = Some(format!("{}: {}", connection.endpoint(), failure.text));
         if failure.effect == Effect::Refused {
-            let call = Call {
-                name: &self.what,
-                about: b"",
-                writes: false,
-            };
+            let call = Call::read(&self.what, b"");
             let error = call.error(connection, failure);
             return self.fail(error);
         }
-        if !self.has_been_open && self.give_up_at.is_some_and(|at| Instant::now() >= at) {
-            let call = Call {
-                name: &self.what,
-                about: b"",
-                writes: false,
-            };
+        if !self.has_been_open && self.connect_deadline.is_some_and(|at| Instant::now() >= at) {
+            let call = Call::read(&self.what, b"");
             let mut error = call.error(connection, failure);
             error.kind = ErrorKind::Unavailable;
             return self.connect_failed(error);
@@ -510,7 +507,7 @@ impl Watch {
 
     fn wait(&mut self) {
         if self.backoff.is_zero() {
-            // The first attempt after a good connection is made at once.
+            // The first reconnect has no delay.
             self.backoff = BACKOFF_FIRST;
             self.state = State::Idle;
             return;

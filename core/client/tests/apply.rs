@@ -1,4 +1,4 @@
-//! What goes to the server and what becomes of its answers, when a range is made what it is to be.
+//! Tests how `apply` builds its request and interprets the response.
 
 mod support;
 
@@ -17,21 +17,21 @@ use tonic::{Code, Request, Response, Status};
 
 type Seen = Arc<Mutex<Vec<(pb::ApplyRequest, Option<String>)>>>;
 
-/// Answers each call with this, and keeps what it was asked.
-struct Answering {
-    answer: Result<pb::ApplyResponse, Status>,
+/// A server that records requests and returns a fixed response.
+struct StubServer {
+    response: Result<pb::ApplyResponse, Status>,
     seen: Seen,
 }
 
 #[tonic::async_trait]
-impl History for Answering {
+impl History for StubServer {
     async fn apply(&self, request: Request<pb::ApplyRequest>) -> Result<Response<pb::ApplyResponse>, Status> {
         let comment = request
             .metadata()
             .get("cfgstore-comment")
             .map(|comment| comment.to_str().unwrap().to_owned());
         self.seen.lock().unwrap().push((request.into_inner(), comment));
-        self.answer.clone().map(Response::new)
+        self.response.clone().map(Response::new)
     }
 
     type ChangesStream = Pin<Box<dyn Stream<Item = Result<pb::ChangesResponse, Status>> + Send>>;
@@ -63,12 +63,12 @@ impl History for Answering {
     }
 }
 
-/// A client with the prefix `/shop/` of a server that answers so, and what the server saw.
-fn client_of(folder: &tempfile::TempDir, answer: Result<pb::ApplyResponse, Status>) -> (Client, Seen) {
-    let path = socket_in(folder);
+/// Starts a stub server. Returns a client with the prefix `/shop/` and the recorded requests.
+fn client_of(dir: &tempfile::TempDir, response: Result<pb::ApplyResponse, Status>) -> (Client, Seen) {
+    let path = socket_in(dir);
     let seen = Seen::default();
-    let server = HistoryServer::new(Answering {
-        answer,
+    let server = HistoryServer::new(StubServer {
+        response,
         seen: seen.clone(),
     });
     let listener = UnixListenerStream::new(UnixListener::bind(&path).unwrap());
@@ -86,7 +86,7 @@ fn client_of(folder: &tempfile::TempDir, answer: Result<pb::ApplyResponse, Statu
     (client.unwrap(), seen)
 }
 
-fn everything() -> Apply {
+fn full_request() -> Apply {
     Apply {
         entries: vec![(b"app/a".to_vec(), "1".into())],
         prune: Some(b"app/".to_vec()),
@@ -97,15 +97,15 @@ fn everything() -> Apply {
 }
 
 #[tokio::test]
-async fn keys_go_below_the_prefix_and_come_back_without_it() {
-    let folder = tempfile::tempdir().unwrap();
+async fn the_prefix_is_added_and_stripped() {
+    let dir = tempfile::tempdir().unwrap();
     let change = |kind: pb::change::Kind, key: &'static str, value: &'static str| pb::Change {
         kind: kind.into(),
         key: key.into(),
         value: value.into(),
         ..Default::default()
     };
-    let answer = pb::ApplyResponse {
+    let response = pb::ApplyResponse {
         header: Some(ResponseHeader {
             revision: 9,
             ..Default::default()
@@ -116,8 +116,8 @@ async fn keys_go_below_the_prefix_and_come_back_without_it() {
         ],
         unlisted: 0,
     };
-    let (client, seen) = client_of(&folder, Ok(answer));
-    let applied = client.apply(&everything()).await.unwrap();
+    let (client, seen) = client_of(&dir, Ok(response));
+    let applied = client.apply(&full_request()).await.unwrap();
     let expected = [("app/a", Some("")), ("app/b", None)].map(|(key, value)| KeyDifference {
         key: key.into(),
         before: None,
@@ -150,7 +150,7 @@ async fn keys_go_below_the_prefix_and_come_back_without_it() {
 
 #[tokio::test]
 async fn each_failure_has_its_kind() {
-    for (code, text, kind, unsure) in [
+    for (code, text, kind, maybe_committed) in [
         (
             Code::FailedPrecondition,
             "cfgstore: changed since revision 7: key \"/shop/app/a\"",
@@ -163,7 +163,7 @@ async fn each_failure_has_its_kind() {
             ErrorKind::InvalidArgument,
             false,
         ),
-        // What an etcd says.
+        // etcd returns this error.
         (
             Code::Unimplemented,
             "unknown service cfgstore.v1.History",
@@ -172,9 +172,13 @@ async fn each_failure_has_its_kind() {
         ),
         (Code::DeadlineExceeded, "", ErrorKind::Timeout, true),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        let (client, _) = client_of(&folder, Err(Status::new(code, text)));
-        let error = client.apply(&everything()).await.unwrap_err();
-        assert_eq!((error.kind, error.maybe_committed), (kind, unsure), "{error}");
+        let dir = tempfile::tempdir().unwrap();
+        let (client, _) = client_of(&dir, Err(Status::new(code, text)));
+        let error = client.apply(&full_request()).await.unwrap_err();
+        assert_eq!(
+            (error.kind, error.maybe_committed),
+            (kind, maybe_committed),
+            "{error}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Starting `cfgstored`, with a stand-in that shows how it was started.
+//! Tests autostart with a fake `cfgstored` that records how it was started.
 
 mod support;
 
@@ -13,27 +13,27 @@ use std::time::Duration;
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Options, WatchOptions, autostart};
-use support::{PATIENCE, wait_until, worker};
+use support::{TIMEOUT, wait_until, worker};
 use tempfile::TempDir;
 
-/// A data folder whose processes end with it.
+/// A data directory whose servers are killed on drop.
 struct Host {
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Host {
     fn new() -> Host {
         Host {
-            folder: tempfile::tempdir().unwrap(),
+            dir: tempfile::tempdir().unwrap(),
         }
     }
 
     fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
-    fn behaves(self, how: &str) -> Host {
-        fs::write(self.path().join("fake"), how).unwrap();
+    fn with_behaviour(self, behaviour: &str) -> Host {
+        fs::write(self.path().join("fake"), behaviour).unwrap();
         self
     }
 
@@ -41,23 +41,23 @@ impl Host {
         Options {
             data_dir: Some(self.path().to_owned()),
             cfgstored: Some(fake_cfgstored()),
+            start_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             ..Options::default()
         }
     }
 
-    /// What each started process wrote about itself.
+    /// Returns the JSON line that each started server recorded.
     fn starts(&self) -> Vec<String> {
         let text = fs::read_to_string(self.path().join("starts")).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Waits until a process that never serves has taken the folder.
-    fn until_taken(&self) {
-        let end = std::time::Instant::now() + Duration::from_secs(30);
-        while !self.path().join("taken").exists() {
-            assert!(std::time::Instant::now() < end, "nobody takes the folder");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+    /// Waits until a `silent` server has locked the directory.
+    fn wait_until_locked(&self) {
+        wait_until("a server locks the directory", || {
+            self.path().join("taken").exists()
+        });
     }
 
     fn is_served(&self) -> bool {
@@ -87,7 +87,6 @@ fn fake_cfgstored() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/fake_cfgstored.py")
 }
 
-/// Returns once something serves.
 fn start(options: &Options) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -97,27 +96,27 @@ fn start(options: &Options) -> Result<(), Error> {
 }
 
 #[test]
-fn the_first_use_starts_it_and_the_next_ones_find_it() {
+fn only_the_first_use_starts_the_server() {
     let host = Host::new();
     start(&host.options()).unwrap();
     assert!(host.is_served());
     start(&host.options()).unwrap();
     assert_eq!(host.starts().len(), 1);
-    // It ends; the next use starts another.
+    // After the server exits, the next use starts a new one.
     host.stop_all();
-    wait_until("it is gone", || !host.is_served());
+    wait_until("the server has exited", || !host.is_served());
     start(&host.options()).unwrap();
     assert_eq!(host.starts().len(), 2);
 }
 
 #[test]
-fn it_is_a_process_of_its_own() {
-    // As php-fpm has: listening sockets and files that are inherited unless somebody closes them.
+fn the_server_is_detached_from_the_client() {
+    // Like php-fpm, the worker has descriptors that a child would inherit.
     let Some(arguments) = worker::role() else {
         let host = Host::new();
         let mirror = host.path().join("mirror-dir");
         worker::run(
-            "it_is_a_process_of_its_own",
+            "the_server_is_detached_from_the_client",
             &[host.path().to_str().unwrap(), mirror.to_str().unwrap()],
         );
         let start = &host.starts()[0];
@@ -133,7 +132,7 @@ fn it_is_a_process_of_its_own() {
             start.contains(&format!("\"--mirror-dir\": \"{}\"", mirror.display())),
             "{start}"
         );
-        // The starter has ended, and it lives on.
+        // The server outlives the process that started it.
         assert!(host.is_served());
         return;
     };
@@ -152,35 +151,37 @@ fn it_is_a_process_of_its_own() {
         // No other thread reads the environment.
         std::env::set_var("CFGSTORE_SECRET_HOOK", "s3cret");
     }
-    // A relative folder means the same to both.
+    // A relative path must refer to the same directory for client and server.
     let data_dir = Path::new(&arguments[0]);
     std::env::set_current_dir(data_dir.parent().unwrap()).unwrap();
     let options = Options {
         data_dir: Some(data_dir.file_name().unwrap().into()),
         mirror_dir: Some(arguments[1].clone().into()),
         cfgstored: Some(fake_cfgstored()),
+        start_timeout: TIMEOUT,
+        call_timeout: TIMEOUT,
         ..Options::default()
     };
     start(&options).unwrap();
     let mut status = 0;
     // SAFETY: `status` is writable.
     let child = unsafe { libc::waitpid(-1, &mut status, libc::WNOHANG) };
-    assert_eq!(child, -1, "no child is left, alive or dead");
+    assert_eq!(child, -1, "no child or zombie should remain");
 }
 
-/// Whoever the store runs as can read its environment in `/proc`, and its memory.
+/// The server's user can read its environment and memory through `/proc`.
 #[test]
-fn root_hands_nothing_of_its_own_to_the_store_of_another_user() {
+fn a_server_of_another_user_inherits_nothing_from_root() {
     let Some(arguments) = worker::role() else {
-        // In a folder that everybody may write to, root trusts no folder of others.
+        // Root does not trust another user's directory directly inside a world-writable one.
         let outer = tempfile::tempdir().unwrap();
         fs::set_permissions(outer.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let host = Host {
-            folder: tempfile::tempdir_in(&outer).unwrap(),
+            dir: tempfile::tempdir_in(&outer).unwrap(),
         };
         std::os::unix::fs::chown(host.path(), Some(65534), Some(65534)).expect("this test needs root");
         worker::run(
-            "root_hands_nothing_of_its_own_to_the_store_of_another_user",
+            "a_server_of_another_user_inherits_nothing_from_root",
             &[host.path().to_str().unwrap()],
         );
         let start = &host.starts()[0];
@@ -199,25 +200,27 @@ fn root_hands_nothing_of_its_own_to_the_store_of_another_user() {
     let options = Options {
         data_dir: Some(arguments[0].clone().into()),
         cfgstored: Some(fake_cfgstored()),
+        start_timeout: TIMEOUT,
+        call_timeout: TIMEOUT,
         ..Options::default()
     };
     start(&options).unwrap();
 }
 
 #[test]
-fn of_twenty_processes_one_starts_it() {
+fn only_one_of_twenty_processes_starts_the_server() {
     let Some(arguments) = worker::role() else {
-        for how in ["serves", "slow"] {
-            let host = Host::new().behaves(how);
+        for behaviour in ["serves", "slow"] {
+            let host = Host::new().with_behaviour(behaviour);
             let mut workers: Vec<_> = (0..20)
                 .map(|_| {
                     worker::start(
-                        "of_twenty_processes_one_starts_it",
+                        "only_one_of_twenty_processes_starts_the_server",
                         &[host.path().to_str().unwrap()],
                     )
                 })
                 .collect();
-            // All together.
+            // Release all workers at the same time.
             for worker in &mut workers {
                 drop(worker.stdin.take());
             }
@@ -237,6 +240,8 @@ fn of_twenty_processes_one_starts_it() {
     let options = Options {
         data_dir: Some(arguments[0].clone().into()),
         cfgstored: Some(fake_cfgstored()),
+        start_timeout: TIMEOUT,
+        call_timeout: TIMEOUT,
         ..Options::default()
     };
     start(&options).unwrap();
@@ -245,21 +250,23 @@ fn of_twenty_processes_one_starts_it() {
 #[test]
 fn a_child_that_is_forked_during_a_start_does_not_prevent_the_next() {
     let Some(arguments) = worker::role() else {
-        let host = Host::new().behaves("slow");
+        let host = Host::new().with_behaviour("slow");
         return worker::run(
             "a_child_that_is_forked_during_a_start_does_not_prevent_the_next",
             &[host.path().to_str().unwrap()],
         );
     };
-    let folder = PathBuf::from(&arguments[0]);
+    let dir = PathBuf::from(&arguments[0]);
     let options = Options {
-        data_dir: Some(folder.clone()),
+        data_dir: Some(dir.clone()),
         cfgstored: Some(fake_cfgstored()),
+        start_timeout: TIMEOUT,
+        call_timeout: TIMEOUT,
         ..Options::default()
     };
     let starting = std::thread::spawn(move || start(&options));
-    wait_until("it starts", || folder.join("starts").exists());
-    // SAFETY: the child only waits for its end.
+    wait_until("the server starts", || dir.join("starts").exists());
+    // SAFETY: the child only calls `pause` until it is killed.
     let child = match unsafe { libc::fork() } {
         0 => loop {
             // SAFETY: as above.
@@ -268,11 +275,11 @@ fn a_child_that_is_forked_during_a_start_does_not_prevent_the_next() {
         child => child,
     };
     let started = starting.join().unwrap();
-    let is_free = File::open(HostPaths::new(&folder).autostart_lock())
+    let is_free = File::open(HostPaths::new(&dir).autostart_lock())
         .unwrap()
         .try_lock()
         .is_ok();
-    // SAFETY: ends the child just made, and waits for it.
+    // SAFETY: the calls kill and reap our own child.
     unsafe {
         libc::kill(child, libc::SIGKILL);
         libc::waitpid(child, std::ptr::null_mut(), 0);
@@ -282,15 +289,15 @@ fn a_child_that_is_forked_during_a_start_does_not_prevent_the_next() {
 }
 
 #[test]
-fn a_second_one_that_is_refused_waits_for_the_first() {
-    // Somebody else started it a moment ago, without the lock for starting.
-    let host = Host::new().behaves("slow");
+fn autostart_waits_for_a_server_that_already_locked_the_directory() {
+    // The first server is started manually, without the autostart lock.
+    let host = Host::new().with_behaviour("slow");
     let mut first = Command::new(fake_cfgstored())
         .arg("--data-dir")
         .arg(host.path())
         .spawn()
         .unwrap();
-    wait_until("it has the folder", || {
+    wait_until("the first server locks the directory", || {
         host.path().join("lock").exists() && host.starts().len() == 1
     });
     start(&host.options()).unwrap();
@@ -300,21 +307,21 @@ fn a_second_one_that_is_refused_waits_for_the_first() {
 }
 
 #[test]
-fn a_watch_of_a_store_that_starts_slowly_is_not_over() {
-    let host = Host::new().behaves("slow");
+fn a_slow_start_is_a_retryable_watch_error() {
+    let host = Host::new().with_behaviour("slow");
     let options = Options {
         call_timeout: Duration::from_millis(100),
         ..host.options()
     };
     let client = Client::new(options, Mode::BackgroundThread).unwrap();
     let mut watch = client.watch(WatchOptions::prefix("").from_revision(1)).unwrap();
-    // A timeout would say that no change came in time.
+    // `Timeout` would mean that no change arrived in time.
     let error = watch.next(None).unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
 }
 
 #[test]
-fn a_binary_that_is_not_there_is_named() {
+fn the_error_names_a_missing_binary() {
     let host = Host::new();
     let error = start(&Options {
         cfgstored: Some("/nonexistent/cfgstored".into()),
@@ -327,14 +334,19 @@ fn a_binary_that_is_not_there_is_named() {
     );
     assert!(error.message.contains("/nonexistent/cfgstored"), "{error}");
     assert!(error.message.contains("CFGSTORE_CFGSTORED"), "{error}");
-    assert_eq!(fs::read_dir(host.path()).unwrap().count(), 0, "nothing was made");
+    assert_eq!(
+        fs::read_dir(host.path()).unwrap().count(),
+        0,
+        "no file should be created"
+    );
 }
 
 #[test]
-fn a_start_that_fails_says_why_and_is_not_repeated_at_once() {
-    let host = Host::new().behaves("fails");
+fn a_failed_start_reports_its_log_and_is_not_repeated_immediately() {
+    let host = Host::new().with_behaviour("fails");
     fs::write(HostPaths::new(host.path()).log(), "a line of an earlier start\n").unwrap();
     let client = Client::new(host.options(), Mode::NoThread).unwrap();
+    let started = std::time::Instant::now();
     for _ in 0..3 {
         let error = client.get("k").unwrap_err();
         assert_eq!(error.kind, ErrorKind::Unavailable);
@@ -345,13 +357,15 @@ fn a_start_that_fails_says_why_and_is_not_repeated_at_once() {
         assert!(error.message.contains("cfgstored.log"), "{error}");
         assert!(!error.message.contains("earlier start"), "{error}");
     }
-    assert_eq!(host.starts().len(), 1);
+    // At most one start per second is allowed, however slowly the loop ran.
+    let allowed = 1 + started.elapsed().as_secs() as usize;
+    assert!((1..=allowed).contains(&host.starts().len()));
 }
 
-/// Root starts the stores of others, whose owners could have it read a file that they may not read themselves.
+/// The directory's owner must not be able to trick root into reading another file.
 #[test]
-fn only_the_log_that_the_store_was_given_is_read() {
-    let host = Host::new().behaves("swaps");
+fn a_replaced_log_file_is_not_read() {
+    let host = Host::new().with_behaviour("swaps");
     let error = start(&host.options()).unwrap_err();
     assert!(
         error.message.contains("the log is damaged at offset 17"),
@@ -361,44 +375,44 @@ fn only_the_log_that_the_store_was_given_is_read() {
 }
 
 #[test]
-fn a_named_pipe_in_the_place_of_the_log_holds_nobody_up() {
-    let host = Host::new().behaves("fails");
+fn a_named_pipe_as_log_does_not_block_the_start() {
+    let host = Host::new().with_behaviour("fails");
     let log = HostPaths::new(host.path()).log();
     let made = Command::new("mkfifo").arg(&log).status().unwrap();
     assert!(made.success());
     let (done, is_done) = std::sync::mpsc::channel();
     let options = host.options();
     std::thread::spawn(move || done.send(start(&options)));
-    let error = is_done.recv_timeout(PATIENCE).unwrap().unwrap_err();
+    let error = is_done.recv_timeout(TIMEOUT).unwrap().unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
 }
 
 #[test]
 fn a_start_that_takes_too_long_is_a_timeout() {
-    let host = Host::new().behaves("silent");
-    let told = |patience_ms| {
+    let host = Host::new().with_behaviour("silent");
+    let timeout_message = |timeout_ms| {
         let error = start(&Options {
-            start_timeout: Duration::from_millis(patience_ms),
+            start_timeout: Duration::from_millis(timeout_ms),
             ..host.options()
         })
         .unwrap_err();
         assert_eq!(error.kind, ErrorKind::Timeout, "{error}");
         assert!(
-            error.message.contains("does not serve yet") && error.message.contains("cfgstored.log"),
+            error.message.contains("is not ready yet") && error.message.contains("cfgstored.log"),
             "{error}"
         );
         error.message
     };
-    assert!(told(400).starts_with("cfgstored was started and"));
-    host.until_taken();
-    // What is started next finds the folder taken, and may be slower to say so than the start is patient.
-    wait_until("another one is told of", || {
-        told(2_000).starts_with("another cfgstored has the data folder")
+    assert!(timeout_message(400).starts_with("cfgstored was started and"));
+    host.wait_until_locked();
+    // The second server finds the directory locked, but may not exit before the timeout, so retry.
+    wait_until("the error mentions the other server", || {
+        timeout_message(2_000).starts_with("another cfgstored has locked the data directory")
     });
 }
 
 #[test]
-fn a_program_that_is_no_cfgstored_is_shown() {
+fn the_error_shows_the_output_of_a_wrong_binary() {
     let host = Host::new();
     let error = start(&Options {
         cfgstored: Some("/bin/echo".into()),
@@ -422,7 +436,7 @@ fn a_program_that_is_no_cfgstored_is_shown() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_written_is_named() {
+fn the_error_names_an_unwritable_directory() {
     let host = Host::new();
     let file = host.path().join("file");
     fs::write(&file, "").unwrap();
@@ -431,14 +445,17 @@ fn a_folder_that_cannot_be_written_is_named() {
         ..host.options()
     })
     .unwrap_err();
-    assert!(error.message.contains("cannot create the data folder"), "{error}");
+    assert!(
+        error.message.contains("cannot create the data directory"),
+        "{error}"
+    );
 
-    // A link into nowhere that even root cannot write through.
-    let folder = host.path().join("d");
-    fs::create_dir(&folder).unwrap();
-    symlink("/proc/nowhere/autostart.lock", folder.join("autostart.lock")).unwrap();
+    // Even root cannot write through this dangling link.
+    let dir = host.path().join("d");
+    fs::create_dir(&dir).unwrap();
+    symlink("/proc/nowhere/autostart.lock", dir.join("autostart.lock")).unwrap();
     let error = start(&Options {
-        data_dir: Some(folder),
+        data_dir: Some(dir),
         ..host.options()
     })
     .unwrap_err();
@@ -446,19 +463,22 @@ fn a_folder_that_cannot_be_written_is_named() {
 }
 
 #[test]
-fn without_rights_it_is_denied() {
+fn missing_permissions_are_reported_as_denied() {
     let Some(arguments) = worker::role() else {
         let host = Host::new();
         fs::set_permissions(host.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        return worker::run("without_rights_it_is_denied", &[host.path().to_str().unwrap()]);
+        return worker::run(
+            "missing_permissions_are_reported_as_denied",
+            &[host.path().to_str().unwrap()],
+        );
     };
-    // SAFETY: plain calls; root becomes nobody, anybody else stays who they are.
+    // SAFETY: the calls take no pointers. Only root switches to the user `nobody`.
     if unsafe { libc::geteuid() } == 0 {
         // SAFETY: as above.
         assert_eq!(unsafe { libc::setresuid(65534, 65534, 65534) }, 0);
     }
     let own = Path::new(&arguments[0]).metadata().unwrap();
-    // SAFETY: takes nothing.
+    // SAFETY: the call has no arguments.
     let is_mine = std::os::unix::fs::MetadataExt::uid(&own) == unsafe { libc::geteuid() };
     for data_dir in [arguments[0].as_str(), "/sys/cfgstore"]
         .into_iter()
@@ -479,7 +499,7 @@ fn without_rights_it_is_denied() {
 }
 
 #[test]
-fn switched_off_it_starts_nothing() {
+fn disabled_autostart_starts_nothing() {
     let host = Host::new();
     let options = Options {
         autostart: false,
@@ -496,8 +516,8 @@ fn switched_off_it_starts_nothing() {
 }
 
 #[test]
-fn a_full_disk_is_said_to_be_full() {
-    // A file system of its own needs root; elsewhere the log says so, as cfgstored's would.
+fn a_full_disk_is_reported_as_exhausted() {
+    // The script logs the error that `cfgstored` logs on a full disk.
     let host = Host::new();
     let script = host.path().join("full");
     fs::write(

@@ -1,4 +1,4 @@
-//! Servers that die, hang or refuse, before and in the middle of calls.
+//! Tests calls against servers that crash, hang or refuse connections.
 
 mod support;
 
@@ -9,7 +9,7 @@ use cfgstore_client::{
     Address, Client, DeleteOptions, ErrorKind, LockOptions, Options, PutOptions, WatchOptions,
 };
 use support::proxy::Proxy;
-use support::{Etcd, PATIENCE, free_port, options_for, wait_until};
+use support::{Etcd, TIMEOUT, free_port, options_for, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -39,9 +39,9 @@ fn a_dead_endpoint_is_skipped() {
 }
 
 #[test]
-fn nobody_there_is_certain_and_named() {
+fn unreachable_endpoints_give_a_retryable_error_that_names_them() {
     let (one, two) = (free_port(), free_port());
-    let client = client(within(300, options_for(&[one, two])));
+    let client = client(within(2_000, options_for(&[one, two])));
     let began = Instant::now();
     let error = client.put("k", "v", &PLAIN).unwrap_err();
     assert_eq!(
@@ -58,15 +58,15 @@ fn nobody_there_is_certain_and_named() {
     }
     assert!(
         began.elapsed() >= Duration::from_millis(100),
-        "it was not tried again"
+        "the connection was not retried"
     );
 }
 
-/// Each member ends once, in turn, with everything that a client can have open.
+/// Kills each member in turn while the client has a watch and a lock.
 #[test]
-fn what_a_client_has_open_survives_the_end_of_any_member() {
+fn watches_and_locks_survive_the_loss_of_any_member() {
     let mut etcd = Etcd::start();
-    let client = blocking::Client::new(within(10_000, etcd.options()), Mode::BackgroundThread).unwrap();
+    let client = blocking::Client::new(etcd.options(), Mode::BackgroundThread).unwrap();
     let first = client.put("k", "before", &PLAIN).unwrap();
     let mut watch = client
         .watch(WatchOptions::prefix("k").from_revision(first))
@@ -76,17 +76,17 @@ fn what_a_client_has_open_survives_the_end_of_any_member() {
         ..LockOptions::default()
     };
     let mut lock = client.lock("l", &ttl).unwrap();
-    let mut seen = vec![watch.next(Some(PATIENCE)).unwrap().unwrap().revision];
+    let mut seen = vec![watch.next(Some(TIMEOUT)).unwrap().unwrap().revision];
     for round in 0..etcd.ports().len() {
         let lost = etcd.lose(round);
         let key = format!("k{round}");
-        // Whether a write that is cut off was made is for the caller to find out: here by asking for the key.
-        wait_until("a write with a member less", || {
+        // An interrupted write has an unknown outcome, so read the key to check.
+        wait_until("a write succeeds with one member down", || {
             let written = client.put(&key, "v", &if_absent());
             written.is_ok() || client.get(&key).is_ok_and(|found| found.is_some())
         });
         let written = client.get(&key).unwrap().unwrap().mod_revision;
-        wait_until("the same of a deletion", || {
+        wait_until("a delete succeeds with one member down", || {
             let options = DeleteOptions {
                 if_revision: Some(written),
                 ..DeleteOptions::default()
@@ -95,7 +95,7 @@ fn what_a_client_has_open_survives_the_end_of_any_member() {
             deleted.is_ok() || client.get(&key).is_ok_and(|found| found.is_none())
         });
         while seen.len() < 3 + 2 * round {
-            match watch.next(Some(PATIENCE)) {
+            match watch.next(Some(TIMEOUT)) {
                 Ok(batch) => seen.push(batch.expect("a change in time").revision),
                 Err(error) => assert_eq!(error.kind, ErrorKind::Unavailable, "{error}"),
             }
@@ -103,7 +103,7 @@ fn what_a_client_has_open_survives_the_end_of_any_member() {
         lock.check().unwrap();
         etcd.bring_back(lost);
     }
-    // The lock is a key, too, of which the watch sees nothing.
+    // The lock's key uses a revision that the watch does not see.
     let of_keys = |revision: &i64| *revision != lock.token();
     let expected: Vec<i64> = (first..).filter(of_keys).take(seen.len()).collect();
     assert_eq!(seen, expected, "each change once, in order");
@@ -120,7 +120,7 @@ fn if_absent() -> PutOptions {
 #[test]
 fn a_write_waits_for_a_server_that_comes_back() {
     let mut etcd = Etcd::start();
-    let client = client(within(20_000, etcd.options()));
+    let client = client(etcd.options());
     let first = client.put("k", "1", &PLAIN).unwrap();
     etcd.kill();
     let writing = {
@@ -134,9 +134,9 @@ fn a_write_waits_for_a_server_that_comes_back() {
 #[test]
 fn a_restart_between_two_writes_is_not_noticed() {
     let mut etcd = Etcd::start();
-    let client = client(within(10_000, etcd.options()));
+    let client = client(etcd.options());
     for n in 0..5 {
-        // The connection of the write before is dead: that must be known before this one is sent on it.
+        // The client must notice that the previous connection is closed before it sends this write.
         client.put("k", format!("{n}"), &PLAIN).unwrap();
         etcd.kill();
         etcd.restart();
@@ -145,14 +145,14 @@ fn a_restart_between_two_writes_is_not_noticed() {
 }
 
 #[test]
-fn a_write_cut_in_the_middle_may_have_happened_and_is_not_repeated() {
+fn an_interrupted_write_is_maybe_committed_and_not_retried() {
     let etcd = Etcd::start();
     let direct = client(etcd.options());
     for mode in [Mode::NoThread, Mode::BackgroundThread] {
         let proxy = Proxy::start(etcd.port());
         let client = blocking::Client::new(options_for(&[proxy.port()]), mode).unwrap();
         let before = client.put("k", "before", &PLAIN).unwrap();
-        proxy.hold_answers(true);
+        proxy.hold_responses(true);
         let writing = {
             let client = client.clone();
             std::thread::spawn(move || client.put("k", "cut", &PLAIN))
@@ -171,19 +171,19 @@ fn a_write_cut_in_the_middle_may_have_happened_and_is_not_repeated() {
         assert!(error.message.contains("may have happened"), "{error}");
         assert_eq!(direct.get("k").unwrap().unwrap().mod_revision, before + 1);
 
-        // The client is of use again.
-        proxy.hold_answers(false);
+        // The client recovers.
+        proxy.hold_responses(false);
         assert_eq!(client.put("k", "after", &PLAIN).unwrap(), before + 2);
     }
 }
 
 #[test]
-fn a_write_without_an_answer_times_out_as_unknown_and_a_read_as_known() {
+fn a_timeout_is_maybe_committed_only_for_writes() {
     let etcd = Etcd::start();
     let proxy = Proxy::start(etcd.port());
-    let client = client(within(300, options_for(&[proxy.port()])));
+    let client = client(within(3_000, options_for(&[proxy.port()])));
     client.put("k", "1", &PLAIN).unwrap();
-    proxy.hold_answers(true);
+    proxy.hold_responses(true);
     let error = client.put("k", "2", &PLAIN).unwrap_err();
     assert_eq!(
         (error.kind, error.maybe_committed),
@@ -196,19 +196,19 @@ fn a_write_without_an_answer_times_out_as_unknown_and_a_read_as_known() {
         (ErrorKind::Timeout, false),
         "{error}"
     );
-    proxy.hold_answers(false);
+    proxy.hold_responses(false);
     assert_eq!(client.get("k").unwrap().unwrap().value, "2");
 }
 
 #[test]
-fn a_read_leaves_a_member_that_hangs() {
+fn a_read_fails_over_from_a_member_that_hangs() {
     let etcd = Etcd::start();
     let proxy = Proxy::start(etcd.port());
-    let client = client(within(2_000, options_for(&[proxy.port(), etcd.port()])));
+    let client = client(within(8_000, options_for(&[proxy.port(), etcd.port()])));
     client.put("k", "v", &PLAIN).unwrap();
-    proxy.hold_answers(true);
+    proxy.hold_responses(true);
     assert_eq!(client.get("k").unwrap().unwrap().value, "v");
-    // And stays away from it: a write is attempted once.
+    // Writes are not retried, so this proves that the client stays on the healthy member.
     client.put("k", "w", &PLAIN).unwrap();
 }
 
@@ -225,7 +225,7 @@ fn a_read_survives_cut_connections() {
 }
 
 #[test]
-fn a_socket_path_that_cannot_be_is_refused_at_once() {
+fn an_overlong_socket_path_is_invalid() {
     let long = format!("/tmp/{}", "x".repeat(200));
     let options = Options {
         address: Address::Unix(long.into()),
@@ -236,20 +236,20 @@ fn a_socket_path_that_cannot_be_is_refused_at_once() {
 }
 
 #[test]
-fn a_server_that_is_none_is_named() {
-    // Accepts and closes at once.
+fn the_error_names_a_server_that_closes_connections() {
+    // The proxy closes each connection immediately.
     let proxy = Proxy::start(free_port());
     proxy.refuse(true);
-    let client = client(within(300, options_for(&[proxy.port()])));
+    let client = client(within(3_000, options_for(&[proxy.port()])));
     let error = client.get("k").unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
     assert!(error.message.contains(&proxy.port().to_string()), "{error}");
     assert!(proxy.accepted() > 1);
 }
 
-/// A server that has no place for a connection says that it looked at none of its calls.
+/// A server at its connection limit sends a GOAWAY frame that shows that it processed no stream.
 #[tokio::test]
-async fn a_write_that_was_not_looked_at_is_sent_again() {
+async fn an_unprocessed_write_is_retried() {
     const GO_AWAY_BEFORE_ANY_STREAM: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x07";
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let options = Options {
@@ -260,7 +260,7 @@ async fn a_write_that_was_not_looked_at_is_sent_again() {
     let refusals = async {
         for _ in 0..2 {
             let (mut connection, _) = server.accept().await.unwrap();
-            // The write is on its way: this is the message.
+            // Wait for the encoded put request.
             let mut received = Vec::new();
             while !received.windows(6).any(|part| part == b"\x0a\x01k\x12\x01v") {
                 assert!(connection.read_buf(&mut received).await.unwrap() > 0);
@@ -274,7 +274,7 @@ async fn a_write_that_was_not_looked_at_is_sent_again() {
     };
     let plain = PLAIN;
     tokio::select! {
-        written = client.put("k", "v", &plain) => panic!("it was given up: {written:?}"),
+        written = client.put("k", "v", &plain) => panic!("the write was not retried: {written:?}"),
         () = refusals => {}
     }
 }

@@ -1,4 +1,5 @@
-//! Forked children: both sides go on, and nothing of the parent's is touched or kept alive.
+//! Tests that parent and child both work after a fork, and that the child neither uses nor keeps the parent's
+//! resources.
 
 mod support;
 
@@ -13,7 +14,7 @@ use cfgstore_proto::cfgstore::v1::Acquired;
 use cfgstore_proto::cfgstore::v1::hold_response::Response;
 use cfgstore_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use support::scripted::{Scripted, Seen};
-use support::{Etcd, PATIENCE, options_for, socket_in, wait_until, worker};
+use support::{Etcd, TIMEOUT, options_for, socket_in, wait_until, worker};
 
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
@@ -29,14 +30,14 @@ fn mode_of(name: &str) -> Mode {
     }
 }
 
-/// Runs `child` in a forked child and returns whether it ended well.
+/// Runs `child` in a forked child and returns whether it succeeded.
 fn in_child(child: impl FnOnce()) -> bool {
     // SAFETY: the child only runs `child` and leaves without unwinding or running exit handlers.
     match unsafe { libc::fork() } {
         0 => {
-            let well = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).is_ok();
-            // SAFETY: ends this process at once.
-            unsafe { libc::_exit(i32::from(!well)) }
+            let succeeded = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).is_ok();
+            // SAFETY: `_exit` is always safe to call.
+            unsafe { libc::_exit(i32::from(!succeeded)) }
         }
         process => {
             let mut status = 0;
@@ -69,12 +70,12 @@ fn parent_and_children_each_have_their_own_connections() {
     let first = client.as_ref().unwrap().put(key, "parent", &PLAIN).unwrap();
     let options = WatchOptions::key(key).from_revision(first);
     let mut watch = Some(client.as_ref().unwrap().watch(options).unwrap());
-    let next = |watch: &mut Option<Watch>| watch.as_mut().unwrap().next(Some(PATIENCE)).unwrap().unwrap();
+    let next = |watch: &mut Option<Watch>| watch.as_mut().unwrap().next(Some(TIMEOUT)).unwrap().unwrap();
     assert_eq!(next(&mut watch).revision, first);
 
     for round in 0..3 {
-        let well = in_child(|| {
-            // The very same handles.
+        let succeeded = in_child(|| {
+            // The child uses the inherited handles.
             let value = format!("child {round}");
             let written = client.as_ref().unwrap().put(key, value.clone(), &PLAIN).unwrap();
             let seen = next(&mut watch);
@@ -82,14 +83,14 @@ fn parent_and_children_each_have_their_own_connections() {
                 (seen.revision, &seen.changes[0].value[..]),
                 (written, value.as_bytes())
             );
-            // A grandchild, of a process that is a child itself.
+            // They also work in a grandchild.
             assert!(in_child(|| {
                 assert_eq!(client.as_ref().unwrap().get(key).unwrap().unwrap().value, value);
             }));
-            // Dropping what was inherited must not hurt the parent.
+            // Dropping inherited handles must not affect the parent.
             drop((watch.take(), client.take()));
         });
-        assert!(well);
+        assert!(succeeded);
         let seen = next(&mut watch);
         assert_eq!(seen.changes[0].value, format!("child {round}"));
         assert_eq!(
@@ -105,7 +106,7 @@ fn parent_and_children_each_have_their_own_connections() {
     assert_eq!(next(&mut watch).revision, written);
 }
 
-/// How many descriptors this process may have; returns how many it might have before.
+/// Sets the limit on open descriptors and returns the previous limit.
 fn limit_descriptors(count: libc::rlim_t) -> libc::rlim_t {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
@@ -121,8 +122,8 @@ fn limit_descriptors(count: libc::rlim_t) -> libc::rlim_t {
 }
 
 #[test]
-fn a_child_that_cannot_watch_at_once_misses_no_change() {
-    let name = "a_child_that_cannot_watch_at_once_misses_no_change";
+fn a_child_that_fails_to_restart_a_watch_misses_no_change() {
+    let name = "a_child_that_fails_to_restart_a_watch_misses_no_change";
     let Some(arguments) = worker::role() else {
         let etcd = Etcd::start();
         for mode in ["none", "thread"] {
@@ -134,15 +135,15 @@ fn a_child_that_cannot_watch_at_once_misses_no_change() {
     let client = blocking::Client::new(options_for(&[port]), mode_of(&arguments[1])).unwrap();
     let first = client.put("k", "1", &PLAIN).unwrap();
     let mut watch = client.watch(WatchOptions::key("k").from_revision(first)).unwrap();
-    assert_eq!(watch.next(Some(PATIENCE)).unwrap().unwrap().revision, first);
+    assert_eq!(watch.next(Some(TIMEOUT)).unwrap().unwrap().revision, first);
     let second = client.put("k", "2", &PLAIN).unwrap();
     assert!(in_child(|| {
         let before = limit_descriptors(0);
         for _ in 0..2 {
-            assert_eq!(watch.next(Some(PATIENCE)).unwrap_err().kind, ErrorKind::Exhausted);
+            assert_eq!(watch.next(Some(TIMEOUT)).unwrap_err().kind, ErrorKind::Exhausted);
         }
         limit_descriptors(before);
-        assert_eq!(watch.next(Some(PATIENCE)).unwrap().unwrap().revision, second);
+        assert_eq!(watch.next(Some(TIMEOUT)).unwrap().unwrap().revision, second);
     }));
 }
 
@@ -150,8 +151,8 @@ fn a_child_that_cannot_watch_at_once_misses_no_change() {
 fn a_child_notices_that_the_watched_store_was_replaced() {
     let Some(arguments) = worker::role() else {
         for mode in ["none", "thread"] {
-            let folder = tempfile::tempdir().unwrap();
-            let server = Scripted::start(&socket_in(&folder));
+            let dir = tempfile::tempdir().unwrap();
+            let server = Scripted::start(&socket_in(&dir));
             let created = |cluster_id, revision| {
                 let header = ResponseHeader {
                     cluster_id,
@@ -183,14 +184,14 @@ fn a_child_notices_that_the_watched_store_was_replaced() {
     };
     let client = blocking::Client::new(options, mode_of(&arguments[1])).unwrap();
     let mut watch = client.watch(WatchOptions::prefix("")).unwrap();
-    wait_until("it is open", || {
+    wait_until("the watch is open", || {
         watch.next(Some(Duration::from_millis(20))).unwrap();
         watch.position() == 21
     });
     println!("watching");
     let _ = std::io::stdin().read(&mut [0]);
     assert!(in_child(|| {
-        let error = watch.next(Some(PATIENCE)).unwrap_err();
+        let error = watch.next(Some(TIMEOUT)).unwrap_err();
         assert_eq!(error.kind, ErrorKind::Compacted, "{error}");
     }));
 }
@@ -199,8 +200,8 @@ fn a_child_notices_that_the_watched_store_was_replaced() {
 fn a_child_neither_frees_nor_keeps_its_parents_lock() {
     let Some(arguments) = worker::role() else {
         for mode in ["none", "thread"] {
-            let folder = tempfile::tempdir().unwrap();
-            let agent = Scripted::start(&socket_in(&folder));
+            let dir = tempfile::tempdir().unwrap();
+            let agent = Scripted::start(&socket_in(&dir));
             agent.on_lock(Response::Acquired(Acquired {
                 key: "k".into(),
                 token: 1,
@@ -208,15 +209,15 @@ fn a_child_neither_frees_nor_keeps_its_parents_lock() {
             }));
             let path = agent.path().to_str().unwrap();
             let mut holder = worker::start("a_child_neither_frees_nor_keeps_its_parents_lock", &[path, mode]);
-            let said = read_until(holder.stdout.as_mut().unwrap(), "child ready");
-            assert!(said.contains("child ready"), "{said}");
-            assert_eq!(agent.seen().len(), 1, "the child has not ended the lock");
-            // The parent dies without a word, the child lives on with what it inherited.
+            let output = read_until(holder.stdout.as_mut().unwrap(), "child ready");
+            assert!(output.contains("child ready"), "{output}");
+            assert_eq!(agent.seen().len(), 1, "the child must not release the lock");
+            // The parent is killed while the child keeps running.
             holder.kill().unwrap();
-            wait_until("the agent sees the end", || {
+            wait_until("the agent sees the connection close", || {
                 agent.seen().last() == Some(&Seen::Gone)
             });
-            // The child reads this end, and ends too.
+            // Closing stdin makes the child exit.
             drop(holder.stdin.take());
             holder.wait().unwrap();
         }
@@ -239,35 +240,35 @@ fn a_child_neither_frees_nor_keeps_its_parents_lock() {
 }
 
 #[test]
-fn a_signal_handler_may_fork_and_may_end_the_call_that_it_interrupts() {
+fn a_signal_handler_may_fork_and_may_cancel_the_interrupted_call() {
     static CHILD: AtomicI32 = AtomicI32::new(-1);
-    /// Forks when it is first asked, and ends the call in the parent when it is asked again.
-    fn goes_on() -> bool {
+    /// Forks on the first invocation, and cancels the parent's call on the second.
+    fn should_continue() -> bool {
         if CHILD.load(Relaxed) != -1 {
             return false;
         }
-        // SAFETY: the child ends the call, and then itself.
+        // SAFETY: the child only returns from the call and exits.
         CHILD.store(unsafe { libc::fork() }, Relaxed);
         true
     }
-    let name = "a_signal_handler_may_fork_and_may_end_the_call_that_it_interrupts";
+    let name = "a_signal_handler_may_fork_and_may_cancel_the_interrupted_call";
     let Some(arguments) = worker::role() else {
         worker::run(name, &["none"]);
         return worker::run(name, &["thread"]);
     };
-    let folder = tempfile::tempdir().unwrap();
-    let path = socket_in(&folder);
-    let _never_answers = UnixListener::bind(&path).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let path = socket_in(&dir);
+    let _unresponsive = UnixListener::bind(&path).unwrap();
     let options = Options {
         address: Address::Unix(path),
-        call_timeout: PATIENCE * 10,
+        call_timeout: TIMEOUT * 10,
         ..Options::default()
     };
     let client = blocking::Client::new(options, mode_of(&arguments[0])).unwrap();
-    let error = blocking::interruptible(goes_on, || client.get("k")).unwrap_err();
+    let error = blocking::interruptible(should_continue, || client.get("k")).unwrap_err();
     let was_forked = error.message.contains("forked");
     match CHILD.load(Relaxed) {
-        // SAFETY: ends this process at once.
+        // SAFETY: `_exit` is always safe to call.
         0 => unsafe { libc::_exit(i32::from(!was_forked)) },
         child => {
             assert!(error.kind == ErrorKind::Canceled && !was_forked, "{error}");
@@ -280,10 +281,10 @@ fn a_signal_handler_may_fork_and_may_end_the_call_that_it_interrupts() {
 }
 
 fn read_until(from: &mut impl Read, end: &str) -> String {
-    let mut said = String::new();
+    let mut output = String::new();
     let mut byte = [0];
-    while !said.contains(end) && from.read(&mut byte).unwrap() == 1 {
-        said.push(byte[0].into());
+    while !output.contains(end) && from.read(&mut byte).unwrap() == 1 {
+        output.push(byte[0].into());
     }
-    said
+    output
 }

@@ -66,7 +66,7 @@ fn values_come_back_with_their_revisions() {
 }
 
 #[test]
-fn a_condition_on_the_revision_is_kept() {
+fn revision_conditions_are_enforced() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::NoThread);
     let first = client.put("k", "1", &if_revision(0)).unwrap();
@@ -148,7 +148,7 @@ fn a_transaction_is_all_or_nothing_and_one_revision() {
 }
 
 #[test]
-fn a_prefix_is_put_on_and_taken_off() {
+fn the_prefix_is_added_and_stripped() {
     let etcd = Etcd::start();
     let (all, shop) = (with_prefix(&etcd, ""), with_prefix(&etcd, "/shop/"));
     for key in ["b", "a", "x/1", "x/2"] {
@@ -178,7 +178,7 @@ fn a_prefix_is_put_on_and_taken_off() {
 }
 
 #[test]
-fn reserved_keys_take_no_room_within_a_limit() {
+fn reserved_keys_do_not_count_towards_a_limit() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::NoThread);
     for key in ["/A", "/_cfgstore/1", "/_cfgstore/2", "/a", "/b"] {
@@ -200,7 +200,7 @@ fn reserved_keys_take_no_room_within_a_limit() {
 }
 
 #[test]
-fn bad_requests_are_refused_and_certainly_not_done() {
+fn invalid_requests_are_rejected_without_effect() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::NoThread);
     let refused = |error: cfgstore_client::Error, kind| {
@@ -240,7 +240,7 @@ fn bad_requests_are_refused_and_certainly_not_done() {
 }
 
 #[test]
-fn an_answer_of_many_megabytes_comes_whole() {
+fn a_large_response_arrives_complete() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::NoThread);
     for n in 0..12 {
@@ -258,7 +258,7 @@ fn an_answer_of_many_megabytes_comes_whole() {
 }
 
 #[test]
-fn keys_die_with_their_lease() {
+fn keys_are_deleted_with_their_lease() {
     let etcd = Etcd::start();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -282,7 +282,7 @@ fn keys_die_with_their_lease() {
 }
 
 #[test]
-fn a_server_says_what_it_is() {
+fn a_server_reports_its_status() {
     let etcd = Etcd::start();
     let status = etcd.client(Mode::NoThread).status().unwrap();
     assert!(status.version.starts_with("3."), "{status:?}");

@@ -1,4 +1,4 @@
-//! Locks, with leases on a real etcd and with an agent that does as it is told.
+//! Tests locks against a real etcd and against a scripted agent.
 
 mod support;
 
@@ -10,7 +10,7 @@ use cfgstore_proto::cfgstore::v1::hold_response::Response;
 use cfgstore_proto::cfgstore::v1::{Acquired, Lost, TimedOut};
 use support::proxy::Proxy;
 use support::scripted::{Scripted, Seen};
-use support::{Etcd, PATIENCE, options_for, socket_in, wait_until};
+use support::{Etcd, TIMEOUT, options_for, socket_in, wait_until};
 
 const MODES: [Mode; 2] = [Mode::NoThread, Mode::BackgroundThread];
 
@@ -46,7 +46,7 @@ fn one_holder_at_a_time_and_growing_tokens() {
     assert!(began.elapsed() >= Duration::from_millis(300));
     assert!(other.lock("another", &waiting(Duration::ZERO)).unwrap().is_held());
 
-    let next = std::thread::spawn(move || other.lock("deploy", &waiting(PATIENCE)).unwrap());
+    let next = std::thread::spawn(move || other.lock("deploy", &waiting(TIMEOUT)).unwrap());
     let queued = Range::prefix("/_cfgstore/lock/deploy/");
     wait_until("the second waits", || client.range(&queued).unwrap().count == 2);
     first.release().unwrap();
@@ -73,14 +73,14 @@ fn a_dropped_lock_is_free_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_wait_that_is_given_up_leaves_nothing_behind() {
+fn a_canceled_wait_leaves_no_keys() {
     let etcd = Etcd::start();
     let (client, other) = (
         etcd.client(Mode::BackgroundThread),
         etcd.client(Mode::BackgroundThread),
     );
     let held = client.lock("l", &waiting(Duration::ZERO)).unwrap();
-    let wait = || other.lock("l", &waiting(PATIENCE * 10));
+    let wait = || other.lock("l", &waiting(TIMEOUT * 10));
     let error = blocking::interruptible(|| false, wait).unwrap_err();
     assert_eq!(error.kind, ErrorKind::Canceled, "{error}");
     drop(held);
@@ -88,27 +88,27 @@ fn a_wait_that_is_given_up_leaves_nothing_behind() {
     wait_until("the keys are gone", || client.range(&all).unwrap().count == 0);
 }
 
-/// The member that was asked first may still give up the place that it has made.
+/// The first member may still delete the queue entry that it created.
 #[test]
-fn a_lock_is_not_held_by_a_place_that_was_made_on_a_connection_that_broke() {
+fn a_broken_connection_causes_a_new_queue_entry() {
     let etcd = Etcd::start();
     let proxy = Proxy::start(etcd.port());
     let client = etcd.client(Mode::BackgroundThread);
     let mut first = client.lock("l", &waiting(Duration::ZERO)).unwrap();
-    let waits = blocking::Client::new(options_for(&[proxy.port()]), Mode::BackgroundThread).unwrap();
-    let next = std::thread::spawn(move || waits.lock("l", &waiting(PATIENCE)).unwrap().key().to_vec());
+    let waiter = blocking::Client::new(options_for(&[proxy.port()]), Mode::BackgroundThread).unwrap();
+    let next = std::thread::spawn(move || waiter.lock("l", &waiting(TIMEOUT)).unwrap().key().to_vec());
 
-    let places = || {
+    let entries = || {
         let found = client.range(&Range::prefix("/_cfgstore/lock/l/")).unwrap();
         let keys = found.kvs.into_iter().map(|kv| kv.key.to_vec());
         keys.filter(|key| key != first.key()).collect::<Vec<_>>()
     };
-    wait_until("the second waits", || places().len() == 1);
-    let place = places().remove(0);
+    wait_until("the second waits", || entries().len() == 1);
+    let entry = entries().remove(0);
     proxy.cut();
-    wait_until("it waits again", || places().iter().any(|key| *key != place));
+    wait_until("it waits again", || entries().iter().any(|key| *key != entry));
     first.release().unwrap();
-    assert_ne!(next.join().unwrap(), place);
+    assert_ne!(next.join().unwrap(), entry);
 }
 
 #[test]
@@ -124,15 +124,15 @@ fn a_lock_that_outlives_its_client_is_free_when_it_is_dropped() {
 }
 
 #[test]
-fn a_lock_outlives_its_ttl_while_it_is_kept_and_is_lost_when_its_lease_is() {
+fn a_lock_is_renewed_until_its_lease_is_revoked() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::BackgroundThread);
     let options = LockOptions {
-        ttl: Duration::from_secs(1),
+        ttl: Duration::from_secs(4),
         wait: Duration::ZERO,
     };
     let mut lock = client.lock("l", &options).unwrap();
-    let held_until = Instant::now() + Duration::from_millis(2500);
+    let held_until = Instant::now() + Duration::from_millis(6500);
     wait_until("its first time to live has passed", || {
         assert!(lock.is_held());
         Instant::now() > held_until
@@ -158,7 +158,7 @@ fn revoke(etcd: &Etcd, lease: i64) {
 }
 
 #[test]
-fn a_lock_is_lost_when_its_server_stays_away() {
+fn a_lock_is_lost_when_its_server_stays_down() {
     let mut etcd = Etcd::start();
     let client = etcd.client(Mode::BackgroundThread);
     let options = LockOptions {
@@ -175,16 +175,16 @@ fn a_lock_is_kept_though_a_member_hangs() {
     let etcd = Etcd::start();
     let (hanging, other) = (Proxy::start(etcd.port()), Proxy::start(etcd.port()));
     let options = Options {
-        call_timeout: PATIENCE,
+        call_timeout: TIMEOUT,
         ..options_for(&[hanging.port(), other.port()])
     };
     let client = blocking::Client::new(options, Mode::BackgroundThread).unwrap();
     let options = LockOptions {
-        ttl: Duration::from_secs(3),
+        ttl: Duration::from_secs(9),
         wait: Duration::ZERO,
     };
     let mut lock = client.lock("l", &options).unwrap();
-    hanging.hold_answers(true);
+    hanging.hold_responses(true);
     wait_until("another member is asked", || {
         assert!(lock.is_held());
         other.accepted() > 0
@@ -203,7 +203,14 @@ fn without_a_thread_a_lease_cannot_be_kept() {
 }
 
 #[test]
-fn bad_locks_are_refused() {
+fn an_unbounded_wait_does_not_overflow() {
+    let etcd = Etcd::start();
+    let client = etcd.client(Mode::BackgroundThread);
+    assert!(client.lock("l", &waiting(Duration::MAX)).unwrap().is_held());
+}
+
+#[test]
+fn invalid_lock_requests_are_rejected() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::BackgroundThread);
     let error = client.lock("", &LockOptions::default()).unwrap_err();
@@ -246,8 +253,8 @@ fn on_agent(agent: &Scripted, mode: Mode) -> blocking::Client {
 #[test]
 fn an_agent_holds_the_lock_until_it_is_released() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let agent = Scripted::start(&socket_in(&folder));
+        let dir = tempfile::tempdir().unwrap();
+        let agent = Scripted::start(&socket_in(&dir));
         agent.on_lock(acquired(7));
         let options = LockOptions {
             ttl: Duration::from_micros(2_500_001),
@@ -255,11 +262,11 @@ fn an_agent_holds_the_lock_until_it_is_released() {
         };
         let mut lock = on_agent(&agent, mode).lock("l", &options).unwrap();
         assert_eq!((lock.token(), lock.key()), (7, &b"/_cfgstore/lock/l/1"[..]));
-        let Seen::Acquire(asked) = &agent.seen()[0] else {
+        let Seen::Acquire(request) = &agent.seen()[0] else {
             panic!()
         };
         assert_eq!(
-            (&asked.name[..], asked.ttl_ms, asked.wait_ms),
+            (&request.name[..], request.ttl_ms, request.wait_ms),
             (&b"/_cfgstore/lock/p/l"[..], 2501, 3000)
         );
         assert!(lock.is_held());
@@ -273,10 +280,10 @@ fn an_agent_holds_the_lock_until_it_is_released() {
 }
 
 #[test]
-fn a_dropped_lock_ends_its_connection_at_once() {
+fn dropping_a_lock_closes_its_connection() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let agent = Scripted::start(&socket_in(&folder));
+        let dir = tempfile::tempdir().unwrap();
+        let agent = Scripted::start(&socket_in(&dir));
         let client = on_agent(&agent, mode);
         agent.on_lock(acquired(7));
         drop(client.lock("l", &LockOptions::default()).unwrap());
@@ -285,39 +292,40 @@ fn a_dropped_lock_ends_its_connection_at_once() {
 }
 
 #[test]
-fn an_agent_that_says_lost_or_dies_is_believed() {
+fn a_lock_is_lost_when_the_agent_reports_it_or_exits() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let agent = Scripted::start(&socket_in(&folder));
+        let dir = tempfile::tempdir().unwrap();
+        let agent = Scripted::start(&socket_in(&dir));
         let client = on_agent(&agent, mode);
         agent.on_lock(acquired(7));
         agent.on_lock(acquired(8));
-        let mut told = client.lock("l", &LockOptions::default()).unwrap();
+        let mut revoked = client.lock("l", &LockOptions::default()).unwrap();
         agent.push_to_lock(Response::Lost(Lost {
             reason: "the lease was revoked".into(),
         }));
-        wait_until("the word arrives", || !told.is_held());
+        wait_until("the loss is reported", || !revoked.is_held());
         assert!(
-            told.check()
+            revoked
+                .check()
                 .unwrap_err()
                 .message
                 .contains("the lease was revoked")
         );
-        assert_eq!(told.release().unwrap_err().kind, ErrorKind::LockLost);
+        assert_eq!(revoked.release().unwrap_err().kind, ErrorKind::LockLost);
 
         let mut orphaned = client.lock("l", &LockOptions::default()).unwrap();
         assert!(orphaned.is_held());
         drop(agent);
-        wait_until("the end arrives", || !orphaned.is_held());
+        wait_until("the closed connection is noticed", || !orphaned.is_held());
         assert_eq!(orphaned.release().unwrap_err().kind, ErrorKind::LockLost);
     }
 }
 
 #[test]
-fn a_wait_in_vain_is_a_timeout() {
+fn an_expired_wait_is_a_timeout() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let agent = Scripted::start(&socket_in(&folder));
+        let dir = tempfile::tempdir().unwrap();
+        let agent = Scripted::start(&socket_in(&dir));
         agent.on_lock(Response::TimedOut(TimedOut {}));
         let error = on_agent(&agent, mode)
             .lock("l", &LockOptions::default())

@@ -1,4 +1,4 @@
-//! A watch's descriptor in an event loop: never silent while there is something to take, never busy otherwise.
+//! Tests that a watch's descriptor is readable while results are pending, and not when the watch is idle.
 
 mod support;
 
@@ -8,7 +8,7 @@ use cfgstore_client::blocking::{self, Mode, Watch};
 use cfgstore_client::{Address, ErrorKind, Options, PutOptions, Txn, WatchOptions};
 use support::proxy::Proxy;
 use support::scripted::Scripted;
-use support::{Etcd, PATIENCE, free_port, is_readable, options_for, socket_in, wait_until, worker};
+use support::{Etcd, TIMEOUT, free_port, is_readable, options_for, socket_in, wait_until, worker};
 
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
@@ -17,11 +17,11 @@ const PLAIN: PutOptions = PutOptions {
 };
 const MODES: [Mode; 2] = [Mode::NoThread, Mode::BackgroundThread];
 
-/// An event loop: waits for the descriptor, then takes everything without waiting.
+/// Runs one event loop iteration: waits for the descriptor, then drains the watch.
 fn turn(watch: &mut Watch, taken: &mut Vec<i64>) {
     assert!(
-        is_readable(watch.fd().unwrap(), PATIENCE),
-        "the descriptor stays silent"
+        is_readable(watch.fd().unwrap(), TIMEOUT),
+        "the descriptor never became readable"
     );
     while let Some(batch) = watch.next(Some(Duration::ZERO)).unwrap() {
         taken.push(batch.revision);
@@ -38,13 +38,13 @@ fn until_open(watch: &mut Watch) {
     });
 }
 
-/// Runs the loop until the descriptor has been silent for a while.
-fn until_silent(watch: &mut Watch, taken: &mut Vec<i64>) {
+/// Runs the loop until the descriptor has been idle for a while.
+fn until_idle(watch: &mut Watch, taken: &mut Vec<i64>) {
     let mut turns = 0;
     while is_readable(watch.fd().unwrap(), Duration::from_millis(150)) {
         turn(watch, taken);
         turns += 1;
-        assert!(turns < 1000, "the descriptor never falls silent");
+        assert!(turns < 1000, "the descriptor stays readable");
     }
 }
 
@@ -57,7 +57,7 @@ fn an_event_loop_sees_every_change() {
         let mut taken = Vec::new();
         until_open(&mut watch);
 
-        // Other calls of the same client do not swallow what belongs to the watch.
+        // Other calls on the same client must not consume the watch's data.
         let mut written = Vec::new();
         for n in 0..300 {
             let key = format!("k{}", n % 5);
@@ -79,7 +79,7 @@ fn an_event_loop_sees_every_change() {
             turn(&mut watch, &mut taken);
         }
         assert_eq!(taken, written);
-        until_silent(&mut watch, &mut taken);
+        until_idle(&mut watch, &mut taken);
         assert!(!is_readable(watch.fd().unwrap(), Duration::ZERO));
     }
 }
@@ -96,19 +96,19 @@ fn changes_taken_one_by_one_keep_the_descriptor_readable() {
         for revision in revisions {
             // One change per turn: the others are decoded already, and the socket has nothing more.
             let batch = loop {
-                assert!(is_readable(watch.fd().unwrap(), PATIENCE));
+                assert!(is_readable(watch.fd().unwrap(), TIMEOUT));
                 if let Some(batch) = watch.next(Some(Duration::ZERO)).unwrap() {
                     break batch;
                 }
             };
             assert_eq!(batch.revision, revision);
         }
-        until_silent(&mut watch, &mut Vec::new());
+        until_idle(&mut watch, &mut Vec::new());
     }
 }
 
 #[test]
-fn answers_larger_than_every_window_do_not_stall() {
+fn responses_larger_than_the_http2_windows_do_not_stall() {
     let etcd = Etcd::start();
     for mode in MODES {
         let client = etcd.client(mode);
@@ -125,7 +125,7 @@ fn answers_larger_than_every_window_do_not_stall() {
 }
 
 #[test]
-fn an_event_loop_brings_a_cut_watch_back() {
+fn an_event_loop_reconnects_a_watch() {
     let etcd = Etcd::start();
     let proxy = Proxy::start(etcd.port());
     for mode in MODES {
@@ -146,10 +146,10 @@ fn an_event_loop_brings_a_cut_watch_back() {
 }
 
 #[test]
-fn a_watch_that_is_over_falls_silent() {
+fn a_failed_watch_stops_waking_the_loop() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Scripted::start(&socket_in(&folder));
+        let dir = tempfile::tempdir().unwrap();
+        let server = Scripted::start(&socket_in(&dir));
         server.on_watch(vec![Ok(cfgstore_proto::etcdserverpb::WatchResponse {
             canceled: true,
             compact_revision: 5,
@@ -162,13 +162,13 @@ fn a_watch_that_is_over_falls_silent() {
         let client = blocking::Client::new(options, mode).unwrap();
         let mut watch = client.watch(WatchOptions::prefix("")).unwrap();
         let error = loop {
-            assert!(is_readable(watch.fd().unwrap(), PATIENCE));
+            assert!(is_readable(watch.fd().unwrap(), TIMEOUT));
             if let Err(error) = watch.next(Some(Duration::ZERO)) {
                 break error;
             }
         };
         assert_eq!(error.kind, ErrorKind::Compacted);
-        wait_until("it is silent", || {
+        wait_until("the descriptor is idle", || {
             !is_readable(watch.fd().unwrap(), Duration::from_millis(50))
         });
         assert_eq!(
@@ -179,7 +179,7 @@ fn a_watch_that_is_over_falls_silent() {
 }
 
 #[test]
-fn the_end_of_a_watch_is_seen_by_the_server() {
+fn dropping_a_watch_closes_its_connection() {
     let etcd = Etcd::start();
     let proxy = Proxy::start(etcd.port());
     for mode in MODES {
@@ -192,23 +192,20 @@ fn the_end_of_a_watch_is_seen_by_the_server() {
     }
 }
 
-// ---- alone in a process ----
+// ---- tests that need a separate process ----
 
-fn count(folder: &str) -> usize {
-    std::fs::read_dir(folder).unwrap().count()
+fn count(dir: &str) -> usize {
+    std::fs::read_dir(dir).unwrap().count()
 }
 
 #[test]
-fn without_a_thread_means_without_a_thread() {
+fn no_thread_mode_starts_no_thread() {
     let Some(arguments) = worker::role() else {
         let etcd = Etcd::start();
-        return worker::run(
-            "without_a_thread_means_without_a_thread",
-            &[&etcd.port().to_string()],
-        );
+        return worker::run("no_thread_mode_starts_no_thread", &[&etcd.port().to_string()]);
     };
     let threads = count("/proc/self/task");
-    // A name instead of an address: looking it up must not start a thread either.
+    // The DNS lookup must not start a thread either.
     let address = Address::parse(&format!("http://localhost:{}", arguments[0])).unwrap();
     let client = blocking::Client::new(
         Options {
@@ -221,9 +218,10 @@ fn without_a_thread_means_without_a_thread() {
     let mut watch = client.watch(WatchOptions::prefix("")).unwrap();
     client.put("k", "v", &PLAIN).unwrap();
     client.get("k").unwrap();
+    until_open(&mut watch);
     assert!(watch.next(Some(Duration::from_millis(100))).unwrap().is_none());
     client.put("k", "v", &PLAIN).unwrap();
-    assert!(watch.next(Some(PATIENCE)).unwrap().is_some());
+    assert!(watch.next(Some(TIMEOUT)).unwrap().is_some());
     assert_eq!(count("/proc/self/task"), threads);
 }
 
@@ -242,7 +240,7 @@ fn closed_clients_and_watches_leave_no_descriptor_and_no_thread() {
             let client = blocking::Client::new(options_for(&[port]), mode).unwrap();
             let mut watch = client.watch(WatchOptions::prefix("").from_revision(1)).unwrap();
             client.put("k", "v", &PLAIN).unwrap();
-            watch.next(Some(PATIENCE)).unwrap().unwrap();
+            watch.next(Some(TIMEOUT)).unwrap().unwrap();
         };
         once();
         let before = (count("/proc/self/fd"), count("/proc/self/task"));
@@ -250,7 +248,7 @@ fn closed_clients_and_watches_leave_no_descriptor_and_no_thread() {
             once();
         }
         // A thread that was joined is listed for a moment longer.
-        wait_until("nothing more is open or runs", || {
+        wait_until("all descriptors and threads are released", || {
             count("/proc/self/fd") <= before.0 && count("/proc/self/task") <= before.1
         });
     }

@@ -9,7 +9,7 @@ use cfgstore_client::seal::{Keyring, LiveKeyring, Pattern, is_envelope, key_id_o
 use cfgstore_client::{
     DeleteOptions, Error, ErrorKind, Options, PutOptions, RESERVED_PREFIX, Range, Txn, WatchOptions,
 };
-use support::{Etcd, PATIENCE, is_readable};
+use support::{Etcd, TIMEOUT, is_readable};
 
 const SECRET: &str = "{\"password\":\"hunter2\"}";
 
@@ -37,10 +37,10 @@ fn stored(etcd: &Etcd, key: &str) -> Vec<u8> {
 }
 
 #[test]
-fn only_those_with_the_key_see_what_was_put() {
+fn only_clients_with_the_key_see_the_plaintext() {
     let etcd = Etcd::start();
     let keyring = keyring("one");
-    // Patterns mean the whole key, whatever the client's prefix is.
+    // Patterns match the full key, including the client's prefix.
     let shop = client(&etcd, Some(&keyring), "/shop/");
     shop.put("secret/a", SECRET, &plain()).unwrap();
     shop.put("theme", SECRET, &plain()).unwrap();
@@ -84,7 +84,7 @@ fn conditional_puts_and_transactions_seal_too() {
 }
 
 #[test]
-fn one_value_that_does_not_open_hides_no_other() {
+fn an_undecryptable_value_does_not_hide_others() {
     let etcd = Etcd::start();
     let (mine, other) = (keyring("one"), keyring("two"));
     let shop = client(&etcd, Some(&mine), "/shop/");
@@ -99,7 +99,7 @@ fn one_value_that_does_not_open_hides_no_other() {
         .unwrap();
     raw.put("secret/5", "\"not sealed yet\"", &plain()).unwrap();
 
-    let what = |error: &Error| {
+    let message_of = |error: &Error| {
         assert_eq!(error.kind, ErrorKind::Sealed, "{error}");
         assert!(!error.retryable() && !error.maybe_committed);
         error.message.clone()
@@ -113,7 +113,7 @@ fn one_value_that_does_not_open_hides_no_other() {
         _ => assert!(message.contains("cut short"), "{message}"),
     };
     for at in 2..=4 {
-        let message = what(&shop.get(format!("secret/{at}")).unwrap_err());
+        let message = message_of(&shop.get(format!("secret/{at}")).unwrap_err());
         assert!(message.contains(&format!("/shop/secret/{at}")), "{message}");
         expect(at, &message);
     }
@@ -123,7 +123,7 @@ fn one_value_that_does_not_open_hides_no_other() {
         match (&kv.unopened, at) {
             (None, 1) => assert_eq!(kv.value, "1"),
             (None, 5) => assert_eq!(kv.value, "\"not sealed yet\""),
-            (Some(error), 2..=4) => expect(at, &what(error)),
+            (Some(error), 2..=4) => expect(at, &message_of(error)),
             (unopened, _) => panic!("{at}: {unopened:?}"),
         }
     }
@@ -139,24 +139,24 @@ fn one_value_that_does_not_open_hides_no_other() {
         .watch(WatchOptions::prefix("").from_revision(start).with_previous())
         .unwrap();
     for at in 1..=5 {
-        let batch = watch.next(Some(PATIENCE)).unwrap().unwrap();
+        let batch = watch.next(Some(TIMEOUT)).unwrap().unwrap();
         let change = &batch.changes[0];
         match &change.unopened {
             None => assert!(at == 1 || at == 5),
-            Some(error) => expect(at, &what(error)),
+            Some(error) => expect(at, &message_of(error)),
         }
     }
     shop.delete("secret/1", &DeleteOptions::default()).unwrap();
-    let batch = watch.next(Some(PATIENCE)).unwrap().unwrap();
+    let batch = watch.next(Some(TIMEOUT)).unwrap().unwrap();
     assert_eq!(batch.changes[0].previous.as_ref().unwrap().value, "1");
 }
 
-/// The client's thread keeps its locks alive too, and a keyring may take long to read.
+/// Loading a keyring can be slow, and must not delay lease renewals on the background thread.
 #[test]
-fn the_keyring_is_read_by_who_takes_the_changes() {
+fn the_keyring_is_loaded_on_the_callers_thread() {
     let etcd = Etcd::start();
-    let folder = tempfile::tempdir().unwrap();
-    let file = |name: &str| folder.path().join(name).display().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str| dir.path().join(name).display().to_string();
     let (runs, json, script) = (file("runs"), file("keyring.json"), file("script"));
     let keyring = keyring("one");
     std::fs::write(&json, keyring.to_json().as_bytes()).unwrap();
@@ -173,18 +173,18 @@ fn the_keyring_is_read_by_who_takes_the_changes() {
     let mut watch = reader
         .watch(WatchOptions::prefix("").from_revision(written))
         .unwrap();
-    assert!(is_readable(watch.fd().unwrap(), PATIENCE));
+    assert!(is_readable(watch.fd().unwrap(), TIMEOUT));
     assert!(!std::fs::exists(&runs).unwrap());
-    let batch = watch.next(Some(PATIENCE)).unwrap().unwrap();
+    let batch = watch.next(Some(TIMEOUT)).unwrap().unwrap();
     assert_eq!(batch.changes[0].value, SECRET);
 }
 
 #[test]
-fn what_cannot_be_sealed_is_not_stored() {
+fn a_write_fails_if_sealing_fails() {
     let etcd = Etcd::start();
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("keyring.json");
-    let source = cfgstore_client::seal::Source::File(place);
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keyring.json");
+    let source = cfgstore_client::seal::Source::File(path);
     let options = Options {
         keyring: Some(Arc::new(LiveKeyring::new(source))),
         ..etcd.options()
@@ -218,7 +218,7 @@ fn keys_of_cfgstore_itself_are_never_sealed() {
 }
 
 #[test]
-fn what_was_exported_sealed_can_be_put_back() {
+fn an_exported_envelope_can_be_written_back() {
     let etcd = Etcd::start();
     let keyring = keyring("one");
     let shop = client(&etcd, Some(&keyring), "/shop/");

@@ -12,8 +12,8 @@ use cfgstore_client::{
 };
 use cfgstore_proto::{etcdserverpb as pb, mvccpb};
 use support::proxy::Proxy;
-use support::scripted::{Scripted, Seen, WatchAnswer};
-use support::{Etcd, PATIENCE, options_for, socket_in};
+use support::scripted::{Scripted, Seen, WatchResult};
+use support::{Etcd, TIMEOUT, options_for, socket_in};
 
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
@@ -23,12 +23,12 @@ const PLAIN: PutOptions = PutOptions {
 const MODES: [Mode; 2] = [Mode::NoThread, Mode::BackgroundThread];
 
 fn next(watch: &mut Watch) -> ChangeBatch {
-    watch.next(Some(PATIENCE)).unwrap().expect("a change in time")
+    watch.next(Some(TIMEOUT)).unwrap().expect("a change in time")
 }
 
-/// Waits until the server has confirmed the watch, so that what is written next is seen.
+/// Waits until the server has confirmed the watch, so that it sees all later writes.
 fn opened(mut watch: Watch) -> Watch {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while watch.position() == 0 {
         assert!(Instant::now() < deadline, "the watch did not open");
         assert_eq!(watch.next(Some(Duration::from_millis(20))).unwrap(), None);
@@ -98,7 +98,7 @@ fn changes_come_in_order_one_revision_at_a_time() {
 }
 
 #[test]
-fn a_watch_goes_on_after_its_server_was_killed() {
+fn a_watch_resumes_after_its_server_was_killed() {
     let mut etcd = Etcd::start();
     for mode in MODES {
         let client = etcd.client(mode);
@@ -106,7 +106,7 @@ fn a_watch_goes_on_after_its_server_was_killed() {
         let (mut written, mut seen) = (Vec::new(), Vec::new());
         for round in 0..3 {
             written.extend((0..5).map(|n| client.put(format!("k{n}"), format!("{round}"), &PLAIN).unwrap()));
-            // Some changes are taken before the end, some after.
+            // Some changes are read before the kill and some after it.
             seen.extend((0..3).map(|_| next(&mut watch).revision));
             etcd.kill();
             etcd.restart();
@@ -144,7 +144,7 @@ fn cut_connections_lose_and_repeat_nothing() {
 }
 
 #[test]
-fn a_watch_of_lost_history_says_so() {
+fn a_watch_of_compacted_history_fails() {
     let etcd = Etcd::start();
     for mode in MODES {
         let client = etcd.client(mode);
@@ -155,7 +155,7 @@ fn a_watch_of_lost_history_says_so() {
         compact(&etcd, revision);
         let mut watch = client.watch(WatchOptions::key("k").from_revision(1)).unwrap();
         for _ in 0..2 {
-            let error = watch.next(Some(PATIENCE)).unwrap_err();
+            let error = watch.next(Some(TIMEOUT)).unwrap_err();
             assert_eq!(error.kind, ErrorKind::Compacted);
             assert!(error.message.contains(&format!("before {revision}")), "{error}");
         }
@@ -187,7 +187,7 @@ fn an_unreachable_server_is_an_error_and_then_tried_again() {
         let client = blocking::Client::new(options, mode).unwrap();
         let mut watch = client.watch(WatchOptions::key("k")).unwrap();
         for _ in 0..2 {
-            let error = watch.next(Some(PATIENCE)).unwrap_err();
+            let error = watch.next(Some(TIMEOUT)).unwrap_err();
             assert_eq!(error.kind, ErrorKind::Unavailable);
             assert!(error.message.contains(&port.to_string()), "{error}");
         }
@@ -205,7 +205,7 @@ fn bad_watches_are_refused_at_once() {
     }
 }
 
-// ---- against a server that does as it is told ----
+// ---- with a scripted server ----
 
 fn header(revision: i64) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader {
@@ -214,7 +214,7 @@ fn header(revision: i64) -> Option<pb::ResponseHeader> {
     })
 }
 
-fn created(revision: i64) -> WatchAnswer {
+fn created(revision: i64) -> WatchResult {
     Ok(pb::WatchResponse {
         header: header(revision),
         created: true,
@@ -222,14 +222,14 @@ fn created(revision: i64) -> WatchAnswer {
     })
 }
 
-fn progress(revision: i64) -> WatchAnswer {
+fn progress(revision: i64) -> WatchResult {
     Ok(pb::WatchResponse {
         header: header(revision),
         ..Default::default()
     })
 }
 
-fn events(changes: &[(&str, i64)]) -> WatchAnswer {
+fn events(changes: &[(&str, i64)]) -> WatchResult {
     let event = |&(key, mod_revision): &(&str, i64)| mvccpb::Event {
         kv: Some(mvccpb::KeyValue {
             key: key.to_owned().into(),
@@ -246,7 +246,7 @@ fn events(changes: &[(&str, i64)]) -> WatchAnswer {
     })
 }
 
-fn canceled(reason: &str) -> WatchAnswer {
+fn canceled(reason: &str) -> WatchResult {
     Ok(pb::WatchResponse {
         canceled: true,
         cancel_reason: reason.to_owned(),
@@ -272,26 +272,32 @@ fn revisions(watch: &mut Watch, count: usize) -> Vec<(i64, usize)> {
         .collect()
 }
 
-/// The answer of a member of this cluster.
-fn of(cluster_id: u64, answer: WatchAnswer) -> WatchAnswer {
-    answer.map(|mut answer| {
-        answer.header.as_mut().unwrap().cluster_id = cluster_id;
-        answer
+/// Sets the cluster id of a response.
+fn with_cluster_id(cluster_id: u64, response: WatchResult) -> WatchResult {
+    response.map(|mut response| {
+        response.header.as_mut().unwrap().cluster_id = cluster_id;
+        response
     })
 }
 
 #[test]
-fn a_watch_is_over_when_another_store_takes_the_place_of_the_one_it_watched() {
+fn a_watch_fails_when_the_store_is_replaced() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Scripted::start(&socket_in(&folder));
-        server.on_watch(vec![of(7, created(20)), of(7, events(&[("a", 22)]))]);
-        server.on_watch(vec![of(7, created(22))]);
-        server.on_watch(vec![of(8, created(2)), of(8, events(&[("a", 23)]))]);
+        let dir = tempfile::tempdir().unwrap();
+        let server = Scripted::start(&socket_in(&dir));
+        server.on_watch(vec![
+            with_cluster_id(7, created(20)),
+            with_cluster_id(7, events(&[("a", 22)])),
+        ]);
+        server.on_watch(vec![with_cluster_id(7, created(22))]);
+        server.on_watch(vec![
+            with_cluster_id(8, created(2)),
+            with_cluster_id(8, events(&[("a", 23)])),
+        ]);
         let mut watch = on_scripted(&server, mode, WatchOptions::prefix("").from_revision(21));
         assert_eq!(next(&mut watch).revision, 22);
         for _ in 0..2 {
-            let error = watch.next(Some(PATIENCE)).unwrap_err();
+            let error = watch.next(Some(TIMEOUT)).unwrap_err();
             assert_eq!(error.kind, ErrorKind::Compacted, "{error}");
             assert!(error.message.contains("another store"), "{error}");
         }
@@ -299,22 +305,22 @@ fn a_watch_is_over_when_another_store_takes_the_place_of_the_one_it_watched() {
 }
 
 #[test]
-fn a_watch_resumes_where_each_kind_of_answer_left_it() {
+fn a_watch_resumes_correctly_after_each_kind_of_response() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Scripted::start(&socket_in(&folder));
-        // Created, and cut before any event: nothing after revision 10 may be missed.
+        let dir = tempfile::tempdir().unwrap();
+        let server = Scripted::start(&socket_in(&dir));
+        // The stream closes before any event. No change after revision 10 may be missed.
         server.on_watch(vec![created(10)]);
-        // Two revisions in one answer.
+        // One response holds two revisions.
         server.on_watch(vec![created(15), events(&[("a", 12), ("b", 12), ("a", 13)])]);
-        // A progress report moves on without events.
+        // A progress notification advances the position without events.
         server.on_watch(vec![created(20), progress(20)]);
-        // A member without a leader ends it.
+        // A member without a leader cancels the watch.
         server.on_watch(vec![
             created(20),
             canceled("rpc error: code = Unavailable desc = etcdserver: no leader"),
         ]);
-        // A server that starts too early repeats itself, also within one revision.
+        // A server that starts too early sends duplicates.
         server.on_watch(vec![
             created(22),
             events(&[("a", 19), ("a", 20), ("a", 21), ("b", 21)]),
@@ -336,7 +342,7 @@ fn a_watch_resumes_where_each_kind_of_answer_left_it() {
 }
 
 #[test]
-fn a_refused_watch_is_over() {
+fn a_rejected_watch_fails_permanently() {
     let reasons = [
         ("etcdserver: permission denied", ErrorKind::Denied),
         ("mvcc: watcher range is empty", ErrorKind::InvalidArgument),
@@ -346,12 +352,12 @@ fn a_refused_watch_is_over() {
         .into_iter()
         .flat_map(|mode| reasons.map(|reason| (mode, reason)))
     {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Scripted::start(&socket_in(&folder));
+        let dir = tempfile::tempdir().unwrap();
+        let server = Scripted::start(&socket_in(&dir));
         server.on_watch(vec![created(1), canceled(reason)]);
         let mut watch = on_scripted(&server, mode, WatchOptions::prefix(""));
         let kinds: Vec<ErrorKind> = (0..2)
-            .map(|_| watch.next(Some(PATIENCE)).unwrap_err().kind)
+            .map(|_| watch.next(Some(TIMEOUT)).unwrap_err().kind)
             .collect();
         assert_eq!(kinds, [kind, kind]);
         assert_eq!(server.seen().len(), 1);
@@ -360,11 +366,14 @@ fn a_refused_watch_is_over() {
 
 #[test]
 fn reserved_keys_are_hidden_and_a_future_start_is_kept() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = Scripted::start(&socket_in(&folder));
-    server.on_watch(vec![of(7, created(5)), of(7, progress(6))]);
+    let dir = tempfile::tempdir().unwrap();
+    let server = Scripted::start(&socket_in(&dir));
     server.on_watch(vec![
-        of(7, created(8)),
+        with_cluster_id(7, created(5)),
+        with_cluster_id(7, progress(6)),
+    ]);
+    server.on_watch(vec![
+        with_cluster_id(7, created(8)),
         events(&[("/_cfgstore/lock/x", 100)]),
         events(&[("/_cfgstore/lock/x", 101), ("a", 101)]),
     ]);
@@ -380,9 +389,9 @@ fn reserved_keys_are_hidden_and_a_future_start_is_kept() {
 #[test]
 fn a_slow_reader_makes_the_server_wait_and_misses_nothing() {
     for mode in MODES {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Scripted::start(&socket_in(&folder));
-        let many: Vec<WatchAnswer> = std::iter::once(created(1))
+        let dir = tempfile::tempdir().unwrap();
+        let server = Scripted::start(&socket_in(&dir));
+        let many: Vec<WatchResult> = std::iter::once(created(1))
             .chain((2..5000).map(|revision| events(&[("k", revision)])))
             .collect();
         server.on_watch(many);
@@ -406,7 +415,7 @@ fn an_abandoned_wait_loses_nothing() {
         let (mut written, mut seen) = (Vec::new(), Vec::new());
         for n in 0..100 {
             written.push(client.put(format!("k{n}"), "", &PLAIN).await.unwrap());
-            // Mostly too short, sometimes in the middle of an arrival.
+            // Most of these timeouts expire, some while a response is arriving.
             let wait = Duration::from_micros(50 * (n % 7));
             if let Ok(batch) = tokio::time::timeout(wait, watch.next()).await {
                 seen.push(batch.unwrap().revision);
@@ -414,7 +423,7 @@ fn an_abandoned_wait_loses_nothing() {
         }
         while seen.len() < written.len() {
             seen.push(
-                tokio::time::timeout(PATIENCE, watch.next())
+                tokio::time::timeout(TIMEOUT, watch.next())
                     .await
                     .unwrap()
                     .unwrap()

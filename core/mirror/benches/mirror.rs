@@ -1,5 +1,5 @@
-//! What reading and publishing cost: `cargo bench -p cfgstore-mirror`. Figures are medians of rounds, on a folder under
-//! /dev/shm; CPU is that of this process. A word on the command line runs only the parts whose name contains it.
+//! Measures the cost of reading and publishing under `/dev/shm`: `cargo bench -p cfgstore-mirror [FILTER]`.
+//! Results are medians over several rounds, and CPU time is that of this process.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ fn bench(title: &str, keys: usize, value_size: usize, publishes: usize) {
         .map(|i| format!("/shop/prod/section-{}/setting-{i:06}", i % 97).into_bytes())
         .collect();
     let order = shuffled(keys);
-    // Copies made in the order of use, so that the caller's keys come from its cache, as a program's usually do.
+    // Allocate the lookup keys in order of use, so that they are in the CPU cache as in a real program.
     let present: Vec<Vec<u8>> = order.iter().map(|i| names[*i].clone()).collect();
     let absent: Vec<Vec<u8>> = present.iter().map(|name| [name, &b"?"[..]].concat()).collect();
     let value = vec![b'v'; value_size];
@@ -184,8 +184,8 @@ fn gets(name: &str, snapshot: &Snapshot, present: &[Vec<u8>], absent: &[Vec<u8>]
     );
 }
 
-/// What this machine takes for one load that depends on the one before, from so many bytes: the yardstick for a get, which
-/// needs two (index, record) when the tables are not in the processor's cache.
+/// Measures one dependent random load from `size_bytes` of memory. This is the baseline for a get, which
+/// needs two such loads (index and record) when the tables are not cached.
 fn random_load(size_bytes: u64) -> f64 {
     let order = shuffled(size_bytes as usize / 64);
     let mut next = vec![[0usize; 8]; order.len()];
@@ -202,7 +202,7 @@ fn random_load(size_bytes: u64) -> f64 {
     nanos_each(started.elapsed(), LOADS)
 }
 
-/// 0..count in an order that no prefetcher guesses, the same in each run.
+/// Returns a deterministic permutation of `0..count` that defeats the prefetcher.
 fn shuffled(count: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..count).collect();
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;

@@ -1,4 +1,4 @@
-//! The control page: which generation is current, and whether its publisher lives.
+//! The control page, which holds the current generation and the publisher's heartbeat.
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
@@ -14,24 +14,24 @@ use crate::sys::{self, CONTROL_BYTES, ControlMapping};
 
 pub(crate) const CONTROL_NAME: &str = "control";
 pub(crate) const CONTROL_MAGIC: [u8; 8] = *b"CFGCTRL\0";
-/// Version 1 told the heartbeat in the wall clock's time, which steps.
 pub(crate) const CONTROL_VERSION: u32 = 2;
-/// The lowest bit of the generation word; the generation is the rest. So one load tells a reader of both a new generation
-/// and a retired mirror, and either changes the word's low half, which is all that a futex compares.
+/// Lowest bit of the generation word. The other bits hold the generation. One load therefore detects both a
+/// new generation and retirement, and both change the low 32 bits, which a futex compares.
 pub(crate) const RETIRED_BIT: u64 = 1;
-/// Set when the publisher ended in order, until the next one opens.
+/// Set after a clean shutdown of the publisher, until the next one opens the mirror.
 pub(crate) const FLAG_CLOSED: u32 = 1;
 
 const CRC_AT: usize = 28;
 const HOME_AT: usize = 1024;
-/// The longest link path that is noted; a longer one is not, and its folder is then never taken for abandoned.
+/// Maximum length of the recorded link path. A longer path is not recorded, so its mirror is never removed as
+/// abandoned.
 pub(crate) const HOME_MAX_BYTES: usize = CONTROL_BYTES - HOME_AT;
 
 /// The part of a control page that never changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fixed {
     pub mirror_id: u64,
-    /// The link that leads to this folder, if it has one.
+    /// The link that leads to this directory, if it has one.
     pub home: Option<PathBuf>,
 }
 
@@ -93,7 +93,7 @@ impl Fixed {
     }
 }
 
-/// Which file a path leads to, whatever its name.
+/// Identifies a file independently of its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileId {
     device: u64,
@@ -145,8 +145,8 @@ impl Control {
         })
     }
 
-    /// The generation word, the retired bit included. Pairs with [`Control::set_generation`]: whoever sees a generation
-    /// finds its files.
+    /// Loads the generation word, including the retired bit. Pairs with [`Control::set_generation`], so a
+    /// reader that sees a generation also sees its files.
     #[inline]
     pub(crate) fn word(&self) -> u64 {
         self.mapping.generation().load(Ordering::Acquire)
@@ -157,8 +157,8 @@ impl Control {
         self.word() >> 1
     }
 
-    /// Where the newest copy of a generation file is: one word, so that no reader sees half of it. Pairs with
-    /// [`Control::set_generation`]: whoever sees a place finds the whole copy there.
+    /// Loads the location of the newest generation copy. Pairs with [`Control::set_generation`], so the copy
+    /// at that location is complete.
     pub(crate) fn copy_place(&self) -> u64 {
         self.mapping.copy_place().load(Ordering::Acquire)
     }
@@ -171,8 +171,8 @@ impl Control {
         self.mapping.flags().load(Ordering::Acquire) & FLAG_CLOSED != 0
     }
 
-    /// Maps what may be a damaged control page, or one of another version, only to retire it: position and meaning of the
-    /// generation word are the same in every version.
+    /// Maps a control page that may be damaged or of another version, only to retire it. The generation word
+    /// is the same in every version.
     pub(crate) fn map_to_retire(file: &File, metadata: &Metadata) -> Option<Control> {
         let mut magic = [0; CONTROL_MAGIC.len()];
         file.read_exact_at(&mut magic, 0).ok()?;
@@ -191,36 +191,35 @@ impl Control {
         })
     }
 
-    /// Whether `folder` (or the folder that this link leads to) still holds this very page.
-    pub(crate) fn is_at(&self, folder: &Path) -> std::io::Result<bool> {
-        match std::fs::metadata(folder.join(CONTROL_NAME)) {
+    /// Returns whether `dir`, which may be a link, still contains this control file.
+    pub(crate) fn is_at(&self, directory: &Path) -> std::io::Result<bool> {
+        match std::fs::metadata(directory.join(CONTROL_NAME)) {
             Ok(metadata) => Ok(FileId::of(&metadata) == self.file_id),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Writer: makes a generation current. Its files and its copy, if it has one, must be in place.
+    /// Makes a generation current. The publisher must already have written its files and its copy, if any.
     pub(crate) fn set_generation(&self, generation: u64, copy_place: u64) {
-        assert!(
-            generation < 1 << 63,
-            "a generation leaves room for the retired bit"
-        );
+        assert!(generation < 1 << 63, "a generation must fit in 63 bits");
         self.mapping
             .generation()
             .store(generation << 1, Ordering::Release);
-        // After it, so that a place never leads to what was not published: a writer that ends in between leaves an older one.
+        // Store the location second, so that it never refers to an unpublished generation, even after a
+        // crash.
         self.mapping.copy_place().store(copy_place, Ordering::Release);
         sys::futex_wake_all(self.mapping.generation());
     }
 
-    /// Writer: gives this mirror up for good.
+    /// Marks the mirror as permanently retired. Only the publisher may call this.
     pub(crate) fn retire(&self) {
         self.mapping.generation().fetch_or(RETIRED_BIT, Ordering::Release);
         sys::futex_wake_all(self.mapping.generation());
     }
 
-    /// Waits until the generation differs from `seen`, the mirror is retired, `timeout` passes or a signal arrives.
+    /// Waits until the generation differs from `seen`, the mirror is retired, `timeout` passes or a signal
+    /// arrives.
     pub(crate) fn wait(&self, seen: u64, timeout: Duration) -> bool {
         let seen = seen << 1;
         let deadline = Instant::now().checked_add(timeout);
@@ -231,7 +230,7 @@ impl Control {
             }
             let left = match deadline {
                 Some(deadline) => deadline.saturating_duration_since(Instant::now()),
-                // So far ahead that the clock cannot express it.
+                // The timeout is too large for an `Instant`.
                 None => Duration::MAX,
             };
             if left.is_zero() || !sys::futex_wait(self.mapping.generation(), word, left) {

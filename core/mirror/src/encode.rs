@@ -1,4 +1,4 @@
-//! Writing a snapshot file: sorted items in, bytes out.
+//! Encodes sorted items as a snapshot file.
 
 use std::cmp::Ordering;
 use std::fs::File;
@@ -14,10 +14,10 @@ use crate::format::{
 use crate::hash::hash;
 use crate::{Change, Entry, PublishError, ReadError};
 
-/// What one `writev` takes on Linux (`IOV_MAX`).
+/// Maximum number of buffers per `writev` on Linux (`IOV_MAX`).
 const SLICES_PER_WRITE: usize = 1024;
 
-/// One entry on its way into a file. A tombstone has an empty value.
+/// An entry to be written. A tombstone has an empty value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Item<'a> {
     pub key: &'a [u8],
@@ -57,7 +57,7 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// An entry of a mapped file. The value keeps the checksum it was published with, so damage to it stays visible.
+    /// Reads an entry of a mapped file. It keeps its original checksum, so that damage remains detectable.
     pub(crate) fn of_file(file: &'a SnapshotFile, number: u32) -> Result<Item<'a>, ReadError> {
         let (record, key) = file.record(number)?;
         Ok(Item {
@@ -72,23 +72,24 @@ impl<'a> Item<'a> {
     }
 }
 
-/// All items of a mapped file, in key order.
+/// Iterates over the items of a mapped file in key order.
 pub(crate) fn items_of(file: &SnapshotFile) -> impl Iterator<Item = Result<Item<'_>, ReadError>> {
     (0..file.header().entry_count).map(|number| Item::of_file(file, number))
 }
 
-/// Sorts by key; of several items with one key the last stays.
+/// Sorts by key and keeps only the last item for each key.
 pub(crate) fn sort(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
     if !items.is_sorted_by(|a, b| a.key < b.key) {
         items.reverse();
-        // Stable, so the last given of equal keys now comes first, and dedup keeps the first.
+        // The sort is stable, so the last item of each key now comes first, which is the one that `dedup_by`
+        // keeps.
         items.sort_by(|a, b| a.key.cmp(b.key));
         items.dedup_by(|later, first| later.key == first.key);
     }
     items
 }
 
-/// Both sequences in one, in key order; where both have a key, `upper` wins. Both must be sorted.
+/// Merges two sorted sequences. If both have a key, `upper` wins.
 pub(crate) struct Overlay<L: Iterator, U: Iterator> {
     lower: Peekable<L>,
     upper: Peekable<U>,
@@ -129,7 +130,7 @@ where
     }
 }
 
-/// What a header says beyond what follows from the items.
+/// The header fields that cannot be derived from the items.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
     pub flags: u32,
@@ -143,7 +144,7 @@ pub(crate) struct Identity {
     pub published_unix_ms: u64,
 }
 
-/// A file to be written: everything but the values is laid out.
+/// A file ready to be written: the encoded header and tables, and references to the values.
 pub(crate) struct Image<'a> {
     head: Vec<u8>,
     items: &'a [Item<'a>],
@@ -158,7 +159,6 @@ fn size_u32(bytes: &[u8], unit: &'static str) -> Result<u32, PublishError> {
     u32::try_from(bytes.len()).map_err(|_| too_large(bytes.len() as u64, u32::MAX.into(), unit))
 }
 
-/// The sizes of a file of these items.
 struct Sizes {
     entry_count: u32,
     layout: Layout,
@@ -194,7 +194,7 @@ fn sizes(items: &[Item<'_>], max_bytes: u64) -> Result<Sizes, PublishError> {
     })
 }
 
-/// The size that a file of these items would have.
+/// Returns the size of a file with these items.
 pub(crate) fn file_size(items: &[Item<'_>], max_bytes: u64) -> Result<u64, PublishError> {
     sizes(items, max_bytes).map(|sizes| sizes.file_size)
 }
@@ -246,7 +246,7 @@ impl<'a> Image<'a> {
 
             let hash = hash(item.key);
             let mut slot = hash as u32 & mask;
-            // Ends: at most half of the slots are used.
+            // The loop terminates because at most half of the slots are used.
             let slot_at = loop {
                 let at = index_at + slot as usize * SLOT_BYTES;
                 if head[at + 4..at + 8] == [0; 4] {
@@ -289,7 +289,7 @@ impl<'a> Image<'a> {
         self.file_size
     }
 
-    /// Reserves the space, then writes; `dir` is for messages.
+    /// Reserves space and writes the file. `dir` is only used in error messages.
     pub(crate) fn write_to(&self, file: &mut File, dir: &Path) -> Result<(), PublishError> {
         let written = crate::sys::reserve(file, self.file_size).and_then(|()| {
             file.write_all(&self.head)?;

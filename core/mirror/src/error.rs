@@ -1,15 +1,15 @@
-//! What can go wrong for a reader and for the publisher, each with what to do next.
+//! Errors of readers and publishers.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a mirror, or one snapshot of it, could not be read.
+/// An error while reading a mirror or a snapshot.
 ///
-/// None of these ends a reader: the snapshot it already holds stays valid, and the next call tries again.
+/// The reader remains usable: its current snapshot stays valid, and the next call tries again.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// No mirror at this path: no folder, or a folder without a control page.
+    /// The directory or its control page does not exist.
     #[error("no mirror at {path}: start the host agent, or check the path", path = .path.display())]
     NotFound {
         /// The path that does not exist.
@@ -18,42 +18,42 @@ pub enum ReadError {
     /// The mirror exists, but its publisher has not published anything yet.
     #[error("the mirror at {path} holds no generation yet: wait for its publisher", path = .path.display())]
     NotPublished {
-        /// The mirror's folder.
+        /// The mirror's directory.
         path: PathBuf,
     },
-    /// The file is not one of ours.
-    #[error("{path} is not a cfgstore mirror file: it starts with other bytes", path = .path.display())]
+    /// The file is not a mirror file.
+    #[error("{path} is not a cfgstore mirror file: its magic number is wrong", path = .path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
     },
-    /// The file is one of ours, in a format this program does not read.
+    /// The file has an unsupported format version.
     #[error(
-        "{path} has mirror format {found}, this program reads {supported}: bring both to one release",
+        "{path} has mirror format {found}, this program reads {supported}: use the same release for the agent and this program",
         path = .path.display()
     )]
     OtherVersion {
         /// The file.
         path: PathBuf,
-        /// The format version it states.
+        /// The file's format version.
         found: u32,
         /// The format version this program reads.
         supported: u32,
     },
-    /// The file is shorter (or longer) than it says.
+    /// The file's length differs from the length in its header.
     #[error(
-        "{path} is {actual_bytes} bytes long where {expected_bytes} are stated: wait for the next generation",
+        "{path} is {actual_bytes} bytes long instead of {expected_bytes}: wait for the next generation",
         path = .path.display()
     )]
     Truncated {
         /// The file.
         path: PathBuf,
-        /// Its stated (or least possible) length.
+        /// The length in the header, or the minimum possible length.
         expected_bytes: u64,
-        /// Its length.
+        /// The actual length.
         actual_bytes: u64,
     },
-    /// The file's content contradicts itself or a checksum.
+    /// The file is inconsistent or fails a checksum.
     #[error(
         "{path} is damaged at byte {offset} ({what}): restart the host agent, which publishes a new one",
         path = .path.display()
@@ -61,35 +61,35 @@ pub enum ReadError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where in the file.
+        /// Byte offset of the damage.
         offset: u64,
         /// Which check failed.
         what: &'static str,
     },
-    /// This process has no right to read the path.
-    #[error("no right to read {path}: run as a member of the mirror's group", path = .path.display())]
+    /// This process has no permission to read the path.
+    #[error("no permission to read {path}: run as a member of the mirror's group", path = .path.display())]
     Denied {
         /// The path.
         path: PathBuf,
     },
-    /// The path's owner or rights let somebody else than its publisher change it, so it is not believed.
+    /// The path's owner or mode would let a user other than the publisher modify it.
     #[error("{path} is not trusted: {why}", path = .path.display())]
     Untrusted {
         /// The path.
         path: PathBuf,
-        /// Which rule it breaks.
+        /// The check that failed.
         why: &'static str,
     },
-    /// A file of the current generation has been removed by somebody else than the publisher.
+    /// A process other than the publisher removed a file of the current generation.
     #[error("{path} of the current generation is missing: restart the host agent", path = .path.display())]
     Missing {
         /// The file.
         path: PathBuf,
     },
-    /// The publisher replaced the generation again and again while this reader opened it.
-    #[error("the mirror at {path} moved on {attempts} times while it was opened: try again", path = .path.display())]
+    /// The publisher kept replacing the generation before this reader could open it.
+    #[error("the mirror at {path} changed {attempts} times while it was being opened: try again", path = .path.display())]
     Busy {
-        /// The mirror's folder.
+        /// The mirror's directory.
         path: PathBuf,
         /// How many generations were tried.
         attempts: u32,
@@ -99,9 +99,9 @@ pub enum ReadError {
     Io {
         /// The path.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// What the system answered.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -129,28 +129,28 @@ impl ReadError {
     }
 }
 
-/// Why a generation was not published. The last published generation is still served unless said otherwise.
+/// An error while publishing. Unless noted otherwise, readers still see the previous generation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
-    /// Another process publishes to this folder.
+    /// Another process publishes to this directory.
     #[error(
         "the mirror {path} already has a publisher (process {pid}): stop it first",
         path = .path.display(), pid = PidText(*.pid)
     )]
     Locked {
-        /// The mirror's folder.
+        /// The mirror's directory.
         path: PathBuf,
-        /// The process that holds it, as it wrote down itself; `None` when that cannot be read.
+        /// Process id from the lock file, if it could be read.
         pid: Option<u32>,
     },
-    /// The file system of the mirror is full. Publish again later: the generation before is still served.
+    /// The mirror's file system is full. A later attempt may succeed.
     #[error(
         "no space for {needed_bytes} bytes in {path}: enlarge that file system (mount option size=) or shrink the data",
         path = .path.display()
     )]
     NoSpace {
-        /// The mirror's folder.
+        /// The mirror's directory.
         path: PathBuf,
         /// The size of the file that did not fit.
         needed_bytes: u64,
@@ -158,17 +158,17 @@ pub enum PublishError {
     /// The data is larger than the configured or possible limit.
     #[error("the mirror would be {needed} {unit}, the limit is {limit}: raise the limit or shrink the data")]
     TooLarge {
-        /// The size that was asked for.
+        /// The required size.
         needed: u64,
         /// The limit.
         limit: u64,
-        /// What is counted: `bytes`, `entries`, `bytes in one value`…
+        /// The unit of both numbers, such as `bytes` or `entries`.
         unit: &'static str,
     },
-    /// Changes came before a full copy, or the published copy was found unreadable. Call `publish_full`.
+    /// There is no readable generation to apply changes to. Call `publish_full`.
     #[error("there is no complete generation in {path} to change: publish a full copy first", path = .path.display())]
     NoBase {
-        /// The mirror's folder.
+        /// The mirror's directory.
         path: PathBuf,
     },
     /// The given revision is older than the published one.
@@ -179,28 +179,28 @@ pub enum PublishError {
         /// The revision that is published.
         published: i64,
     },
-    /// The folder is no longer where it was (removed or replaced). Retire this publisher and open a new one.
-    #[error("the mirror folder {path} was removed or replaced: open the publisher again", path = .path.display())]
+    /// The directory was removed or replaced. Retire this publisher and open a new one.
+    #[error("the mirror directory {path} was removed or replaced: open the publisher again", path = .path.display())]
     Removed {
-        /// The mirror's folder.
+        /// The mirror's directory.
         path: PathBuf,
     },
-    /// The folder holds files that are not a mirror's; nothing in it was touched.
-    #[error("{path} is not empty and not a mirror: give an empty folder", path = .path.display())]
+    /// The directory contains unrelated files. It was not modified.
+    #[error("{path} is not empty and not a mirror: use an empty directory", path = .path.display())]
     NotAMirror {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// The folder belongs to another user, or is not a folder.
-    #[error("{path} cannot be used as a mirror folder: {why}", path = .path.display())]
+    /// The directory belongs to another user, or is not a directory.
+    #[error("{path} cannot be used as a mirror directory: {why}", path = .path.display())]
     Unusable {
         /// The path.
         path: PathBuf,
-        /// Which rule it breaks.
+        /// The check that failed.
         why: &'static str,
     },
-    /// This process has no right to write there.
-    #[error("no right to write {path}: check its owner and rights", path = .path.display())]
+    /// This process has no permission to write to the path.
+    #[error("no permission to write {path}: check its owner and mode", path = .path.display())]
     Denied {
         /// The path.
         path: PathBuf,
@@ -213,9 +213,9 @@ pub enum PublishError {
     Io {
         /// The path.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// What the system answered.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -225,7 +225,7 @@ impl PublishError {
         let path = path.to_path_buf();
         match source.kind() {
             io::ErrorKind::PermissionDenied => PublishError::Denied { path },
-            // At least a page, whatever it was for.
+            // The real size is unknown here, but it is at least one page.
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => PublishError::NoSpace {
                 path,
                 needed_bytes: 4096,

@@ -1,4 +1,4 @@
-//! One snapshot file in memory: validated as a whole when it is opened, except the values, each validated when first read.
+//! A snapshot file in memory. The header and tables are validated on open, and each value on its first read.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,13 +9,14 @@ use crate::format::{HEADER_BYTES, Header, ORDER_BYTES, POSITION_UNIT, RECORD_BYT
 use crate::sys::Content;
 use crate::trust;
 
-/// A base or a delta, mapped or copied. Its tables are known to be as they were written; all offsets are checked anyway.
+/// A base or delta file, mapped or copied. Offsets are bounds-checked even though the tables passed their
+/// checksum.
 #[derive(Debug)]
 pub(crate) struct SnapshotFile {
     path: PathBuf,
     content: Content,
     header: Header,
-    /// One bit per entry: its value matched its checksum. Private memory, so a file costs a reader one bit per key.
+    /// One bit per entry, set once the value's checksum was verified. This is private memory of each reader.
     verified: Box<[AtomicU64]>,
 }
 
@@ -26,7 +27,7 @@ impl SnapshotFile {
         Self::map(&file, trust::mappable_size(path, &metadata)?, path)
     }
 
-    /// Maps and validates `file`, of `size` bytes; `path` is for messages.
+    /// Maps and validates `file`, which has `size` bytes. `path` is only used in error messages.
     pub(crate) fn map(file: &File, size: usize, path: &Path) -> Result<SnapshotFile, ReadError> {
         if size < HEADER_BYTES {
             let expected_bytes = HEADER_BYTES as u64;
@@ -40,7 +41,7 @@ impl SnapshotFile {
         Self::validate(content, path)
     }
 
-    /// Validates what is in memory already; `path` is for messages.
+    /// Validates content that is already in memory. `path` is only used in error messages.
     pub(crate) fn validate(content: Content, path: &Path) -> Result<SnapshotFile, ReadError> {
         let header = Header::decode(content.bytes(), path)?;
         // In bounds: decode() has compared the offsets with the file's size.
@@ -71,7 +72,6 @@ impl SnapshotFile {
         &self.path
     }
 
-    /// The whole file.
     pub(crate) fn bytes(&self) -> &[u8] {
         self.content.bytes()
     }
@@ -86,7 +86,7 @@ impl SnapshotFile {
         self.content.bytes().get(start..start.checked_add(size as usize)?)
     }
 
-    /// The record at a position, and its key.
+    /// Returns the record and key at `position`.
     #[inline]
     fn record_at(&self, position: u32) -> Result<(Record, &[u8]), ReadError> {
         let offset = self.header.records_offset + u64::from(position) * POSITION_UNIT as u64;
@@ -98,7 +98,7 @@ impl SnapshotFile {
         Ok((record, key))
     }
 
-    /// The record and key of the entry with that number, which must be less than the entry count.
+    /// Returns the record and key of entry `number`, counted in key order.
     #[inline]
     pub(crate) fn record(&self, number: u32) -> Result<(Record, &[u8]), ReadError> {
         let offset = HEADER_BYTES + number as usize * ORDER_BYTES;
@@ -113,13 +113,13 @@ impl SnapshotFile {
         }
     }
 
-    /// A value, whether or not it matches its checksum.
+    /// Returns a value without verifying its checksum.
     pub(crate) fn unverified_value(&self, record: &Record) -> Result<&[u8], ReadError> {
         self.slice(record.value_offset, record.value_size)
             .ok_or_else(|| self.damaged(record.value_offset, "value outside of the file"))
     }
 
-    /// A value, checked against its checksum if this process has not done so before.
+    /// Returns a value, verifying its checksum on the first access.
     #[inline]
     pub(crate) fn value(&self, record: &Record) -> Result<&[u8], ReadError> {
         let value = self.unverified_value(record)?;
@@ -127,7 +127,7 @@ impl SnapshotFile {
         let Some(word) = self.verified.get(word) else {
             return Err(self.damaged(record.value_offset, "entry number"));
         };
-        // Relaxed: the bit guards nothing but work; two threads may both verify.
+        // Relaxed ordering is enough: at worst, two threads verify the same value.
         if word.load(Ordering::Relaxed) & bit == 0 {
             if crc32c::crc32c(value) != record.value_crc {
                 return Err(self.damaged(record.value_offset, "checksum of a value"));
@@ -137,7 +137,7 @@ impl SnapshotFile {
         Ok(value)
     }
 
-    /// The record and key of the entry with this key; `hash` is the key's.
+    /// Looks up `key` in the index. `hash` must be its hash.
     #[inline]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Result<Option<(Record, &[u8])>, ReadError> {
         let mask = self.header.slot_count - 1;
@@ -154,7 +154,7 @@ impl SnapshotFile {
                 return Err(self.damaged(offset as u64, "index outside of the file"));
             };
             let word = u64::from_le_bytes(*bytes);
-            // One more than the position, so that zero is an empty slot.
+            // A slot stores the position plus one, so that zero means empty.
             let Some(position) = ((word >> 32) as u32).checked_sub(1) else {
                 return Ok(None);
             };
@@ -169,7 +169,7 @@ impl SnapshotFile {
         Err(self.damaged(self.header.index_offset, "index without an empty slot"))
     }
 
-    /// The number of the first entry whose key is not less than `key`; the entry count if there is none.
+    /// Returns the number of entries whose key is less than `key`.
     pub(crate) fn lower_bound(&self, key: &[u8]) -> Result<u32, ReadError> {
         let (mut low, mut high) = (0, self.header.entry_count);
         while low < high {

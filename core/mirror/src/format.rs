@@ -1,4 +1,4 @@
-//! The bytes of a snapshot file: sizes, offsets, header and entry records. `docs/mirror-format.md` is the specification.
+//! Binary layout of a snapshot file, as specified in `docs/mirror-format.md`.
 
 use std::path::Path;
 
@@ -7,15 +7,15 @@ use crate::ReadError;
 pub(crate) const SNAPSHOT_MAGIC: [u8; 8] = *b"CFGSNAP\0";
 pub(crate) const FORMAT_VERSION: u32 = 1;
 pub(crate) const HEADER_BYTES: usize = 128;
-/// A record without its key, which follows it.
+/// Size of a record, excluding the key that follows it.
 pub(crate) const RECORD_BYTES: usize = 56;
 pub(crate) const SLOT_BYTES: usize = 8;
 pub(crate) const ORDER_BYTES: usize = 4;
-/// What a record's position counts. Every record starts at a multiple of it.
+/// Unit of record positions, and alignment of records, in bytes.
 pub(crate) const POSITION_UNIT: usize = 8;
-/// Twice as many index slots must still be countable in 32 bits.
+/// The index has twice as many slots, and their count must fit in 32 bits.
 pub(crate) const MAX_ENTRIES: u32 = 1 << 30;
-/// Positions are 32-bit, and one of them is spent to mark an empty slot.
+/// Positions have 32 bits, and one value marks an empty slot.
 pub(crate) const MAX_RECORDS_BYTES: u64 = (u32::MAX as u64 - 1) * POSITION_UNIT as u64;
 pub(crate) const MIN_SLOTS: u32 = 8;
 
@@ -23,7 +23,7 @@ pub(crate) const FLAG_DELTA: u32 = 1;
 pub(crate) const FLAG_RESTORED: u32 = 2;
 pub(crate) const RECORD_FLAG_TOMBSTONE: u32 = 1;
 
-/// Where in the header the size of the whole file is.
+/// Offset of the file size in the header.
 pub(crate) const FILE_SIZE_AT: usize = 104;
 const HEADER_CRC_AT: usize = 124;
 
@@ -56,7 +56,7 @@ pub(crate) struct Header {
     pub tables_crc: u32,
 }
 
-/// Where the parts of a file lie; follows from three sizes.
+/// Offsets of a file's sections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     pub slot_count: u32,
@@ -66,7 +66,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// `None` when the sizes do not fit the format.
+    /// Returns `None` if the sizes do not fit the format.
     pub(crate) fn of(entry_count: u32, slot_count: u32, records_size: u64) -> Option<Layout> {
         if records_size > MAX_RECORDS_BYTES || !records_size.is_multiple_of(POSITION_UNIT as u64) {
             return None;
@@ -84,12 +84,12 @@ impl Layout {
     }
 }
 
-/// The size of the record of a key of that size.
+/// Returns the size of a record, including its key and padding.
 pub(crate) fn record_size(key_size: u32) -> u64 {
     (RECORD_BYTES as u64 + u64::from(key_size)).next_multiple_of(POSITION_UNIT as u64)
 }
 
-/// The number of index slots for that many entries: a power of two, at most half of them used.
+/// Returns the number of index slots: a power of two that keeps the load factor at or below 0.5.
 pub(crate) fn slots_for(entry_count: u32) -> u32 {
     assert!(entry_count <= MAX_ENTRIES);
     (entry_count * 2).next_power_of_two().max(MIN_SLOTS)
@@ -130,13 +130,13 @@ impl Header {
         out
     }
 
-    /// The checksum of the header itself, by which a delta names the base it belongs to.
+    /// Returns the header's checksum, which a delta stores to identify its base.
     pub(crate) fn check(&self) -> u32 {
         u32_at(&self.encode(), HEADER_CRC_AT)
     }
 
-    /// Reads and checks the header of the file `path` whose content is `file`. Everything a reader later relies on for
-    /// its bounds is established here: the parts follow each other without gaps and end at the end of the file.
+    /// Decodes and validates the header of `file`. This establishes the bounds that readers rely on: the
+    /// sections are contiguous and end at the end of the file.
     pub(crate) fn decode(file: &[u8], path: &Path) -> Result<Header, ReadError> {
         let damaged = |offset, what| ReadError::damaged(path, offset, what);
         let actual_bytes = file.len() as u64;
@@ -228,7 +228,7 @@ pub(crate) struct Record {
     pub mod_revision: i64,
     pub version: i64,
     pub key_size: u32,
-    /// The entry's place in key order, from 0.
+    /// The entry's zero-based index in key order.
     pub number: u32,
     pub flags: u32,
 }
@@ -250,15 +250,15 @@ impl Record {
             u64::from(self.flags),
         ];
         let mut out = [0; RECORD_BYTES];
-        for (place, word) in out.as_chunks_mut::<8>().0.iter_mut().zip(words) {
-            *place = word.to_le_bytes();
+        for (chunk, word) in out.as_chunks_mut::<8>().0.iter_mut().zip(words) {
+            *chunk = word.to_le_bytes();
         }
         out
     }
 
     #[inline]
     pub(crate) fn decode(bytes: &[u8; RECORD_BYTES]) -> Record {
-        // Whole words, so that the compiler sees seven plain loads.
+        // Decoding whole words compiles to seven plain loads.
         let words = bytes.as_chunks::<8>().0;
         let word = |i: usize| u64::from_le_bytes(words[i]);
         let (value, key) = (word(1), word(5));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn header_fields_are_where_the_document_says() {
+    fn header_offsets_match_the_specification() {
         let bytes = header().encode();
         assert_eq!(&bytes[..8], b"CFGSNAP\0");
         assert_eq!(bytes[8..12], 1u32.to_le_bytes());
@@ -325,11 +325,11 @@ mod tests {
         assert_eq!(Header::decode(&file, Path::new("x")).unwrap(), header);
     }
 
-    /// A header whose checksum is right and whose content is not must still not lead a reader out of the file.
+    /// An invalid header with a valid checksum must not cause out-of-bounds reads.
     #[test]
-    fn consistent_checksum_does_not_excuse_inconsistent_fields() {
-        type Spoil = fn(&mut Header);
-        let cases: [(&str, Spoil); 10] = [
+    fn invalid_fields_are_rejected_despite_a_valid_checksum() {
+        type Corrupt = fn(&mut Header);
+        let cases: [(&str, Corrupt); 10] = [
             ("unknown flag", |h| h.flags = 4),
             ("more entries", |h| h.entry_count = 4),
             ("huge count", |h| h.entry_count = u32::MAX),
@@ -341,10 +341,10 @@ mod tests {
             ("base of a later generation", |h| h.base_generation = 10),
             ("live count", |h| h.live_count = 2),
         ];
-        for (name, spoil) in cases {
+        for (name, corrupt) in cases {
             let mut header = header();
             let mut file = vec![0; header.file_size as usize];
-            spoil(&mut header);
+            corrupt(&mut header);
             file[..HEADER_BYTES].copy_from_slice(&header.encode());
             let error = Header::decode(&file, Path::new("x")).expect_err(name);
             assert!(matches!(error, ReadError::Damaged { .. }), "{name}: {error}");

@@ -1,13 +1,12 @@
-//! The key hash of the index: MurmurHash64A with seed 0, the 64-bit hash of the public-domain MurmurHash2 family.
+//! The key hash of the index: MurmurHash64A with seed 0, the 64-bit hash of the public-domain MurmurHash2
+//! family.
 //!
-//! Chosen because it is short enough to write down in a format description, known in every language, handles eight bytes
-//! per step, and spreads keys that differ in one digit. It does not resist chosen collisions: whoever may write keys may
-//! make lookups slow, never wrong.
+//! It is short to specify, widely implemented, processes eight bytes per step and spreads similar keys well.
+//! It is not collision-resistant: a client that can write keys can make lookups slow, but never wrong.
 
 const M: u64 = 0xc6a4_a793_5bd1_e995;
 const R: u32 = 47;
 
-/// The 64-bit hash of `key`.
 #[inline]
 pub(crate) fn hash(key: &[u8]) -> u64 {
     let mut h = (key.len() as u64).wrapping_mul(M);
@@ -31,7 +30,7 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    /// The published C code, transcribed byte by byte, as a second opinion on the word-wise one above.
+    /// A literal transcription of the reference C code.
     fn published(key: &[u8]) -> u64 {
         let mut h = (key.len() as u64).wrapping_mul(M);
         let full = key.len() / 8 * 8;
@@ -67,7 +66,7 @@ mod tests {
         }
     }
 
-    /// Values that the format document prints, so that a reader in another language can check itself.
+    /// The format document lists these test vectors for other implementations.
     #[test]
     fn known_values() {
         assert_eq!(hash(b""), 0);

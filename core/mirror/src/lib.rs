@@ -1,16 +1,24 @@
 //! One host's shared-memory copy of the configuration: one writer, many readers.
 //!
-//! A mirror is a folder on tmpfs. Its [`Publisher`] (one process, the host agent) writes each *generation* as an immutable
-//! file and then moves one counter; any number of [`Reader`]s (PHP workers, C and Python programs) map the file and read it
-//! with no system call, no lock and no copy. `docs/mirror-format.md` describes the files byte by byte.
+//! A mirror is a directory on tmpfs. Its [`Publisher`], the host agent, writes each *generation* as a file.
+//! Any number of [`Reader`]s, such as PHP workers, map the file and read it without system calls, locks or
+//! copies. `docs/mirror-format.md` specifies the format.
 //!
-//! This crate knows nothing of networks, Raft or gRPC, and starts no thread.
+//! A published file never changes. The publisher writes it under a temporary name, renames it, and only then
+//! stores its generation in the control page. A reader validates the file once and sees one complete revision
+//! for as long as it keeps the [`Snapshot`]. Because files are immutable and the arena of recent copies is
+//! append-only, reads need neither a seqlock nor a checksum on every access.
+//!
+//! The mirror is a complete copy that the agent keeps up to date, not a cache. Entries do not expire, and a
+//! miss means that the key does not exist at that revision.
+//!
+//! This crate does not depend on networking, Raft or gRPC, and starts no threads.
 
 mod control;
+mod directory;
 mod encode;
 mod error;
 mod file;
-mod folder;
 mod format;
 mod hash;
 mod options;
@@ -22,8 +30,8 @@ mod sweep;
 mod sys;
 mod trust;
 
+pub use directory::has_room;
 pub use error::{PublishError, ReadError};
-pub use folder::has_room;
 pub use options::{Change, FileKind, Origin, Place, Published, PublisherOptions, RewritePolicy};
 pub use publisher::Publisher;
 pub use reader::Reader;

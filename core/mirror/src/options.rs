@@ -1,37 +1,38 @@
-//! How and what to publish.
+//! Options, inputs and results of publishing.
 
 use std::path::PathBuf;
 
 use crate::Entry;
 
-/// Where a mirror lives.
+/// The location of a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// A folder of its own under `root` (a tmpfs), found through the symbolic link `link`. The folder's name is random; a
-    /// publisher goes on in the folder that the link leads to, and makes a new one only if there is none or it is not its own.
-    /// If `link` is a real folder instead, that folder is used.
+    /// A randomly named directory under `root` (a tmpfs), found through the symbolic link `link`. A publisher
+    /// reuses the link's target unless it is missing or belongs to another user or link. If `link` is a real
+    /// directory, it is used directly.
     Linked {
-        /// The link, e.g. `<data_dir>/mirror`. Its folder must exist.
+        /// The link, such as `<data_dir>/mirror`. Its parent directory must exist.
         link: PathBuf,
-        /// Where folders are made, e.g. `/dev/shm`.
+        /// Parent of new mirror directories, such as `/dev/shm`.
         root: PathBuf,
     },
-    /// This folder; made if it is not there (its parent must be).
-    Folder(PathBuf),
+    /// A fixed directory, created if necessary. Its parent must exist.
+    Directory(PathBuf),
 }
 
-/// When a publish of changes writes a new base (all keys) instead of a delta (what changed since the base).
+/// Decides when to write a new base (all keys) instead of a delta (all changes since the base).
 ///
-/// A delta holds *everything* that changed since its base, so writing the n-th delta costs what all n changes weigh; a base
-/// costs the whole mirror, and each reader checks its tables once more. The defaults keep the total near its minimum.
+/// Deltas are cumulative, so each costs more than the one before. A base costs the size of the whole mirror,
+/// and every reader must validate its tables. The defaults keep the total cost near its minimum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RewritePolicy {
-    /// A mirror of up to this many bytes is always written whole: one file is quicker to read than two. Default 16 KiB, so that
-    /// the file that a change makes has a copy where readers find it at once, of this mirror as of a larger one.
+    /// A mirror up to this size is always written as a base, because one file is faster to read than two. The
+    /// default of 16 KiB is the largest size that readers can get from the arena of recent copies.
     pub small_bytes: u64,
     /// A delta may grow to the base's size divided by this. Default 8.
     pub max_delta_divisor: u64,
-    /// All deltas written on one base may together weigh this many times the base. Default 4.
+    /// The total size of all deltas written on one base may reach this multiple of the base's size. Default
+    /// 4.
     pub max_written_factor: u64,
 }
 
@@ -45,25 +46,27 @@ impl Default for RewritePolicy {
     }
 }
 
-/// How to publish. Start from [`PublisherOptions::linked`] or [`PublisherOptions::folder`].
+/// Publisher settings. Start from [`PublisherOptions::linked`] or [`PublisherOptions::folder`].
 #[derive(Clone, Debug)]
 pub struct PublisherOptions {
-    /// Where the mirror lives.
+    /// Location of the mirror.
     pub place: Place,
-    /// Mode of the files readers open. Default 0640: configuration holds secrets. Must not let group or others write.
+    /// Mode of the mirror's files. Default 0640, because configuration holds secrets. Only the owner may have
+    /// write permission.
     pub file_mode: u32,
-    /// Mode of the folder. Default 0750. Must not let group or others write.
-    pub folder_mode: u32,
-    /// Group of the folder and its files, so that e.g. a web server may read them. Default: left to the system.
+    /// Mode of the directory. Default 0750. Must not let group or others write.
+    pub dir_mode: u32,
+    /// Group of the directory and its files, for example the web server's. By default, the system chooses it.
     pub gid: Option<u32>,
     /// When to write a base.
     pub rewrite: RewritePolicy,
-    /// Largest file, in bytes. Default 1 GiB. While a base is replaced, the old and the new one exist together.
+    /// Largest file, in bytes. Default 1 GiB. While a base is replaced, the old and the new one exist
+    /// together.
     pub max_bytes: u64,
 }
 
 impl PublisherOptions {
-    /// A folder under `/dev/shm`, found through `link`.
+    /// Returns options for a directory under `/dev/shm` that is found through `link`.
     pub fn linked(link: impl Into<PathBuf>) -> Self {
         Self::at(Place::Linked {
             link: link.into(),
@@ -71,16 +74,16 @@ impl PublisherOptions {
         })
     }
 
-    /// An explicit folder.
+    /// Returns options for a fixed directory.
     pub fn folder(dir: impl Into<PathBuf>) -> Self {
-        Self::at(Place::Folder(dir.into()))
+        Self::at(Place::Directory(dir.into()))
     }
 
     fn at(place: Place) -> Self {
         PublisherOptions {
             place,
             file_mode: 0o640,
-            folder_mode: 0o750,
+            dir_mode: 0o750,
             gid: None,
             rewrite: RewritePolicy::default(),
             max_bytes: 1 << 30,
@@ -88,12 +91,12 @@ impl PublisherOptions {
     }
 }
 
-/// What a full copy is a copy of.
+/// The source of a full copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Names the store whose revisions these are (the cluster id).
+    /// Id of the cluster that the entries come from.
     pub cluster_id: u64,
-    /// The revision the entries show.
+    /// Revision of the entries.
     pub revision: i64,
     /// Whether the entries come from the last copy on disk, unconfirmed by a member.
     pub restored: bool,
@@ -104,7 +107,7 @@ pub struct Origin {
 pub enum Change<'a> {
     /// The key now has this value.
     Put(Entry<'a>),
-    /// The key is gone. Deleting a key that is not there is no error.
+    /// The key was deleted. It need not exist in the mirror.
     Delete {
         /// The key.
         key: &'a [u8],
@@ -113,24 +116,25 @@ pub enum Change<'a> {
     },
 }
 
-/// What kind of file a publish wrote.
+/// The kind of a generation file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// All keys.
     Base,
-    /// What changed since a base.
+    /// All changes since a base.
     Delta,
 }
 
-/// What a publish did.
+/// Result of a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Published {
     /// The new generation.
     pub generation: u64,
-    /// What was written.
+    /// Kind of the file written.
     pub kind: FileKind,
     /// Size of the file written.
     pub bytes_written: u64,
-    /// A new base was due and did not fit into the file system; a delta was written instead. Worth a warning.
+    /// A delta was written because the base that was due did not fit in the file system. Callers should log a
+    /// warning.
     pub rewrite_deferred: bool,
 }

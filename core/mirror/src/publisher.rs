@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::control::FLAG_CLOSED;
+use crate::directory::{self, Claimed, NEXT_NAME};
 use crate::encode::{Identity, Image, Item, file_size, items_of, overlay, sort};
 use crate::file::SnapshotFile;
-use crate::folder::{self, Claimed, NEXT_NAME};
 use crate::format::{FLAG_DELTA, FLAG_RESTORED};
 use crate::recent::CopyWriter;
 use crate::snapshot::generation_path;
@@ -18,11 +18,11 @@ use crate::{
     Change, Entry, FileKind, Origin, Place, PublishError, Published, PublisherOptions, ReadError, Snapshot,
 };
 
-/// The one writer of a mirror. Holds the folder's lock as long as it lives.
+/// The single writer of a mirror. It holds the directory's lock until it is dropped.
 ///
-/// Keeps no copy of the data: a delta or a new base is made from the published files, which it has mapped, and the changes.
-/// If it is dropped (or its process killed) without [`Publisher::close`], readers go on with what is published and see the
-/// heartbeat grow old; the next publisher goes on in the same folder.
+/// It keeps no private copy of the data: new generations are built from the published files and the changes.
+/// If it is dropped or killed without [`Publisher::close`], readers keep the published data and see the
+/// heartbeat age. The next publisher continues in the same directory.
 #[derive(Debug)]
 pub struct Publisher {
     options: PublisherOptions,
@@ -30,32 +30,33 @@ pub struct Publisher {
     copies: CopyWriter,
     current: Option<Arc<Snapshot>>,
     found_damage: Option<ReadError>,
-    /// What the deltas on the current base have cost so far.
+    /// Total size of the deltas written on the current base.
     delta_bytes_written: u64,
-    /// The generations whose files are in the folder.
+    /// Generations that have a file in the directory.
     on_disk: Vec<u64>,
     /// A heartbeat has passed since the last publish.
     previous_is_old: bool,
 }
 
 impl Publisher {
-    /// Opens or makes the mirror, and takes up where a former publisher ended: same folder, next generation.
+    /// Opens or creates the mirror, continuing after the last published generation.
     ///
-    /// Removes what a crashed publisher left behind, renews an unreadable control page (readers of the old one are told), and
-    /// for [`Place::Linked`](crate::Place::Linked) also abandoned mirrors of this user under the same root.
+    /// Removes files left by a crashed publisher, and replaces and retires an unreadable control page. When
+    /// it creates a directory for [`Place::Linked`], it also removes this user's abandoned mirrors under the
+    /// same root.
     ///
     /// # Errors
     /// `Locked` if the mirror has a publisher; `Unusable`, `NotAMirror`, `Denied`, `NoSpace`, `Io`.
     pub fn open(options: PublisherOptions) -> Result<Publisher, PublishError> {
-        if (options.file_mode | options.folder_mode) & 0o022 != 0 {
-            let (Place::Linked { link: path, .. } | Place::Folder(path)) = &options.place;
-            let why = "its modes would let others than its owner write, and readers would refuse it";
+        if (options.file_mode | options.dir_mode) & 0o022 != 0 {
+            let (Place::Linked { link: path, .. } | Place::Directory(path)) = &options.place;
+            let why = "its modes give write permission to the group or to others, so readers would reject it";
             return Err(PublishError::Unusable {
                 path: path.clone(),
                 why,
             });
         }
-        let claimed = folder::claim(&options)?;
+        let claimed = directory::claim(&options)?;
         let words = &claimed.control.mapping;
         words.publisher_pid().store(std::process::id(), Ordering::Relaxed);
         words.alive_boot_ms().store(crate::boot_ms(), Ordering::Relaxed);
@@ -64,12 +65,12 @@ impl Publisher {
         let (mut current, mut found_damage) = (None, None);
         if generation > 0 {
             let mirror_id = claimed.control.fixed.mirror_id;
-            match Snapshot::open_generation(&claimed.folder, mirror_id, generation, None, None) {
+            match Snapshot::open_generation(&claimed.directory, mirror_id, generation, None, None) {
                 Ok(snapshot) => current = Some(Arc::new(snapshot)),
                 Err(error) => found_damage = Some(error),
             }
         }
-        let on_disk = folder::generations(&claimed.folder.path)?;
+        let on_disk = directory::generations(&claimed.directory.path)?;
         let mut publisher = Publisher {
             options,
             copies: CopyWriter::after(claimed.control.copy_place()),
@@ -84,33 +85,33 @@ impl Publisher {
         Ok(publisher)
     }
 
-    /// The mirror's folder, links resolved.
+    /// Returns the mirror's directory, with links resolved.
     pub fn dir(&self) -> &Path {
-        &self.claimed.folder.path
+        &self.claimed.directory.path
     }
 
-    /// The published generation, 0 before the first.
+    /// Returns the published generation, or 0 before the first.
     pub fn generation(&self) -> u64 {
         self.claimed.control.generation()
     }
 
-    /// The published generation's content: `None` before the first, and while the one found at open is unreadable. Its
-    /// [`Snapshot::cluster_id`] and [`Snapshot::revision`] tell whether changes can be published on it or a full copy is due.
+    /// Returns the published snapshot, or `None` if there is no readable one. Use [`Snapshot::cluster_id`]
+    /// and [`Snapshot::revision`] to decide between publishing changes and a full copy.
     pub fn current(&self) -> Option<&Arc<Snapshot>> {
         self.current.as_ref()
     }
 
-    /// Why the generation that was found at open is unreadable, for the log. The next full copy replaces it.
+    /// Returns the error if the generation found on open was unreadable. The next full copy clears it.
     pub fn found_damage(&self) -> Option<&ReadError> {
         self.found_damage.as_ref()
     }
 
-    /// Publishes all keys, as a base. The entries may come in any order (sorted is fastest); of several with one key the last
-    /// counts. The revision may be older than the published one, as after a restore from a backup.
+    /// Publishes all keys as a base. Entries may be in any order, but sorted input is fastest. For duplicate
+    /// keys, the last entry wins. The revision may decrease, for example after a restore from a backup.
     ///
     /// # Errors
-    /// `NoSpace`, `TooLarge`, `Removed`, `Io`: nothing is published then, the former generation stays, and a later call
-    /// may succeed.
+    /// Returns `NoSpace`, `TooLarge`, `Removed` or `Io`. The previous generation stays current, and a later
+    /// call may succeed.
     pub fn publish_full<'a>(
         &mut self,
         origin: Origin,
@@ -121,11 +122,12 @@ impl Publisher {
         self.publish_base(origin.cluster_id, origin.revision, flags, &items)
     }
 
-    /// Publishes what changed since the current generation; of several changes to one key the last counts. The current
-    /// generation must show the same store. No changes at all is allowed: the revision moves.
+    /// Publishes changes on top of the current generation, which must come from the same cluster. For
+    /// duplicate keys, the last change wins. An empty list only advances the revision.
     ///
     /// # Errors
-    /// `NoBase` and `RevisionBackwards` call for [`Publisher::publish_full`]. For others see there.
+    /// After `NoBase` or `RevisionBackwards`, call [`Publisher::publish_full`]. Its errors can also occur
+    /// here.
     pub fn publish_changes<'a>(
         &mut self,
         revision: i64,
@@ -230,32 +232,36 @@ impl Publisher {
         })
     }
 
-    /// Writes the file, renames it into place, makes it current. Until the last step nobody looks at it, and a failure
-    /// leaves everything as it was.
+    /// Writes the file, renames it into place and makes it current. Readers do not see it before the last
+    /// step, so a failure has no visible effect.
     fn publish(&mut self, identity: Identity, items: &[Item<'_>]) -> Result<u64, PublishError> {
         let image = Image::new(identity, items, self.options.max_bytes)?;
         self.check_still_here()?;
         let temporary = self.dir().join(NEXT_NAME);
         let result = self.write_generation(&image, identity.generation, &temporary);
         if result.is_err() {
-            // Gives the space back at once. If the removal fails too, the next publish tries it again.
+            // Free the space now. If this fails too, the next publish retries it.
             let _ = std::fs::remove_file(&temporary);
         }
         let snapshot = Arc::new(result?);
-        let place = self.copies.put(snapshot.newest().bytes());
-        self.claimed.control.set_generation(identity.generation, place);
+        let location = self.copies.put(snapshot.newest().bytes());
+        self.claimed.control.set_generation(identity.generation, location);
         self.on_disk.push(identity.generation);
         let previous = self.current.replace(snapshot);
         self.found_damage = None;
         self.previous_is_old = false;
-        // One generation back stays, for readers between their look and their open. The generation is published; a file
-        // that cannot be removed now is tried again by the next publish or heartbeat.
+        // Keep the previous generation for readers that have loaded its number but not opened it yet. The
+        // next publish or heartbeat retries failed removals.
         let _ = self.remove_all_but_current(previous.as_deref());
-        // What was published once only may never change.
+        // Create the arena only from the second generation on, because the mirror may never change.
         if previous.is_some() {
             let size = image.file_size();
-            self.copies
-                .make_room(size, identity.mirror_id, &self.claimed.folder.path, &self.options);
+            self.copies.rotate_arena(
+                size,
+                identity.mirror_id,
+                &self.claimed.directory.path,
+                &self.options,
+            );
         }
         Ok(image.file_size())
     }
@@ -276,7 +282,7 @@ impl Publisher {
                 .open(temporary)
         };
         let mut file = match create() {
-            // Left by a publish that could not even remove it.
+            // An earlier failed publish could not remove its temporary file.
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                 std::fs::remove_file(temporary).and_then(|()| create())
             }
@@ -293,12 +299,12 @@ impl Publisher {
             _ => PublishError::io(temporary, "create", error),
         })?;
         image.write_to(&mut file, dir)?;
-        folder::set_rights(&file, temporary, self.options.file_mode, self.options.gid)?;
+        directory::set_permissions(&file, temporary, self.options.file_mode, self.options.gid)?;
         let path = generation_path(dir, generation);
         let size = usize::try_from(image.file_size()).unwrap_or(usize::MAX);
         // Read back with a reader's checks before any reader sees it.
         let mapped = SnapshotFile::map(&file, size, &path)?;
-        let snapshot = Snapshot::complete(&self.claimed.folder, mapped, self.current.as_deref())?;
+        let snapshot = Snapshot::complete(&self.claimed.directory, mapped, self.current.as_deref())?;
         std::fs::rename(temporary, &path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => PublishError::Removed {
                 path: dir.to_path_buf(),
@@ -308,7 +314,8 @@ impl Publisher {
         Ok(snapshot)
     }
 
-    /// The lock guards only a folder that others find: if this one was removed, another publisher may be at its path.
+    /// Fails if the directory was removed. Its lock then no longer keeps another publisher from using the
+    /// same path.
     fn check_still_here(&self) -> Result<(), PublishError> {
         match self.claimed.control.is_at(&self.claimed.public_path) {
             Ok(false) => Err(PublishError::Removed {
@@ -328,7 +335,7 @@ impl Publisher {
             if *file == generation || current.into_iter().chain(also).any(|by| used(by, *file)) {
                 return true;
             }
-            let removed = folder::remove_if_there(&generation_path(&self.claimed.folder.path, *file));
+            let removed = directory::remove_if_exists(&generation_path(&self.claimed.directory.path, *file));
             let remains = removed.is_err();
             result = std::mem::replace(&mut result, Ok(())).and(removed);
             remains
@@ -336,13 +343,13 @@ impl Publisher {
         result
     }
 
-    /// Says that the publisher lives at `boot_ms` of [`boot_ms`](crate::boot_ms) and, if `is_current`, that what is published is
-    /// known to be current then. Also checks that readers find the folder, and frees the generation before the current one when
-    /// nothing has been published since the last but one call. Call it about once a second.
+    /// Records that the publisher is alive at time [`boot_ms`](crate::boot_ms) and, if `is_current`, that the
+    /// published data is up to date. Also checks that readers can still find the directory, and removes the
+    /// previous generation if nothing was published since the last call. Call this about once a second.
     ///
     /// # Errors
-    /// `Removed`: the folder has gone, or the link leads elsewhere, and nobody can find what is published. [`Publisher::retire`]
-    /// this one and open again. Otherwise `Io`, if old files could not be removed.
+    /// Returns `Removed` if the directory is gone or the link points elsewhere. Call [`Publisher::retire`]
+    /// and open a new publisher. Returns `Io` if old files could not be removed.
     pub fn heartbeat(&mut self, boot_ms: u64, is_current: bool) -> Result<(), PublishError> {
         let words = &self.claimed.control.mapping;
         words.alive_boot_ms().store(boot_ms, Ordering::Relaxed);
@@ -361,7 +368,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// Ends in order: readers keep what is published and can see that the publisher is closed; the next one goes on.
+    /// Shuts down cleanly. Readers keep the published data and can see that the publisher is closed. A new
+    /// publisher can continue the mirror.
     pub fn close(self) {
         self.claimed
             .control
@@ -370,16 +378,17 @@ impl Publisher {
             .fetch_or(FLAG_CLOSED, Ordering::Release);
     }
 
-    /// Gives this mirror up for good: readers are told to open the path again. What they hold stays valid.
+    /// Retires the mirror permanently, which signals readers to reopen the path. Their snapshots stay valid.
     pub fn retire(self) {
         self.claimed.control.retire();
     }
 
-    /// Writes the published generation as one self-contained file on real disk, for a host that starts when no member
-    /// answers; see [`Snapshot::save_to`] (which may be called on another thread: `current()` is cheap to clone).
+    /// Saves the published generation to disk, so that the host can start while no member is reachable. To
+    /// save on another thread, clone `current()` and call [`Snapshot::save_to`].
     ///
     /// # Errors
-    /// `NoBase` if nothing is published; `NoSpace`, `Denied`, `Io`, and `ReadBack` if a value is damaged. A former last copy stays.
+    /// Returns `NoBase` if nothing is published, `ReadBack` if a value is damaged, or `NoSpace`, `Denied` or
+    /// `Io`. An existing file is kept.
     pub fn save_last_copy(&self, path: &Path) -> Result<(), PublishError> {
         match &self.current {
             Some(current) => current.save_to(path),
@@ -391,12 +400,12 @@ impl Publisher {
 }
 
 fn now_unix_ms() -> u64 {
-    // A clock before 1970 is as good as none.
+    // A clock before 1970 yields 0.
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// How many live keys there are once `changes` (distinct keys) have happened to `current`.
+/// Returns the number of live keys after applying `changes`, whose keys must be distinct.
 fn live_count_after(current: &Snapshot, changes: &[Item<'_>]) -> Result<u32, ReadError> {
     let mut count = current.len();
     for change in changes {
@@ -406,11 +415,11 @@ fn live_count_after(current: &Snapshot, changes: &[Item<'_>]) -> Result<u32, Rea
             _ => {}
         }
     }
-    // More than the format holds is refused when the file is laid out.
+    // `Image::new` rejects counts that exceed the format's limit.
     Ok(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
-/// The items of the next delta: the current delta's and the changes; no tombstone for a key that the base does not have.
+/// Merges the changes into the current delta, dropping tombstones for keys that are not in the base.
 fn delta_items<'a>(current: &'a Snapshot, changes: &'a [Item<'a>]) -> Result<Vec<Item<'a>>, ReadError> {
     let before = current.delta().into_iter().flat_map(items_of);
     let mut items = Vec::with_capacity(changes.len());
@@ -427,7 +436,7 @@ fn delta_items<'a>(current: &'a Snapshot, changes: &'a [Item<'a>]) -> Result<Vec
     Ok(items)
 }
 
-/// The items of the next base: the current base's and the next delta's.
+/// Merges a delta into the current base.
 fn base_items<'a>(current: &'a Snapshot, delta_items: &'a [Item<'a>]) -> Result<Vec<Item<'a>>, ReadError> {
     let mut items = Vec::with_capacity(current.len());
     for item in overlay(items_of(current.base()), delta_items.iter().map(|item| Ok(*item))) {

@@ -7,72 +7,73 @@ use std::time::Duration;
 
 use crate::control::{CONTROL_NAME, Control};
 use crate::recent::CopyReader;
-use crate::trust::{self, Folder};
+use crate::trust::{self, Directory};
 use crate::{ReadError, Snapshot};
 
-/// How often a reader follows a generation that was replaced while it opened it. Each attempt means that the publisher
-/// published twice in the time of two system calls.
+/// Maximum number of attempts to open the current generation. A retry is needed only if the publisher
+/// published twice within two system calls.
 const MAX_ATTEMPTS: u32 = 100;
 
-/// A process's hold on one mirror.
+/// A read handle to a mirror.
 ///
-/// It starts no thread, takes no lock and keeps no descriptor open, so a forked child simply goes on using it: mappings are
-/// inherited, and each process follows the generations by itself. To use one from several threads, give each its own.
+/// It starts no threads, takes no locks and keeps no descriptors open, so a forked child can keep using it.
+/// Each process follows new generations independently. Use one reader per thread.
 #[derive(Debug)]
 pub struct Reader {
-    folder: Folder,
+    directory: Directory,
     control: Control,
     copies: CopyReader,
     held: Option<Arc<Snapshot>>,
 }
 
 impl Reader {
-    /// Opens the mirror at `path`: its folder, or a symbolic link to it.
+    /// Opens the mirror at `path`: its directory, or a symbolic link to it.
     ///
     /// # Errors
-    /// `NotFound`, `Denied`, `Untrusted`, and what the control page may be: `Foreign`, `OtherVersion`, `Truncated`,
-    /// `Damaged`. A mirror without a generation opens; [`Reader::snapshot`] then says `NotPublished`.
+    /// Returns `NotFound`, `Denied` or `Untrusted` for the path, and `Foreign`, `OtherVersion`, `Truncated`
+    /// or `Damaged` for an invalid control page. A mirror without a generation can be opened, but
+    /// [`Reader::snapshot`] then returns `NotPublished`.
     pub fn open(path: &Path) -> Result<Reader, ReadError> {
-        let folder = Folder::resolve(path)?;
-        let control_path = folder.path.join(CONTROL_NAME);
-        let (file, metadata) = trust::open_file(&control_path, Some(folder.owner))?;
+        let directory = Directory::resolve(path)?;
+        let control_path = directory.path.join(CONTROL_NAME);
+        let (file, metadata) = trust::open_file(&control_path, Some(directory.owner))?;
         let control = Control::map(&file, &metadata, false, &control_path)?;
         Ok(Reader {
-            folder,
+            directory,
             control,
             copies: CopyReader::default(),
             held: None,
         })
     }
 
-    /// The mirror's folder, links resolved.
+    /// Returns the mirror's directory, with links resolved.
     pub fn dir(&self) -> &Path {
-        &self.folder.path
+        &self.directory.path
     }
 
-    /// The current generation, 0 before the first: one atomic load (acquire) of mapped memory.
+    /// Returns the current generation, or 0 before the first. This is a single acquire load.
     #[inline]
     pub fn generation(&self) -> u64 {
         self.control.generation()
     }
 
-    /// The word at [`Reader::generation_ptr`]: one atomic load (acquire).
+    /// Loads the word at [`Reader::generation_ptr`] with acquire ordering.
     pub fn generation_word(&self) -> u64 {
         self.control.word()
     }
 
-    /// The address of the generation word, for code that loads it itself (atomically, acquire). Valid until this `Reader` is
-    /// dropped, in forked children too.
+    /// Returns the address of the generation word, which must be read with atomic acquire loads. It is valid
+    /// until this `Reader` is dropped, also in forked children.
     ///
-    /// The word is `generation * 2`, plus 1 once the mirror is retired. "The word differs from the one last seen" is thus
-    /// all a fast path has to check; then see [`Reader::is_retired`] and [`Reader::snapshot`].
+    /// The word is `generation * 2`, plus 1 once the mirror is retired. A fast path only needs to compare it
+    /// with the last value seen, and call [`Reader::is_retired`] and [`Reader::snapshot`] when it differs.
     pub fn generation_ptr(&self) -> *const u64 {
         self.control.mapping.generation().as_ptr()
     }
 
-    /// The current generation, mapped: the same `Arc` as last time if nothing moved (then this is one load), else the new
-    /// generation's file is opened and its tables are checked. A base that is already mapped is neither mapped nor checked
-    /// again. Several threads or requests may hold several generations at once.
+    /// Returns the current generation. If it has not changed, this costs one load and returns the same `Arc`.
+    /// Otherwise the new file is opened and validated, and an already mapped base is reused. Callers may hold
+    /// several generations at once.
     ///
     /// # Errors
     /// Any [`ReadError`]. The generation held before stays available through [`Reader::held`].
@@ -85,7 +86,7 @@ impl Reader {
         }
     }
 
-    /// The snapshot that the last successful [`Reader::snapshot`] returned.
+    /// Returns the result of the last successful [`Reader::snapshot`].
     pub fn held(&self) -> Option<&Arc<Snapshot>> {
         self.held.as_ref()
     }
@@ -96,21 +97,27 @@ impl Reader {
         for _ in 0..MAX_ATTEMPTS {
             if generation == 0 {
                 return Err(ReadError::NotPublished {
-                    path: self.folder.path.clone(),
+                    path: self.directory.path.clone(),
                 });
             }
             let copy = self
                 .copies
-                .find(self.control.copy_place(), mirror_id, &self.folder);
-            match Snapshot::open_generation(&self.folder, mirror_id, generation, copy, self.held.as_deref()) {
+                .find(self.control.copy_place(), mirror_id, &self.directory);
+            match Snapshot::open_generation(
+                &self.directory,
+                mirror_id,
+                generation,
+                copy,
+                self.held.as_deref(),
+            ) {
                 Ok(snapshot) => {
                     let snapshot = Arc::new(snapshot);
                     self.held = Some(snapshot.clone());
                     return Ok(snapshot);
                 }
                 Err(error @ ReadError::Missing { .. }) => {
-                    // The publisher removes files only after it has stored a later generation. So if the word still says
-                    // the same, it was not the publisher.
+                    // The publisher removes files only after storing a later generation. If the generation is
+                    // unchanged, another process removed the file.
                     let now = self.generation();
                     if now == generation {
                         return Err(error);
@@ -121,60 +128,63 @@ impl Reader {
             }
         }
         Err(ReadError::Busy {
-            path: self.folder.path.clone(),
+            path: self.directory.path.clone(),
             attempts: MAX_ATTEMPTS,
         })
     }
 
-    /// Waits until the generation differs from `seen_generation` or the mirror is retired: `true`. `false` if `timeout` has
-    /// passed, or a signal handler has run in this thread (so that a program can react to it; just call again).
+    /// Waits until the generation differs from `seen_generation` or the mirror is retired, and returns true.
+    /// Returns false on timeout, or after a signal handler ran on this thread so that the caller can react to
+    /// the signal.
     pub fn wait(&self, seen_generation: u64, timeout: Duration) -> bool {
         self.control.wait(seen_generation, timeout)
     }
 
-    /// When the publisher last knew that what is published is current, by [`boot_ms`](crate::boot_ms); 0 if never.
+    /// Returns the [`boot_ms`](crate::boot_ms) time at which the publisher last confirmed that the data is up
+    /// to date, or 0 if it never has.
     pub fn heartbeat_boot_ms(&self) -> u64 {
         self.control.mapping.heartbeat_boot_ms().load(Ordering::Relaxed)
     }
 
-    /// How long ago that was; `None` if never, or if the time is of another clock than this process has: from before a reboot,
-    /// or from another time namespace.
+    /// Returns the age of the last heartbeat. Returns `None` if there has been no heartbeat, or if it lies in
+    /// the future because of a reboot or another time namespace.
     pub fn heartbeat_age(&self) -> Option<Duration> {
-        // In this order, so that the heartbeat is never the later one.
+        // Load the heartbeat before reading the clock, so that it is never the later of the two.
         let heartbeat_ms = self.heartbeat_boot_ms();
         age_of(heartbeat_ms, crate::boot_ms())
     }
 
-    /// How long ago the publisher last said that it lives, which it also does while what is published is not known to be current;
-    /// `None` as for [`Reader::heartbeat_age`].
+    /// Returns the time since the publisher last reported that it is alive, which it does even while its data
+    /// may be stale. Returns `None` in the same cases as [`Reader::heartbeat_age`].
     pub fn silence(&self) -> Option<Duration> {
         let alive_ms = self.control.mapping.alive_boot_ms().load(Ordering::Relaxed);
         age_of(alive_ms, crate::boot_ms())
     }
 
-    /// The publisher's process id as it knows it (in a container, another one than here).
+    /// Returns the publisher's process id in the publisher's own PID namespace.
     pub fn publisher_pid(&self) -> u32 {
         self.control.mapping.publisher_pid().load(Ordering::Relaxed)
     }
 
-    /// Whether the publisher ended in order and no other has taken over yet. The data stays valid.
+    /// Returns whether the publisher shut down cleanly and has no successor yet. The data stays valid.
     pub fn is_closed(&self) -> bool {
         self.control.is_closed()
     }
 
-    /// Whether this mirror has been given up for another one: open the path again. What is held stays valid.
+    /// Returns whether the mirror was retired, in which case the caller should reopen the path. Existing
+    /// snapshots stay valid.
     pub fn is_retired(&self) -> bool {
         self.control.is_retired()
     }
 
-    /// Whether `path` still leads to this mirror: one `stat`. A mirror that was removed behind its publisher's back is not
-    /// marked as retired, so this is worth a call now and then while the heartbeat is stale.
+    /// Returns whether `path` still leads to this mirror, at the cost of one `stat`. A mirror that another
+    /// process removed is not marked as retired, so call this occasionally while the heartbeat is stale.
     pub fn is_current(&self, path: &Path) -> bool {
         self.control.is_at(path).unwrap_or(false)
     }
 }
 
-/// More than this cannot lie between what two processors say of one clock.
+/// Tolerated difference between clock readings on different CPUs.
 const CLOCK_SKEW_MS: u64 = 1_000;
 
 fn age_of(heartbeat_ms: u64, now_ms: u64) -> Option<Duration> {
@@ -198,7 +208,7 @@ mod tests {
         assert_eq!(age_of(6_001, 5_000), None);
     }
 
-    /// A reader that was stopped between its look at the generation word and its open, while the publisher went on.
+    /// Simulates a reader that pauses between loading the generation and opening its file.
     #[test]
     fn follows_a_generation_that_was_removed_meanwhile() {
         let dir = tempfile::tempdir().unwrap();
@@ -217,10 +227,10 @@ mod tests {
                 .unwrap();
         }
         assert_eq!(reader.follow(1).unwrap().generation(), 5);
-        // Neither is there a copy of it.
+        // Remove the copy as well.
         std::fs::remove_file(publisher.dir().join("recent.1")).unwrap();
         reader.copies = CopyReader::default();
-        // The current one gone: not the publisher's doing, and no reason to look again and again.
+        // A missing current file is an error, and is not retried.
         std::fs::remove_file(publisher.dir().join("5.snap")).unwrap();
         assert!(matches!(reader.follow(1), Err(ReadError::Missing { .. })));
     }

@@ -1,7 +1,8 @@
-//! Copies of the newest small generations, in a file that readers keep mapped: a look at a new generation then needs no system
-//! call. `docs/mirror-format.md` says why no copy is ever seen torn, and why none is of what was not published.
+//! Copies of recent small generations in an append-only file, the *arena*. Readers keep the arena mapped, so
+//! they can switch to a new generation without a system call. `docs/mirror-format.md` explains why they never
+//! see a torn or unpublished copy.
 //!
-//! A copy never replaces its generation file: whatever is wrong with it, the file is opened as if there were none.
+//! Copies are only an optimization. If a copy is missing or invalid, the reader opens the generation file.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -9,31 +10,31 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::folder::set_rights;
+use crate::directory::set_permissions;
 use crate::format::{FILE_SIZE_AT, HEADER_BYTES};
 use crate::sys::{self, Content, Mapping};
-use crate::trust::{self, Folder};
+use crate::trust::{self, Directory};
 use crate::{PublishError, PublisherOptions};
 
 const NAME_PREFIX: &str = "recent.";
-/// An arena being filled, before it gets its number's name.
+/// Temporary name of an arena while it is initialized.
 pub(crate) const RECENT_NEW_NAME: &str = "recent.tmp";
 const MAGIC: [u8; 8] = *b"CFGRCNT\0";
 const FORMAT_VERSION: u32 = 1;
 
 const ARENA_BYTES: u64 = 256 << 10;
-/// A larger file gets no copy: a reader saves the same few system calls, but what the copy's memory costs the publisher grows.
+/// Larger files are not copied: the publisher's cost grows with the size, but the reader's saving does not.
 const MAX_COPY_BYTES: u64 = 16 << 10;
-/// What a place counts: a cache line. The arena's header is one, so that no copy is at 0.
+/// Unit of arena offsets: one cache line. The header occupies the first unit, so offset 0 means "no copy".
 const UNIT: u64 = 64;
-/// Low bits of a place: where in the arena. The others are the arena's number.
+/// Number of low bits of a location that hold the offset. The remaining bits hold the arena's number.
 const OFFSET_BITS: u32 = 16;
-/// An arena may take this part of what is free, so that it is never in the way of a generation file.
+/// An arena may use at most the free space divided by this, so that generation files still fit.
 const FREE_DIVISOR: u64 = 8;
 
 const _: () = assert!(ARENA_BYTES <= UNIT << OFFSET_BITS);
 
-/// The first bytes of an arena: whose it is, and which one.
+/// Encodes the header that identifies an arena.
 fn header(mirror_id: u64, number: u64) -> [u8; UNIT as usize] {
     let mut header = [0; UNIT as usize];
     header[..8].copy_from_slice(&MAGIC);
@@ -43,11 +44,11 @@ fn header(mirror_id: u64, number: u64) -> [u8; UNIT as usize] {
     header
 }
 
-fn arena_path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{NAME_PREFIX}{number}"))
+fn arena_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{NAME_PREFIX}{number}"))
 }
 
-/// Whether a file in a mirror's folder is an arena, or was to become one.
+/// Returns whether `name` is the final or temporary name of an arena.
 pub(crate) fn is_arena_name(name: &str) -> bool {
     let number = name
         .strip_prefix(NAME_PREFIX)
@@ -58,29 +59,30 @@ pub(crate) fn is_arena_name(name: &str) -> bool {
 /// The publisher's arena.
 #[derive(Debug)]
 pub(crate) struct CopyWriter {
-    /// Of the newest arena. The control page names it with each generation, with a copy or not, so a number that it has named is
-    /// never given again.
+    /// Number of the newest arena. It is stored in the control page even for generations without a copy, so a
+    /// published number is never reused.
     number: u64,
-    /// `None`: none made yet, or there is no room for one, or it fails.
+    /// `None` until an arena is created, and after a write error.
     arena: Option<File>,
-    /// Bytes of it that are taken; they are never written again.
+    /// Number of bytes in use. They are never overwritten.
     used: u64,
-    /// The arena before, whose name stays until a copy is published in this one.
-    before: Option<PathBuf>,
+    /// The previous arena, which is removed once a copy is published in the current one.
+    previous: Option<PathBuf>,
 }
 
 impl CopyWriter {
-    /// Goes on after a former publisher, whose arena is left as it is: what it wrote last may never have been published.
-    pub(crate) fn after(place: u64) -> CopyWriter {
+    /// Continues the numbering of an earlier publisher. Its arena is not reused, because the last copy in it
+    /// may be unpublished.
+    pub(crate) fn after(location: u64) -> CopyWriter {
         CopyWriter {
-            number: place >> OFFSET_BITS,
+            number: location >> OFFSET_BITS,
             arena: None,
             used: 0,
-            before: None,
+            previous: None,
         }
     }
 
-    /// Takes the file of a generation that is about to be published. The answer is for the control page.
+    /// Appends a generation that is about to be published, and returns the location for the control page.
     pub(crate) fn put(&mut self, file: &[u8]) -> u64 {
         let no_copy = self.number << OFFSET_BITS;
         let (offset, size) = (self.used, file.len() as u64);
@@ -91,7 +93,7 @@ impl CopyWriter {
         else {
             return no_copy;
         };
-        // Not through a mapping: nothing then depends on what others do to the file.
+        // Unlike a store through a mapping, `pwrite` is safe even if another process truncates the file.
         if arena.write_all_at(file, offset).is_err() {
             self.arena = None;
             return no_copy;
@@ -100,25 +102,31 @@ impl CopyWriter {
         no_copy | (offset / UNIT)
     }
 
-    /// After the generation, of `size` bytes, is published: makes the next arena if the next such generation might not fit, and
-    /// removes the one before as soon as a copy is in the new one.
-    pub(crate) fn make_room(&mut self, size: u64, mirror_id: u64, folder: &Path, options: &PublisherOptions) {
+    /// Called after publishing a generation of `size` bytes. Creates a new arena if the next copy might not
+    /// fit, and removes the previous arena once the new one is in use.
+    pub(crate) fn rotate_arena(
+        &mut self,
+        size: u64,
+        mirror_id: u64,
+        directory: &Path,
+        options: &PublisherOptions,
+    ) {
         if size > MAX_COPY_BYTES {
             return;
         }
         if self.arena.is_some() && ARENA_BYTES - self.used >= MAX_COPY_BYTES {
             if self.used > UNIT
-                && let Some(before) = self.before.take()
+                && let Some(previous) = self.previous.take()
             {
-                // What cannot be removed, the next publisher removes.
-                let _ = std::fs::remove_file(before);
+                // If this fails, the next publisher removes the file.
+                let _ = std::fs::remove_file(previous);
             }
             return;
         }
-        // Without one, readers open files. The next publish tries again.
-        if let Ok(Some(arena)) = make(self.number + 1, mirror_id, folder, options) {
+        // On failure, readers open generation files instead, and the next publish tries again.
+        if let Ok(Some(arena)) = create_arena(self.number + 1, mirror_id, directory, options) {
             if self.arena.replace(arena).is_some() {
-                self.before = Some(arena_path(folder, self.number));
+                self.previous = Some(arena_path(directory, self.number));
             }
             self.number += 1;
             self.used = UNIT;
@@ -126,16 +134,16 @@ impl CopyWriter {
     }
 }
 
-/// Makes an arena with that number. Written out, so that its memory is there: neither does a publish wait for pages, nor does a
-/// full file system end who touches them. `None`: it would take too much of what is free.
-fn make(
+/// Creates an arena, or returns `None` if it would use too much of the free space. It is filled with zeros to
+/// allocate its pages, so that publishes do not wait for memory and a full file system cannot cause SIGBUS.
+fn create_arena(
     number: u64,
     mirror_id: u64,
-    folder: &Path,
+    directory: &Path,
     options: &PublisherOptions,
 ) -> Result<Option<File>, PublishError> {
-    let temporary = folder.join(RECENT_NEW_NAME);
-    let path = arena_path(folder, number);
+    let temporary = directory.join(RECENT_NEW_NAME);
+    let path = arena_path(directory, number);
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -150,41 +158,42 @@ fn make(
         io::copy(&mut io::repeat(0).take(ARENA_BYTES - UNIT), file)?;
         Ok(true)
     };
-    let made = fill(&mut file)
+    let created = fill(&mut file)
         .map_err(|error| PublishError::io(&temporary, "write", error))
         .and_then(|fits| {
             if fits {
-                set_rights(&file, &temporary, options.file_mode, options.gid)?;
+                set_permissions(&file, &temporary, options.file_mode, options.gid)?;
                 std::fs::rename(&temporary, &path)
                     .map_err(|error| PublishError::io(&path, "rename to", error))?;
             }
             Ok(fits)
         });
-    if !matches!(made, Ok(true)) {
+    if !matches!(created, Ok(true)) {
         let _ = std::fs::remove_file(&temporary);
     }
-    Ok(made?.then_some(file))
+    Ok(created?.then_some(file))
 }
 
-/// A reader's arena: the one that the control page named last.
+/// A reader's mapping of the latest arena.
 #[derive(Debug, Default)]
 pub(crate) struct CopyReader {
     number: u64,
-    /// `None`: it could not be mapped, which is not tried again.
+    /// `None` if mapping failed. The same arena is not tried again.
     arena: Option<Arc<Mapping>>,
 }
 
 impl CopyReader {
-    /// The copy that the control page names, if there is one: of whichever generation, and unchecked. It keeps its arena mapped.
-    pub(crate) fn find(&mut self, place: u64, mirror_id: u64, folder: &Folder) -> Option<Content> {
-        let unit = place & ((1 << OFFSET_BITS) - 1);
+    /// Returns the copy at `location`, if any. The caller must validate it and check its generation. The
+    /// result keeps the arena mapped.
+    pub(crate) fn find(&mut self, location: u64, mirror_id: u64, directory: &Directory) -> Option<Content> {
+        let unit = location & ((1 << OFFSET_BITS) - 1);
         if unit == 0 {
             return None;
         }
-        let number = place >> OFFSET_BITS;
+        let number = location >> OFFSET_BITS;
         if number != self.number {
             self.number = number;
-            self.arena = open(number, mirror_id, folder);
+            self.arena = open(number, mirror_id, directory);
         }
         let arena = self.arena.as_ref()?;
         let offset = usize::try_from(unit * UNIT).ok()?;
@@ -194,8 +203,9 @@ impl CopyReader {
     }
 }
 
-fn open(number: u64, mirror_id: u64, folder: &Folder) -> Option<Arc<Mapping>> {
-    let (file, metadata) = trust::open_file(&arena_path(&folder.path, number), Some(folder.owner)).ok()?;
+fn open(number: u64, mirror_id: u64, directory: &Directory) -> Option<Arc<Mapping>> {
+    let (file, metadata) =
+        trust::open_file(&arena_path(&directory.path, number), Some(directory.owner)).ok()?;
     if metadata.len() != ARENA_BYTES {
         return None;
     }

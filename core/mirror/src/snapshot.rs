@@ -3,52 +3,58 @@
 use std::cmp::Ordering;
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
-use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::directory::remove_if_exists;
 use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::SnapshotFile;
 use crate::format::{FLAG_RESTORED, Header, Record};
 use crate::hash::hash;
 use crate::sys::Content;
-use crate::trust::Folder;
+use crate::trust::Directory;
 use crate::{PublishError, ReadError};
 
-/// One key and its value, borrowed from a snapshot's mapping, or from the caller's memory when it is to be published.
+/// One key and its value, borrowed from a snapshot's mapping, or from the caller's memory when it is to be
+/// published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     /// The key.
     pub key: &'a [u8],
     /// The value.
     pub value: &'a [u8],
-    /// The revision at which the key came into being.
+    /// Revision at which the key was created.
     pub create_revision: i64,
-    /// The revision of the key's last change. Within one [`Snapshot::cluster_id`], an equal `mod_revision` means an equal value.
+    /// The revision of the key's last change. Within one [`Snapshot::cluster_id`], an equal `mod_revision`
+    /// means an equal value.
     pub mod_revision: i64,
-    /// How many times the key was written since it came into being, from 1.
+    /// Number of writes since the key was created, starting at 1.
     pub version: i64,
 }
 
-/// One generation: every key at one revision. Immutable, and valid as long as it is held, whatever the publisher does.
+/// An immutable view of all keys at one revision. It stays valid regardless of later publishes.
 ///
-/// It may be shared between threads, and is inherited by forked children as it is. Dropping the last `Arc` unmaps it.
+/// It may be shared between threads, and is inherited by forked children as it is. Dropping the last `Arc`
+/// unmaps it.
 #[derive(Debug)]
 pub struct Snapshot {
     base: Arc<SnapshotFile>,
     delta: Option<Arc<SnapshotFile>>,
 }
 
-/// The path of a generation's file.
 pub(crate) fn generation_path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("{generation}.snap"))
 }
 
-/// A file of the mirror `mirror_id` that must be of this generation.
-fn open_generation(folder: &Folder, mirror_id: u64, generation: u64) -> Result<SnapshotFile, ReadError> {
-    let path = generation_path(&folder.path, generation);
-    let file = SnapshotFile::open(&path, Some(folder.owner)).map_err(|error| match error {
+/// Opens a generation's file and checks its mirror id and generation.
+fn open_generation(
+    directory: &Directory,
+    mirror_id: u64,
+    generation: u64,
+) -> Result<SnapshotFile, ReadError> {
+    let path = generation_path(&directory.path, generation);
+    let file = SnapshotFile::open(&path, Some(directory.owner)).map_err(|error| match error {
         ReadError::NotFound { path } => ReadError::Missing { path },
         other => other,
     })?;
@@ -56,9 +62,10 @@ fn open_generation(folder: &Folder, mirror_id: u64, generation: u64) -> Result<S
     Ok(file)
 }
 
-/// The same from a copy of it, if it is whole and of this generation. If not, the file tells what is wrong, if anything is.
-fn take_copy(copy: Content, folder: &Folder, mirror_id: u64, generation: u64) -> Option<SnapshotFile> {
-    let file = SnapshotFile::validate(copy, &generation_path(&folder.path, generation)).ok()?;
+/// Like `open_generation`, for a copy. Returns `None` if the copy is invalid, so that the caller falls back
+/// to the file.
+fn take_copy(copy: Content, directory: &Directory, mirror_id: u64, generation: u64) -> Option<SnapshotFile> {
+    let file = SnapshotFile::validate(copy, &generation_path(&directory.path, generation)).ok()?;
     check_identity(&file, mirror_id, generation).ok()?;
     Some(file)
 }
@@ -73,30 +80,34 @@ fn check_identity(file: &SnapshotFile, mirror_id: u64, generation: u64) -> Resul
         ));
     }
     if header.generation != generation {
-        return Err(ReadError::damaged(file.path(), 48, "it is of another generation"));
+        return Err(ReadError::damaged(
+            file.path(),
+            48,
+            "it belongs to another generation",
+        ));
     }
     Ok(())
 }
 
 impl Snapshot {
-    /// Opens one generation of a mirror, or takes `copy` if that is of its file. A base that `held` already maps is shared, not mapped again.
+    /// Opens a generation, using `copy` if it matches. Reuses the base of `held` if possible.
     pub(crate) fn open_generation(
-        folder: &Folder,
+        directory: &Directory,
         mirror_id: u64,
         generation: u64,
         copy: Option<Content>,
         held: Option<&Snapshot>,
     ) -> Result<Snapshot, ReadError> {
-        let file = match copy.and_then(|copy| take_copy(copy, folder, mirror_id, generation)) {
+        let file = match copy.and_then(|copy| take_copy(copy, directory, mirror_id, generation)) {
             Some(file) => file,
-            None => open_generation(folder, mirror_id, generation)?,
+            None => open_generation(directory, mirror_id, generation)?,
         };
-        Self::complete(folder, file, held)
+        Self::complete(directory, file, held)
     }
 
-    /// Takes a file of the mirror's current or coming generation and finds its base.
+    /// Builds a snapshot from `file`, adding its base if it is a delta.
     pub(crate) fn complete(
-        folder: &Folder,
+        directory: &Directory,
         file: SnapshotFile,
         held: Option<&Snapshot>,
     ) -> Result<Snapshot, ReadError> {
@@ -117,13 +128,13 @@ impl Snapshot {
         });
         let base = match held {
             Some(base) => base.clone(),
-            None => Arc::new(open_generation(folder, mirror_id, base_generation)?),
+            None => Arc::new(open_generation(directory, mirror_id, base_generation)?),
         };
         if base.header().is_delta() || base.header().check() != base_check {
             return Err(ReadError::damaged(
                 file.path(),
                 112,
-                "the base is not the one it was made for",
+                "the delta was written for another base",
             ));
         }
         Ok(Snapshot {
@@ -135,7 +146,7 @@ impl Snapshot {
     /// Opens a self-contained file: the last copy that [`Snapshot::save_to`] left on disk.
     ///
     /// # Errors
-    /// [`ReadError`]; besides damage also `Untrusted` when others than the file's owner may write to it.
+    /// Returns a [`ReadError`] if the file is missing, damaged, or writable by users other than its owner.
     pub fn open_file(path: &Path) -> Result<Snapshot, ReadError> {
         let file = SnapshotFile::open(path, None)?;
         if file.header().is_delta() {
@@ -163,63 +174,62 @@ impl Snapshot {
         self.delta.as_deref()
     }
 
-    /// Names the mirror: drawn at random when its control page is made. Generations are comparable within one mirror only.
+    /// Returns the mirror's id, chosen at random when its control page is created. Generations are comparable
+    /// only within one mirror.
     pub fn mirror_id(&self) -> u64 {
         self.newest().header().mirror_id
     }
 
-    /// The number of this generation, from 1.
+    /// Returns the generation number, starting at 1.
     pub fn generation(&self) -> u64 {
         self.newest().header().generation
     }
 
-    /// The generation whose file holds all keys; equal to [`Snapshot::generation`] unless this generation is a delta.
+    /// Returns the generation of the base file. It equals [`Snapshot::generation`] unless this generation is
+    /// a delta.
     pub fn base_generation(&self) -> u64 {
         self.newest().header().base_generation
     }
 
-    /// The store revision that this generation shows.
+    /// Returns the store revision of this generation.
     pub fn revision(&self) -> i64 {
         self.newest().header().revision
     }
 
-    /// Names the store whose revisions these are (the cluster id). When it changes, whatever was cached by `mod_revision`
-    /// is void.
+    /// Returns the id of the source cluster. When it changes, caches keyed by `mod_revision` must be cleared.
     pub fn cluster_id(&self) -> u64 {
         self.newest().header().cluster_id
     }
 
-    /// When the publisher wrote this generation, in milliseconds since the Unix epoch.
+    /// Returns the time of publication, in milliseconds since the Unix epoch.
     pub fn published_unix_ms(&self) -> u64 {
         self.newest().header().published_unix_ms
     }
 
-    /// Whether the content comes from the last copy on disk and no member has confirmed it yet.
+    /// Returns whether the content comes from the last copy on disk and no member has confirmed it yet.
     pub fn is_restored(&self) -> bool {
         self.newest().header().flags & FLAG_RESTORED != 0
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.newest().header().live_count as usize
     }
 
-    /// Whether there are no keys.
+    /// Returns whether there are no keys.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The size of this generation's files together, in bytes: the address space it takes, not the memory touched.
+    /// Returns the total size of this generation's files in bytes. This measures address space, not resident
+    /// memory.
     pub fn size_bytes(&self) -> u64 {
         self.base.header().file_size + self.delta().map_or(0, |delta| delta.header().file_size)
     }
 
-    /// Where the live entry of `key` is: in which file, its record and its key.
+    /// Returns the file, record and stored key of the live entry for `key`.
     #[inline]
-    #[allow(
-        clippy::type_complexity,
-        reason = "the three are taken apart at once, here below"
-    )]
+    #[allow(clippy::type_complexity, reason = "callers destructure the tuple immediately")]
     fn find(&self, key: &[u8]) -> Result<Option<(&SnapshotFile, Record, &[u8])>, ReadError> {
         let hash = hash(key);
         if let Some(delta) = &self.delta
@@ -233,8 +243,8 @@ impl Snapshot {
             .map(|(record, key)| (&*self.base, record, key)))
     }
 
-    /// The entry of `key`, or `None`. Allocates nothing and makes no system call. The value's checksum is verified when the
-    /// value is first read through this snapshot or another one on the same base.
+    /// Looks up `key` without allocating or making a system call. A value's checksum is verified on its first
+    /// read through any snapshot that shares its file.
     ///
     /// # Errors
     /// `Damaged` if the value does not match its checksum. Other keys stay readable.
@@ -246,13 +256,13 @@ impl Snapshot {
         }
     }
 
-    /// Whether `key` exists; touches no value.
+    /// Returns whether `key` exists, without reading its value.
     #[inline]
     pub fn contains(&self, key: &[u8]) -> Result<bool, ReadError> {
         Ok(self.find(key)?.is_some())
     }
 
-    /// The entries whose key starts with `prefix`, in key order (bytewise).
+    /// Iterates over the entries whose key starts with `prefix`, in bytewise key order.
     pub fn iter_prefix<'a>(&'a self, prefix: &'a [u8]) -> Entries<'a> {
         Entries {
             prefix,
@@ -261,12 +271,12 @@ impl Snapshot {
         }
     }
 
-    /// All entries, in key order.
+    /// Iterates over all entries in key order.
     pub fn iter(&self) -> Entries<'_> {
         self.iter_prefix(b"")
     }
 
-    /// All live items, in key order; values are not verified.
+    /// Returns all live items in key order, without verifying their values.
     pub(crate) fn items(&self) -> Result<Vec<Item<'_>>, ReadError> {
         let mut items = Vec::with_capacity(self.len());
         for item in overlay(items_of(&self.base), self.delta().into_iter().flat_map(items_of)) {
@@ -275,10 +285,11 @@ impl Snapshot {
         Ok(items)
     }
 
-    /// Writes this generation as one self-contained file of mode 0640, durably: temporary file beside it, fsync, rename,
-    /// fsync of the folder. Until the rename, and if anything fails, a former file stays as it was. Verifies every value.
+    /// Verifies every value and saves this generation as one self-contained file with mode 0640. The write is
+    /// atomic and durable (temporary file, fsync, rename, directory fsync), so an existing file is never left
+    /// partly written.
     ///
-    /// Takes as long as the disk needs; may run on any thread, since a snapshot is immutable.
+    /// This blocks on disk I/O and may be called from any thread.
     pub fn save_to(&self, path: &Path) -> Result<(), PublishError> {
         for entry in self.iter() {
             entry?;
@@ -306,7 +317,7 @@ impl Snapshot {
         let temporary = PathBuf::from(temporary);
         let result = write_durably(&image, &temporary, path, parent);
         if result.is_err() {
-            // Nothing more can be done about a file that cannot be removed either; the next save removes it first.
+            // If this fails too, the next save removes the file.
             let _ = std::fs::remove_file(&temporary);
         }
         result
@@ -319,12 +330,7 @@ fn write_durably(
     path: &Path,
     parent: &Path,
 ) -> Result<(), PublishError> {
-    match std::fs::remove_file(temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(PublishError::io(temporary, "remove", error));
-        }
-        _ => {}
-    }
+    remove_if_exists(temporary)?;
     let created = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -335,7 +341,7 @@ fn write_durably(
     file.sync_all()
         .map_err(|error| PublishError::io(temporary, "fsync", error))?;
     std::fs::rename(temporary, path).map_err(|error| PublishError::io(path, "rename to", error))?;
-    let synced = File::open(parent).and_then(|folder| folder.sync_all());
+    let synced = File::open(parent).and_then(|directory| directory.sync_all());
     synced.map_err(|error| PublishError::io(parent, "fsync", error))
 }
 
@@ -350,7 +356,7 @@ fn entry_of<'a>(file: &'a SnapshotFile, record: &Record, key: &'a [u8]) -> Resul
     })
 }
 
-/// A place in one file's sorted entries. An error in the tables ends it.
+/// A position in a file's sorted entries. It stops at the first error in the tables.
 #[derive(Debug)]
 struct Cursor<'a> {
     file: &'a SnapshotFile,
@@ -374,7 +380,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The record and key at this place, if the key has `prefix`.
+    /// Returns the current record and key if the key starts with `prefix`.
     fn peek(&mut self, prefix: &[u8]) -> Result<Option<(Record, &'a [u8])>, ReadError> {
         if let Some(error) = self.failed.take() {
             return Err(error);
@@ -391,14 +397,15 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The entry that was peeked at.
+    /// Consumes the entry that `peek` returned.
     fn take(&mut self, (record, key): (Record, &'a [u8])) -> Result<Entry<'a>, ReadError> {
         self.next += 1;
         entry_of(self.file, &record, key)
     }
 }
 
-/// Iterator over a snapshot's entries in key order. A damaged value is an `Err` item; the iteration may go on after it.
+/// An iterator over a snapshot's entries in key order. A damaged value yields an `Err`, after which iteration
+/// can continue.
 #[derive(Debug)]
 pub struct Entries<'a> {
     prefix: &'a [u8],

@@ -1,4 +1,5 @@
-//! Abandoned mirrors: folders whose link is gone (the data folder was removed) would hold memory until the next boot.
+//! Removes abandoned mirrors. When a data directory is deleted, its mirror would otherwise use memory until
+//! the next boot.
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -7,14 +8,14 @@ use std::time::Duration;
 
 use crate::ReadError;
 use crate::control::{CONTROL_NAME, Control};
-use crate::folder::{FOLDER_PREFIX, LOCK_NAME, remove_our_files};
+use crate::directory::{DIR_PREFIX, LOCK_NAME, remove_our_files};
 use crate::sys::{self, LockedFile};
 use crate::trust;
 
-/// A folder without a control page is being made, unless it is older than this.
-const HALF_MADE_AGE: Duration = Duration::from_secs(60);
+/// A directory without a control page is assumed to be under construction until it reaches this age.
+const MAX_SETUP_TIME: Duration = Duration::from_secs(60);
 
-/// Removes the abandoned mirrors of this user under `root`. Best effort: what cannot be read or locked stays.
+/// Removes this user's abandoned mirrors under `root`. Directories that cannot be read or locked are skipped.
 pub(crate) fn remove_abandoned(root: &Path) {
     let Ok(entries) = std::fs::read_dir(root) else {
         return;
@@ -23,7 +24,7 @@ pub(crate) fn remove_abandoned(root: &Path) {
         if !entry
             .file_name()
             .to_str()
-            .is_some_and(|name| name.starts_with(FOLDER_PREFIX))
+            .is_some_and(|name| name.starts_with(DIR_PREFIX))
         {
             continue;
         }
@@ -38,23 +39,24 @@ pub(crate) fn remove_abandoned(root: &Path) {
 }
 
 fn remove_if_abandoned(dir: &Path, metadata: &Metadata) {
-    if let Some(found) = Found::look(dir) {
-        remove_unless_used(dir, metadata, &found);
+    if let Some(candidate) = Candidate::inspect(dir) {
+        remove_unless_used(dir, metadata, &candidate);
     }
 }
 
-/// What a first look at a folder found that no publisher has locked.
-struct Found {
-    /// Whether there was a control page before the lock was looked for. A publisher makes the lock first: a page that came after a
-    /// lock was missing is a living publisher's, and one that was there without a lock is what an interrupted removal left.
+/// The state of a directory that no publisher has locked.
+struct Candidate {
+    /// Whether the control page existed before the lock file was checked. A publisher creates the lock file
+    /// first. If that was missing, a page that appears later belongs to a live publisher, while an earlier
+    /// one is left over from an interrupted removal.
     had_page: bool,
-    /// Held to the end, so that no publisher moves in while the files go. `None`: there was no such file.
+    /// Keeps publishers out during the removal. `None` if there was no lock file.
     lock: Option<LockedFile>,
 }
 
-impl Found {
-    /// `None`: the folder is in use, or may be.
-    fn look(dir: &Path) -> Option<Found> {
+impl Candidate {
+    /// Returns `None` if the directory may be in use.
+    fn inspect(dir: &Path) -> Option<Candidate> {
         let had_page = dir.join(CONTROL_NAME).symlink_metadata().is_ok();
         let lock: std::io::Result<File> = OpenOptions::new()
             .read(true)
@@ -66,22 +68,22 @@ impl Found {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             Err(_) => return None,
         };
-        Some(Found { had_page, lock })
+        Some(Candidate { had_page, lock })
     }
 }
 
-fn remove_unless_used(dir: &Path, metadata: &Metadata, found: &Found) {
+fn remove_unless_used(dir: &Path, metadata: &Metadata, candidate: &Candidate) {
     let old = || {
         let modified = metadata.modified().ok();
         modified
             .and_then(|at| at.elapsed().ok())
-            .is_some_and(|age| age > HALF_MADE_AGE)
+            .is_some_and(|age| age > MAX_SETUP_TIME)
     };
     let control_path = dir.join(CONTROL_NAME);
-    match trust::open_file_to_change(&control_path, metadata.uid()) {
-        Ok(_) if found.lock.is_none() && !found.had_page => {}
+    match trust::open_file_writable(&control_path, metadata.uid()) {
+        Ok(_) if candidate.lock.is_none() && !candidate.had_page => {}
         Ok((file, metadata)) => {
-            // A page that cannot be read, e.g. of another version, does not say whether it is abandoned.
+            // Keep the mirror if its page is unreadable, for example because it has another version.
             let Ok(control) = Control::map(&file, &metadata, true, &control_path) else {
                 return;
             };
@@ -101,8 +103,8 @@ mod tests {
     use super::*;
     use crate::{Place, Publisher, PublisherOptions};
 
-    /// A publisher whose new folder no link leads to yet, and what a sweep finds in it.
-    fn new_folder(root: &Path) -> (Publisher, std::path::PathBuf, Metadata) {
+    /// Returns a publisher whose directory has no link yet, with the directory's path and metadata.
+    fn new_dir(root: &Path) -> (Publisher, std::path::PathBuf, Metadata) {
         let link = root.join("link");
         let place = Place::Linked {
             link: link.clone(),
@@ -119,21 +121,21 @@ mod tests {
         (publisher, dir, metadata)
     }
 
-    /// The sweep looked for the lock in the moment before it was made.
+    /// The sweep checks for the lock file just before the publisher creates it.
     #[test]
-    fn a_publisher_that_comes_during_the_sweep_keeps_its_folder() {
+    fn a_publisher_that_starts_during_the_sweep_keeps_its_directory() {
         let root = tempfile::tempdir().unwrap();
         let empty = tempfile::tempdir().unwrap();
-        let before = Found::look(empty.path()).unwrap();
-        let (_publisher, dir, metadata) = new_folder(root.path());
+        let before = Candidate::inspect(empty.path()).unwrap();
+        let (_publisher, dir, metadata) = new_dir(root.path());
         remove_unless_used(&dir, &metadata, &before);
         assert!(dir.join(CONTROL_NAME).exists());
     }
 
     #[test]
-    fn what_an_interrupted_removal_left_is_removed() {
+    fn an_interrupted_removal_is_completed() {
         let root = tempfile::tempdir().unwrap();
-        let (publisher, dir, metadata) = new_folder(root.path());
+        let (publisher, dir, metadata) = new_dir(root.path());
         drop(publisher);
         std::fs::remove_file(dir.join(LOCK_NAME)).unwrap();
         remove_if_abandoned(&dir, &metadata);

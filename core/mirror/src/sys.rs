@@ -1,9 +1,9 @@
 //! Everything that needs `unsafe`: mappings, the control page's shared words, futex, file locks.
 //!
-//! What makes the safe faces below sound: a snapshot file is never changed once it can be opened under its name (the
-//! publication protocol), nor is a part of an arena once the control page has named it, and the rights the readers check keep
-//! everybody but the publisher's user from doing so. The control page is changed while mapped, therefore its words are only ever
-//! touched through atomics.
+//! The safe wrappers rely on these invariants: a snapshot file never changes once it has its final name, and
+//! a copy in an arena never changes once the control page refers to it. Readers check file permissions, so
+//! only the publisher's user could break them. The control page does change while mapped, so its words are
+//! accessed only through atomics.
 
 use std::fs::File;
 use std::io;
@@ -22,39 +22,42 @@ compile_error!(
 /// Size of the control file and of its mapping.
 pub(crate) const CONTROL_BYTES: usize = 4096;
 
-/// Milliseconds of the host's clock that never steps and goes on while the host sleeps (`CLOCK_BOOTTIME`): the heartbeat's.
-/// Processes of one host read the same, except in containers with a time namespace of their own.
+/// Returns `CLOCK_BOOTTIME` in milliseconds. Heartbeats use this clock because it is monotonic, includes
+/// suspend time, and is the same for all processes in a time namespace.
 pub fn boot_ms() -> u64 {
     let mut time = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: `time` is a valid place for the answer. The call fails for an unknown clock only; this one is as old as Linux 2.6.39.
+    // SAFETY: `time` is writable. The call fails only for an unknown clock, and this one exists since Linux
+    // 2.6.39.
     unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &mut time) };
     time.tv_sec as u64 * 1_000 + time.tv_nsec as u64 / 1_000_000
 }
 
-/// A shared mapping of the start of a file, as long as this lives.
+/// A shared mapping of the start of a file, unmapped on drop.
 #[derive(Debug)]
 pub(crate) struct Mapping {
     at: NonNull<u8>,
     len: usize,
 }
 
-// SAFETY: an address range that stays mapped and never moves; what may be read of it is up to those who use it below.
+// SAFETY: the range stays mapped and never moves. `Content` and `ControlMapping` are responsible for sound
+// access.
 unsafe impl Send for Mapping {}
 // SAFETY: as above.
 unsafe impl Sync for Mapping {}
 
 impl Mapping {
-    /// Of the first `len` bytes of `file`, which must be there and more than none.
+    /// Maps the first `len` bytes of `file`. `len` must be non-zero and at most the file's size.
     pub(crate) fn new(file: &File, len: usize, writable: bool) -> io::Result<Mapping> {
         let protection = if writable {
             libc::PROT_READ | libc::PROT_WRITE
         } else {
             libc::PROT_READ
         };
-        // SAFETY: a new shared mapping at an address of the kernel's choice touches no memory of ours; the result is checked.
+        // SAFETY: a new shared mapping at an address of the kernel's choice touches no memory of ours; the
+        // result is checked.
         let at = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
@@ -80,8 +83,8 @@ impl Drop for Mapping {
     }
 }
 
-/// A file of up to this many bytes is copied into private memory: to map it, to take its pages in one by one and to unmap it costs
-/// more. Below the size from which an allocation is a mapping itself.
+/// Files up to this size are copied, which is cheaper than mapping, page faults and unmapping. The limit is
+/// below malloc's mmap threshold.
 const COPY_MAX_BYTES: usize = 64 << 10;
 
 /// The bytes of a whole immutable file: a copy, a read-only mapping, or a part of one.
@@ -92,10 +95,10 @@ pub(crate) struct Content {
     memory: Memory,
 }
 
-/// What keeps a content's bytes where they are.
+/// The owner of a `Content`'s bytes.
 #[derive(Debug)]
 enum Memory {
-    /// A box of the content's own.
+    /// A leaked box that `Content::drop` frees.
     Copied,
     Mapped {
         _whole: Mapping,
@@ -111,7 +114,7 @@ unsafe impl Send for Content {}
 unsafe impl Sync for Content {}
 
 impl Content {
-    /// Of the first `len` bytes of `file`; `len` must be its size, greater than 0.
+    /// Copies or maps `file`. `len` must be its size and greater than 0.
     pub(crate) fn new(file: &File, len: usize) -> io::Result<Content> {
         let (at, memory) = if len <= COPY_MAX_BYTES {
             let mut copy = vec![0; len].into_boxed_slice();
@@ -124,13 +127,15 @@ impl Content {
         Ok(Content { at, len, memory })
     }
 
-    /// The `len` bytes at `offset` of an arena, which must not change any more; `None` if they reach beyond it.
+    /// Returns `len` bytes at `offset` in an arena, or `None` if they are out of bounds. These bytes must
+    /// never change.
     pub(crate) fn part(of: &Arc<Mapping>, offset: usize, len: usize) -> Option<Content> {
         if offset.checked_add(len)? > of.len {
             return None;
         }
         Some(Content {
-            // SAFETY: `offset` is at most the length of the mapping (just compared), so the address is in it or at its end.
+            // SAFETY: `offset` is at most the length of the mapping (just compared), so the address is in it
+            // or at its end.
             at: unsafe { of.at.add(offset) },
             len,
             memory: Memory::Part { _of: of.clone() },
@@ -139,8 +144,8 @@ impl Content {
 
     #[inline]
     pub(crate) fn bytes(&self) -> &[u8] {
-        // SAFETY: `memory` keeps `len` readable bytes at `at` until `self` is dropped, and neither a copy nor the file nor the
-        // part of the arena changes (see above).
+        // SAFETY: `memory` keeps `len` readable bytes at `at` until `self` is dropped, and neither a copy nor
+        // the file nor the part of the arena changes (see above).
         unsafe { std::slice::from_raw_parts(self.at.as_ptr(), self.len) }
     }
 }
@@ -149,7 +154,7 @@ impl Drop for Content {
     fn drop(&mut self) {
         if let Memory::Copied = self.memory {
             let copy = std::ptr::slice_from_raw_parts_mut(self.at.as_ptr(), self.len);
-            // SAFETY: `new` has leaked this very box, and no borrow outlives `self`.
+            // SAFETY: `new` leaked this box, and no borrow outlives `self`.
             drop(unsafe { Box::from_raw(copy) });
         }
     }
@@ -176,7 +181,7 @@ const _: () = assert!(std::mem::offset_of!(Words, flags) == 140);
 const _: () = assert!(std::mem::offset_of!(Words, alive_boot_ms) == 144);
 const _: () = assert!(std::mem::size_of::<Words>() <= CONTROL_BYTES);
 
-/// A shared mapping of a control page. Whoever mapped it read-only must only load.
+/// A shared mapping of a control page. A read-only mapping allows only loads.
 #[derive(Debug)]
 pub(crate) struct ControlMapping(Mapping);
 
@@ -188,8 +193,9 @@ impl ControlMapping {
 
     #[inline]
     fn words(&self) -> &Words {
-        // SAFETY: `Words` fits the mapping (asserted above), a mapping is page-aligned, every bit pattern is valid for its
-        // fields, those that change are atomics, and 64-bit atomic loads are allowed on read-only memory on this target.
+        // SAFETY: `Words` fits the mapping (asserted above), a mapping is page-aligned, every bit pattern is
+        // valid for its fields, those that change are atomics, and 64-bit atomic loads are allowed on
+        // read-only memory on this target.
         unsafe { self.0.at.cast::<Words>().as_ref() }
     }
 
@@ -219,15 +225,17 @@ impl ControlMapping {
     }
 }
 
-/// Sleeps until somebody wakes `word`, unless its low half is no longer that of `seen`. Returns at a wake, a change, the
-/// timeout, or a signal: the caller looks again. `false` if a signal ended the sleep.
+/// Sleeps until `word` is woken, the timeout expires or a signal arrives. Returns immediately if the low 32
+/// bits of `word` and `seen` differ. The result is false only after a signal, and the caller must check
+/// `word` again.
 pub(crate) fn futex_wait(word: &AtomicU64, seen: u64, timeout: Duration) -> bool {
     let timeout = libc::timespec {
         tv_sec: timeout.as_secs().min(i32::MAX as u64) as libc::time_t,
         tv_nsec: libc::c_long::from(timeout.subsec_nanos() as i32),
     };
-    // SAFETY: on a little-endian machine the address of a u64 is that of its low u32, aligned and mapped; the kernel only
-    // reads it (a read-only shared mapping is allowed for FUTEX_WAIT). Not private: the waker is another process.
+    // SAFETY: on a little-endian machine the address of a u64 is that of its low u32, aligned and mapped; the
+    // kernel only reads it (a read-only shared mapping is allowed for FUTEX_WAIT). Not private: the waker is
+    // another process.
     let result = unsafe {
         libc::syscall(
             libc::SYS_futex,
@@ -240,7 +248,7 @@ pub(crate) fn futex_wait(word: &AtomicU64, seen: u64, timeout: Duration) -> bool
     result == 0 || io::Error::last_os_error().kind() != io::ErrorKind::Interrupted
 }
 
-/// Wakes everybody who sleeps on `word`, in every process.
+/// Wakes all waiters on `word` in all processes.
 pub(crate) fn futex_wake_all(word: &AtomicU64) {
     // SAFETY: the address is mapped; waking accesses no memory.
     unsafe { libc::syscall(libc::SYS_futex, word.as_ptr(), libc::FUTEX_WAKE, i32::MAX) };
@@ -251,7 +259,7 @@ pub(crate) fn futex_wake_all(word: &AtomicU64) {
 pub(crate) struct LockedFile(File);
 
 impl LockedFile {
-    /// Locks `file`; `Err` gives it back if somebody else holds the lock.
+    /// Locks `file` without blocking. The inner `Err` returns the file if the lock is already held.
     pub(crate) fn try_lock(file: File) -> io::Result<Result<LockedFile, File>> {
         loop {
             // SAFETY: a plain call on an open descriptor.
@@ -274,16 +282,16 @@ impl LockedFile {
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
-        // Not left to the close: a child that is between fork and exec still has the descriptor, and the lock with it.
+        // Closing would not release the lock while a child between fork and exec still has the descriptor.
         // SAFETY: a plain call on an open descriptor.
         unsafe { libc::flock(self.0.as_raw_fd(), libc::LOCK_UN) };
     }
 }
 
-/// Reserves the file's space, so that neither writing nor reading a mapping of it can fail for lack of space. A file system
-/// that cannot reserve is no error: every byte is written anyway.
+/// Preallocates the file, so that neither writes nor reads through a mapping can run out of space. File
+/// systems without `fallocate` are accepted, because every byte is written anyway.
 pub(crate) fn reserve(file: &File, len: u64) -> io::Result<()> {
-    // The kernel would take all that is free before it notices that this is not enough, and others would find none meanwhile.
+    // A failing `fallocate` would briefly use all free space and make other programs' writes fail.
     if free_bytes(file)?.is_some_and(|free| free < len) {
         return Err(io::ErrorKind::StorageFull.into());
     }
@@ -302,29 +310,29 @@ pub(crate) fn reserve(file: &File, len: u64) -> io::Result<()> {
     }
 }
 
-/// How many bytes this user may still write to the file's file system; `None` if it has no limit of its own.
+/// Returns the available space on the file's file system, or `None` if it is unlimited.
 pub(crate) fn free_bytes(file: &File) -> io::Result<Option<u64>> {
-    let mut answer = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: the call fills in `answer`, which has the size it expects, or fails.
-    if unsafe { libc::fstatvfs(file.as_raw_fd(), answer.as_mut_ptr()) } != 0 {
+    let mut stats = std::mem::MaybeUninit::<libc::statvfs>::uninit();
+    // SAFETY: the call fills in `stats`, which has the size it expects, or fails.
+    if unsafe { libc::fstatvfs(file.as_raw_fd(), stats.as_mut_ptr()) } != 0 {
         return Err(io::Error::last_os_error());
     }
     // SAFETY: the call succeeded.
-    let answer = unsafe { answer.assume_init() };
-    // A tmpfs without a limit says that it has no blocks at all.
-    Ok((answer.f_blocks > 0).then(|| answer.f_bavail.saturating_mul(answer.f_frsize)))
+    let stats = unsafe { stats.assume_init() };
+    // A tmpfs without a size limit reports zero blocks.
+    Ok((stats.f_blocks > 0).then(|| stats.f_bavail.saturating_mul(stats.f_frsize)))
 }
 
-/// The user this process acts as.
 pub(crate) fn effective_uid() -> u32 {
     // SAFETY: cannot fail and touches no memory.
     unsafe { libc::geteuid() }
 }
 
-/// Eight bytes nobody can guess.
+/// Returns a cryptographically secure random number.
 pub(crate) fn random_u64() -> io::Result<u64> {
     let mut bytes = [0; 8];
-    // SAFETY: writes at most eight bytes into `bytes`. Requests up to 256 bytes are never cut short once they succeed.
+    // SAFETY: writes at most eight bytes into `bytes`. Requests up to 256 bytes are never cut short once they
+    // succeed.
     let got = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
     if got != bytes.len() as isize {
         return Err(io::Error::last_os_error());

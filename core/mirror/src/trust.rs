@@ -1,4 +1,7 @@
-//! Opening files without being led astray: who may have written them decides whether they are believed.
+//! Opens a mirror's files only if no user other than its publisher can modify them.
+//!
+//! These checks cover the mirror's own directory and files, which the soundness of the mappings depends on.
+//! The client core's `trust` module separately checks the directories above it.
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
@@ -9,7 +12,7 @@ use crate::ReadError;
 
 /// Group and others.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
-const WRITABLE_BY_EVERYBODY: u32 = 0o002;
+const WORLD_WRITABLE: u32 = 0o002;
 
 fn untrusted(path: &Path, why: &'static str) -> ReadError {
     ReadError::Untrusted {
@@ -18,59 +21,61 @@ fn untrusted(path: &Path, why: &'static str) -> ReadError {
     }
 }
 
-/// A mirror's folder, its links resolved.
+/// A mirror's directory, with links resolved.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct Directory {
     pub path: PathBuf,
-    /// Only this user may have made the files inside.
+    /// All files inside must belong to this user.
     pub owner: u32,
 }
 
-impl Folder {
-    /// Follows `path` and checks who may write there: only the owner, and if `path` is a link, only whom the link's owner
-    /// meant (itself; root's links may point to anybody's folder, but not where anybody could have made it).
-    pub(crate) fn resolve(path: &Path) -> Result<Folder, ReadError> {
-        let fail = |error| ReadError::io(path, "look at", error);
+impl Directory {
+    /// Resolves `path` and checks that only the directory's owner can write to it. If `path` is a link, it
+    /// must have the same owner. A link owned by root may also point to another user's directory, unless that
+    /// is inside a world-writable one.
+    pub(crate) fn resolve(path: &Path) -> Result<Directory, ReadError> {
+        let fail = |error| ReadError::io(path, "stat", error);
         let link = std::fs::symlink_metadata(path).map_err(fail)?;
         let resolved = std::fs::canonicalize(path).map_err(fail)?;
-        let folder = std::fs::metadata(&resolved).map_err(fail)?;
-        if !folder.is_dir() {
+        let directory = std::fs::metadata(&resolved).map_err(fail)?;
+        if !directory.is_dir() {
             return Err(ReadError::NotFound {
                 path: path.to_path_buf(),
             });
         }
-        if folder.mode() & WRITABLE_BY_OTHERS != 0 {
+        if directory.mode() & WRITABLE_BY_OTHERS != 0 {
             return Err(untrusted(
                 &resolved,
-                "others than its owner may write to the folder",
+                "users other than its owner may write to the directory",
             ));
         }
-        if link.is_symlink() && link.uid() != folder.uid() {
-            let made_by_anybody = || {
-                let above = resolved.parent().map(std::fs::metadata);
-                !above.is_some_and(|above| above.is_ok_and(|above| above.mode() & WRITABLE_BY_EVERYBODY == 0))
+        if link.is_symlink() && link.uid() != directory.uid() {
+            let parent_is_world_writable = || {
+                let parent = resolved.parent().map(std::fs::metadata);
+                !parent.is_some_and(|parent| parent.is_ok_and(|parent| parent.mode() & WORLD_WRITABLE == 0))
             };
-            if link.uid() != 0 || made_by_anybody() {
+            if link.uid() != 0 || parent_is_world_writable() {
                 return Err(untrusted(
                     path,
-                    "the link and the folder it leads to have different owners",
+                    "the link and the directory it leads to have different owners",
                 ));
             }
         }
-        Ok(Folder {
+        Ok(Directory {
             path: resolved,
-            owner: folder.uid(),
+            owner: directory.uid(),
         })
     }
 }
 
-/// Opens a regular file for reading: never through a link, never waiting (a pipe), only if nobody but its owner may write it.
+/// Opens a regular file for reading if only its owner can write to it. Never follows a link or blocks on a
+/// pipe.
 pub(crate) fn open_file(path: &Path, owner: Option<u32>) -> Result<(File, Metadata), ReadError> {
     open(OpenOptions::new().read(true), path, owner)
 }
 
-/// The same for its publisher, who changes it in place.
-pub(crate) fn open_file_to_change(path: &Path, owner: u32) -> Result<(File, Metadata), ReadError> {
+/// Like [`open_file`], but also opens the file for writing.
+pub(crate) fn open_file_writable(path: &Path, owner: u32) -> Result<(File, Metadata), ReadError> {
     open(OpenOptions::new().read(true).write(true), path, Some(owner))
 }
 
@@ -86,20 +91,22 @@ fn open(options: &mut OpenOptions, path: &Path, owner: Option<u32>) -> Result<(F
     })?;
     let metadata = file
         .metadata()
-        .map_err(|error| ReadError::io(path, "look at", error))?;
+        .map_err(|error| ReadError::io(path, "stat", error))?;
     if !metadata.is_file() {
         return Err(untrusted(path, "it is not a regular file"));
     }
     if metadata.mode() & WRITABLE_BY_OTHERS != 0 {
-        return Err(untrusted(path, "others than its owner may write to the file"));
+        return Err(untrusted(
+            path,
+            "users other than its owner may write to the file",
+        ));
     }
     if owner.is_some_and(|owner| owner != metadata.uid()) {
-        return Err(untrusted(path, "its owner is not the folder's owner"));
+        return Err(untrusted(path, "its owner is not the directory's owner"));
     }
     Ok((file, metadata))
 }
 
-/// The size of a file that is to be mapped.
 pub(crate) fn mappable_size(path: &Path, metadata: &Metadata) -> Result<usize, ReadError> {
     usize::try_from(metadata.len())
         .map_err(|_| ReadError::io(path, "map", io::Error::from(io::ErrorKind::FileTooLarge)))

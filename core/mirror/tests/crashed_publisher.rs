@@ -1,4 +1,4 @@
-//! What a publisher that died at some step leaves behind, and what the next one makes of it.
+//! Tests recovery from a publisher that crashed at each step.
 
 mod support;
 
@@ -18,7 +18,7 @@ fn published(dir: &Path) -> Publisher {
 }
 
 #[test]
-fn the_next_publisher_goes_on_in_the_same_folder() {
+fn the_next_publisher_continues_in_the_same_directory() {
     let dir = shm_dir();
     let path = published(dir.path()).dir().to_path_buf();
     let mut reader = Reader::open(&path).unwrap();
@@ -29,7 +29,7 @@ fn the_next_publisher_goes_on_in_the_same_folder() {
         (2, 3)
     );
     assert_eq!(value_of(publisher.current().unwrap(), "a"), Some("2"));
-    // Changes may go on at once, and the reader does not notice that there is a new process.
+    // The new publisher can publish changes immediately, and the reader does not notice the restart.
     assert_eq!(
         publisher
             .publish_changes(4, [put("b", "1", 4)])
@@ -43,7 +43,7 @@ fn the_next_publisher_goes_on_in_the_same_folder() {
 }
 
 #[test]
-fn died_while_writing_the_file() {
+fn crash_while_writing_the_file() {
     let dir = shm_dir();
     let path = published(dir.path()).dir().to_path_buf();
     fs::write(path.join("next.tmp"), b"half a generation").unwrap();
@@ -54,7 +54,7 @@ fn died_while_writing_the_file() {
 }
 
 #[test]
-fn died_between_rename_and_storing_the_generation() {
+fn crash_between_rename_and_storing_the_generation() {
     let dir = shm_dir();
     let path = published(dir.path()).dir().to_path_buf();
     fs::write(snapshot_file(&path, 3), b"never became current").unwrap();
@@ -77,7 +77,7 @@ fn died_between_rename_and_storing_the_generation() {
 }
 
 #[test]
-fn died_before_removing_old_files() {
+fn crash_before_removing_old_files() {
     let dir = shm_dir();
     let path = published(dir.path()).dir().to_path_buf();
     fs::write(snapshot_file(&path, 1), b"old").unwrap();
@@ -88,8 +88,8 @@ fn died_before_removing_old_files() {
 }
 
 #[test]
-fn died_while_making_the_folder() {
-    // Made, nothing in it; then with the lock; then with a control page not yet in place.
+fn crash_while_creating_the_directory() {
+    // The steps are: an empty directory, then the lock file, then a temporary control page.
     for step in 0..3 {
         let dir = shm_dir();
         let path = dir.path().join("m");
@@ -145,7 +145,7 @@ fn the_published_generation_is_unreadable() {
 }
 
 #[test]
-fn an_unusable_control_page_is_replaced_and_its_readers_are_told() {
+fn an_unusable_control_page_is_replaced_and_retired() {
     type Damage = fn(&mut Vec<u8>);
     let damages: [(&str, Damage, bool); 6] = [
         ("older version", |page| page[8] = 1, true),
@@ -155,14 +155,15 @@ fn an_unusable_control_page_is_replaced_and_its_readers_are_told() {
         ("too short", |page| page.truncate(100), false),
         ("empty", |page| page.clear(), false),
     ];
-    for (name, damage, can_be_told) in damages {
+    for (name, damage, can_be_retired) in damages {
         let dir = shm_dir();
         let path = published(dir.path()).dir().to_path_buf();
         let reader = Reader::open(&path).unwrap();
         let control = path.join("control");
         let mut page = fs::read(&control).unwrap();
         damage(&mut page);
-        // Same file, so that the reader's mapping is of it. A shorter one is a new file: a reader must not lose its page.
+        // Overwrite the file that the reader has mapped. A shorter page needs a new file, because truncation
+        // would crash the reader.
         if page.len() != 4096 {
             fs::remove_file(&control).unwrap();
         }
@@ -172,7 +173,7 @@ fn an_unusable_control_page_is_replaced_and_its_readers_are_told() {
 
         let mut publisher = open(dir.path());
         assert_eq!(publisher.generation(), 0, "{name}");
-        assert_eq!(reader.is_retired(), can_be_told, "{name}");
+        assert_eq!(reader.is_retired(), can_be_retired, "{name}");
         assert!(!reader.is_current(&path), "{name}");
         publisher.publish_full(origin(9), []).unwrap();
         assert_eq!(
@@ -185,7 +186,7 @@ fn an_unusable_control_page_is_replaced_and_its_readers_are_told() {
 }
 
 #[test]
-fn a_retired_mirror_does_not_come_back_to_life() {
+fn retirement_is_permanent() {
     let dir = shm_dir();
     let publisher = published(dir.path());
     let path = publisher.dir().to_path_buf();
@@ -213,12 +214,12 @@ fn a_second_publisher_is_refused() {
 }
 
 #[test]
-fn a_folder_of_other_things_is_left_alone() {
+fn a_directory_with_unrelated_files_is_not_modified() {
     let dir = shm_dir();
     let path = dir.path().join("m");
     fs::create_dir(&path).unwrap();
     fs::write(path.join("letter.txt"), b"dear all").unwrap();
-    fs::write(path.join("1.snap"), b"somebody's").unwrap();
+    fs::write(path.join("1.snap"), b"unrelated").unwrap();
     let refused = Publisher::open(options(dir.path()));
     assert!(
         matches!(refused, Err(PublishError::NotAMirror { .. })),
@@ -228,7 +229,7 @@ fn a_folder_of_other_things_is_left_alone() {
 }
 
 #[test]
-fn a_removed_folder_is_noticed() {
+fn a_removed_directory_is_noticed() {
     let dir = shm_dir();
     let mut publisher = published(dir.path());
     let path = publisher.dir().to_path_buf();
@@ -246,23 +247,19 @@ fn a_removed_folder_is_noticed() {
     assert!(!reader.is_current(&path) && !reader.is_retired());
     publisher.retire();
     assert!(reader.is_retired());
-    assert_eq!(
-        value_of(&held, "a"),
-        Some("2"),
-        "what is mapped outlives its file"
-    );
+    assert_eq!(value_of(&held, "a"), Some("2"), "a mapping outlives its file");
     assert_eq!(value_of(&reader.snapshot().unwrap(), "a"), Some("2"));
     assert!(matches!(Reader::open(&path), Err(ReadError::NotFound { .. })));
 }
 
 #[test]
-fn a_generation_file_removed_by_somebody_else_is_an_error_not_a_loop() {
+fn an_externally_removed_generation_file_is_an_error() {
     let dir = shm_dir();
     let mut publisher = published(dir.path());
     fs::remove_file(snapshot_file(publisher.dir(), 2)).unwrap();
     let mut reader = Reader::open(publisher.dir()).unwrap();
     assert!(matches!(reader.snapshot(), Err(ReadError::Missing { .. })));
-    // The publisher has it mapped and goes on.
+    // The publisher still has the data and can continue.
     publisher.publish_changes(4, [put("b", "1", 4)]).unwrap();
     assert_eq!(reader.snapshot().unwrap().len(), 2);
 }
@@ -291,9 +288,9 @@ fn a_linked_mirror_is_found_and_kept() {
     let link = dir.path().join("data/mirror");
     let mut publisher = Publisher::open(linked(dir.path())).unwrap();
     publisher.publish_full(origin(2), []).unwrap();
-    let folder = publisher.dir().to_path_buf();
+    let directory = publisher.dir().to_path_buf();
     assert!(
-        folder
+        directory
             .file_name()
             .unwrap()
             .to_str()
@@ -301,28 +298,28 @@ fn a_linked_mirror_is_found_and_kept() {
             .starts_with("cfgstore-")
     );
     let reader = Reader::open(&link).unwrap();
-    assert_eq!(reader.dir(), folder);
+    assert_eq!(reader.dir(), directory);
     assert!(matches!(
         Publisher::open(linked(dir.path())),
         Err(PublishError::Locked { .. })
     ));
     drop(publisher);
     let publisher = Publisher::open(linked(dir.path())).unwrap();
-    assert_eq!((publisher.dir(), publisher.generation()), (&*folder, 1));
+    assert_eq!((publisher.dir(), publisher.generation()), (&*directory, 1));
     assert!(reader.is_current(&link));
 }
 
-/// As `cp -a` of a data folder makes one.
+/// `cp -a` of a data directory copies the link.
 #[test]
-fn a_copied_link_is_led_to_a_mirror_of_its_own() {
+fn a_copied_link_gets_its_own_mirror() {
     let dir = linked_dirs();
     let link = dir.path().join("data/mirror");
     let mut original = Publisher::open(linked(dir.path())).unwrap();
     original.publish_full(origin(2), []).unwrap();
-    let folder = original.dir().to_path_buf();
+    let directory = original.dir().to_path_buf();
     let copy_of_link = |name: &str| {
         let link = dir.path().join(name);
-        std::os::unix::fs::symlink(&folder, &link).unwrap();
+        std::os::unix::fs::symlink(&directory, &link).unwrap();
         let place = Place::Linked {
             link,
             root: dir.path().join("shm"),
@@ -342,10 +339,10 @@ fn a_copied_link_is_led_to_a_mirror_of_its_own() {
     drop(original);
     publish_to_copy("copied-when-it-has-ended");
     let original = Publisher::open(linked(dir.path())).unwrap();
-    assert_eq!((original.dir(), original.generation()), (&*folder, 1));
+    assert_eq!((original.dir(), original.generation()), (&*directory, 1));
     assert_eq!(Reader::open(&link).unwrap().snapshot().unwrap().revision(), 2);
 
-    // Another way to the same link makes it no other one.
+    // A different path to the same link reuses the mirror.
     drop(original);
     std::os::unix::fs::symlink(dir.path().join("data"), dir.path().join("alias")).unwrap();
     let place = Place::Linked {
@@ -357,21 +354,21 @@ fn a_copied_link_is_led_to_a_mirror_of_its_own() {
         ..PublisherOptions::linked("")
     })
     .unwrap();
-    assert_eq!(same.dir(), folder);
+    assert_eq!(same.dir(), directory);
 }
 
 #[test]
-fn a_link_that_leads_nowhere_is_set_anew() {
+fn a_dangling_link_is_replaced() {
     let dir = linked_dirs();
     let link = dir.path().join("data/mirror");
-    // As after a boot, and with the remains of a publisher that died while swinging the link.
+    // Simulate a reboot after a crash during the replacement of the link.
     std::os::unix::fs::symlink(dir.path().join("shm/cfgstore-gone"), &link).unwrap();
     std::os::unix::fs::symlink("nowhere", dir.path().join("data/mirror.tmp")).unwrap();
     let mut publisher = Publisher::open(linked(dir.path())).unwrap();
     publisher.publish_full(origin(2), []).unwrap();
     assert_eq!(Reader::open(&link).unwrap().snapshot().unwrap().revision(), 2);
     assert_eq!(files(&dir.path().join("data")), ["mirror"]);
-    // The link swung away under a living publisher: it learns that nobody finds it any more.
+    // A running publisher notices when its link is removed.
     publisher.heartbeat(1, true).unwrap();
     fs::remove_file(&link).unwrap();
     assert!(matches!(
@@ -381,7 +378,7 @@ fn a_link_that_leads_nowhere_is_set_anew() {
 }
 
 #[test]
-fn a_real_folder_in_the_place_of_the_link_is_used() {
+fn a_real_directory_instead_of_the_link_is_used() {
     let dir = linked_dirs();
     let link = dir.path().join("data/mirror");
     fs::create_dir(&link).unwrap();
@@ -402,7 +399,7 @@ fn abandoned_mirrors_are_removed_and_others_are_not() {
     let dir = linked_dirs();
     let shm = dir.path().join("shm");
     let old = SystemTime::now() - Duration::from_secs(3600);
-    // Its data folder is removed: abandoned. It is noticed by readers that still hold it.
+    // This mirror is abandoned when its data directory is removed. It still has a reader.
     let mut abandoned = Publisher::open(linked(dir.path())).unwrap();
     for revision in 2..4 {
         abandoned.publish_full(origin(revision), []).unwrap();
@@ -411,7 +408,7 @@ fn abandoned_mirrors_are_removed_and_others_are_not() {
     let reader = Reader::open(&abandoned_dir).unwrap();
     fs::rename(dir.path().join("data"), dir.path().join("data-gone")).unwrap();
     fs::create_dir(dir.path().join("data")).unwrap();
-    // Another one with the same root and a data folder of its own, its publisher stopped.
+    // This mirror has no publisher, but its link still exists.
     let place = Place::Linked {
         link: dir.path().join("other"),
         root: shm.clone(),
@@ -423,7 +420,7 @@ fn abandoned_mirrors_are_removed_and_others_are_not() {
     .unwrap();
     let kept_dir = kept.dir().to_path_buf();
     drop(kept);
-    // Half made, long ago and just now; and one that only has the prefix.
+    // Add an old and a new incomplete mirror, and an unrelated directory with the same prefix.
     for (name, is_old) in [
         ("cfgstore-half-old", true),
         ("cfgstore-half-new", false),
@@ -440,7 +437,7 @@ fn abandoned_mirrors_are_removed_and_others_are_not() {
     let count_before = fs::read_dir(&shm).unwrap().count();
     assert_eq!(count_before, 5);
 
-    // While its publisher lives, it is in use.
+    // A mirror is not removed while its publisher runs.
     let publisher = Publisher::open(linked(dir.path())).unwrap();
     assert!(abandoned_dir.exists() && !reader.is_retired());
     assert!(!shm.join("cfgstore-half-old").exists());

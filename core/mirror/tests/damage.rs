@@ -1,4 +1,4 @@
-//! Damaged, truncated and foreign files: a typed error or the right data, never anything else.
+//! Tests that damaged, truncated and foreign files yield either a typed error or correct data.
 
 mod support;
 
@@ -21,7 +21,7 @@ fn sample_model() -> Model {
     model
 }
 
-/// A self-contained file of the sample.
+/// Returns the sample encoded as a base file.
 fn sample_file(dir: &Path) -> Vec<u8> {
     let mut publisher = open(dir);
     publish(&mut publisher, &sample_model());
@@ -43,7 +43,8 @@ fn open_bytes(dir: &TempDir, bytes: &[u8]) -> Result<Snapshot, ReadError> {
     Snapshot::open_file(&path)
 }
 
-/// Reads everything there is in every way there is. What is returned without an error must be right. `true` if all was.
+/// Reads all entries by lookup and by iteration, and asserts that successful reads are correct. Returns
+/// whether all succeeded.
 fn read_all(snapshot: &Snapshot, model: &Model) -> bool {
     let mut complete = true;
     for (key, (value, revision)) in model {
@@ -76,13 +77,13 @@ fn read_all(snapshot: &Snapshot, model: &Model) -> bool {
 }
 
 #[test]
-fn every_byte_counts() {
+fn damage_to_any_byte_is_detected() {
     let dir = shm_dir();
     let model = sample_model();
     let good = sample_file(dir.path());
     assert!(
         read_all(&open_bytes(&dir, &good).unwrap(), &model),
-        "the sample itself is whole"
+        "the sample should be intact"
     );
     for at in 0..good.len() {
         for flip in [0x01, 0x80, 0xff] {
@@ -103,7 +104,7 @@ fn every_byte_counts() {
 }
 
 #[test]
-fn every_length_counts() {
+fn any_wrong_length_is_detected() {
     let dir = shm_dir();
     let good = sample_file(dir.path());
     for length in 0..good.len() {
@@ -118,7 +119,7 @@ fn every_length_counts() {
 }
 
 #[test]
-fn foreign_and_other_versions_are_told_apart() {
+fn foreign_files_and_other_versions_have_distinct_errors() {
     let dir = shm_dir();
     let good = sample_file(dir.path());
     assert!(matches!(
@@ -150,7 +151,7 @@ fn foreign_and_other_versions_are_told_apart() {
 }
 
 #[test]
-fn a_value_is_damaged_alone() {
+fn a_damaged_value_does_not_affect_others() {
     let dir = shm_dir();
     let mut good = sample_file(dir.path());
     let last = good.len() - 1;
@@ -164,7 +165,7 @@ fn a_value_is_damaged_alone() {
     assert!(!dir.path().join("last").exists());
 }
 
-/// Puts `bytes` in the place of a generation's file.
+/// Replaces the file at `path` with a new one.
 fn replace(path: &Path, bytes: &[u8]) {
     fs::remove_file(path).unwrap();
     fs::write(path, bytes).unwrap();
@@ -172,7 +173,7 @@ fn replace(path: &Path, bytes: &[u8]) {
 }
 
 #[test]
-fn a_reader_keeps_what_it_holds_when_the_next_generation_is_damaged() {
+fn a_reader_keeps_its_snapshot_when_the_next_generation_is_damaged() {
     let dir = shm_dir();
     let mut options = options(dir.path());
     options.rewrite = prefer_deltas();
@@ -188,13 +189,13 @@ fn a_reader_keeps_what_it_holds_when_the_next_generation_is_damaged() {
     replace(&delta, &bytes);
     assert!(matches!(reader.snapshot(), Err(ReadError::Damaged { .. })));
     assert!(read_all(reader.held().unwrap(), &model));
-    // The publisher maps the file that it wrote; its next generation is whole again.
+    // The publisher still has the original content, so its next generation is intact.
     publisher.publish_changes(52, []).unwrap();
     assert_eq!(value_of(&reader.snapshot().unwrap(), "x"), Some("1"));
 }
 
 #[test]
-fn a_file_in_the_place_of_another_is_noticed() {
+fn a_substituted_file_is_detected() {
     let dir = shm_dir();
     let other = shm_dir();
     let mut options = options(dir.path());
@@ -227,7 +228,7 @@ fn a_file_in_the_place_of_another_is_noticed() {
     assert!(matches!(
         fresh(),
         Err(ReadError::Damaged {
-            what: "it is of another generation",
+            what: "it belongs to another generation",
             ..
         })
     ));
@@ -245,7 +246,7 @@ fn a_file_in_the_place_of_another_is_noticed() {
 }
 
 #[test]
-fn a_base_of_another_life_of_the_mirror_does_not_fit_a_delta() {
+fn a_delta_rejects_a_different_base_with_the_same_generation() {
     let dir = shm_dir();
     let mut options = options(dir.path());
     options.rewrite = prefer_deltas();
@@ -254,7 +255,7 @@ fn a_base_of_another_life_of_the_mirror_does_not_fit_a_delta() {
     let control = fs::read(publisher.dir().join("control")).unwrap();
     let path = publisher.dir().to_path_buf();
     drop(publisher);
-    // The same mirror, generation 1 again with other content: made by putting the clock of the control page back.
+    // Reset the generation word, so that generation 1 is published again with different content.
     let first = fs::read(snapshot_file(&path, 1)).unwrap();
     let mut back = control.clone();
     back[64..72].fill(0);
@@ -270,7 +271,7 @@ fn a_base_of_another_life_of_the_mirror_does_not_fit_a_delta() {
 }
 
 #[test]
-fn every_byte_of_the_control_page_that_is_fixed_counts() {
+fn damage_to_the_fixed_part_of_the_control_page_is_detected() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     publish(&mut publisher, &sample_model());
@@ -307,10 +308,10 @@ fn every_byte_of_the_control_page_that_is_fixed_counts() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// Several damages at once, among them plausible numbers in the header, and a checksum that was made to fit: the cases
-    /// that only bounds checks catch.
+    /// Combines several corruptions, plausible header values and recomputed checksums. Only bounds checks
+    /// catch such cases.
     #[test]
-    fn random_damage_never_leads_out_of_the_file(
+    fn random_damage_never_causes_an_out_of_bounds_read(
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
         words in prop::collection::vec((any::<prop::sample::Index>(), prop_oneof![any::<u64>(), 0u64..4096]), 0..4),
         cut in prop::option::of(any::<prop::sample::Index>()),
@@ -342,7 +343,7 @@ proptest! {
         }
         let Ok(snapshot) = open_bytes(&dir, &bad) else { return Ok(()) };
         if fit_checksums {
-            // Somebody made the checksums fit, so the content may be wrong; but nothing may be read outside of the file.
+            // With recomputed checksums the content may be wrong, but reads must stay in bounds.
             for key in model.keys() {
                 let _ = snapshot.get(key);
             }

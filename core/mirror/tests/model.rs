@@ -1,4 +1,4 @@
-//! Random histories against an ordered map.
+//! Compares the mirror with an ordered map over random histories.
 
 mod support;
 
@@ -13,7 +13,7 @@ enum Step {
     Reopen,
 }
 
-/// Few short keys, so that histories meet the same keys again; prefixes of each other included.
+/// Generates mostly short keys, so that keys repeat and are prefixes of each other.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         4 => prop::collection::vec(prop::sample::select(&b"ab/"[..]), 0..4),
@@ -96,7 +96,7 @@ proptest! {
             }
             held.push((snapshot, model.clone()));
         }
-        // Whatever was held through all of it still says what it said.
+        // Earlier snapshots must be unchanged.
         for (snapshot, model) in &held {
             assert_same(snapshot, model);
         }

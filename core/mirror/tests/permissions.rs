@@ -1,4 +1,4 @@
-//! Who may read a mirror, and whom a reader believes. What needs a second user is in `processes.rs`.
+//! Tests file permissions and the reader's trust checks. Tests that need a second user are in `processes.rs`.
 
 mod support;
 
@@ -25,7 +25,7 @@ fn untrusted<T: std::fmt::Debug>(result: Result<T, ReadError>) -> &'static str {
 }
 
 #[test]
-fn modes_are_as_given_whatever_the_umask() {
+fn modes_do_not_depend_on_the_umask() {
     let dir = shm_dir();
     let mut options = options(dir.path());
     let mut publisher = Publisher::open(options.clone()).unwrap();
@@ -40,9 +40,9 @@ fn modes_are_as_given_whatever_the_umask() {
         "a reader cannot keep publishers out"
     );
     drop(publisher);
-    // Wider ones take effect on what is there already.
+    // New modes also apply to the existing directory and control page.
     options.file_mode = 0o644;
-    options.folder_mode = 0o755;
+    options.dir_mode = 0o755;
     let mut publisher = Publisher::open(options.clone()).unwrap();
     publisher.publish_changes(3, []).unwrap();
     assert_eq!(mode(&path), 0o755);
@@ -50,9 +50,9 @@ fn modes_are_as_given_whatever_the_umask() {
     assert_eq!(mode(&snapshot_file(&path, 2)), 0o644);
     assert_eq!(mode(&path.join("recent.1")), 0o644);
     drop(publisher);
-    for (file_mode, folder_mode) in [(0o660, 0o750), (0o640, 0o757)] {
+    for (file_mode, dir_mode) in [(0o660, 0o750), (0o640, 0o757)] {
         options.file_mode = file_mode;
-        options.folder_mode = folder_mode;
+        options.dir_mode = dir_mode;
         assert!(matches!(
             Publisher::open(options.clone()),
             Err(PublishError::Unusable { .. })
@@ -61,7 +61,7 @@ fn modes_are_as_given_whatever_the_umask() {
 }
 
 #[test]
-fn what_others_may_write_is_not_believed() {
+fn files_writable_by_others_are_not_trusted() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     publisher.publish_full(origin(2), [entry(b"a", b"1", 2)]).unwrap();
@@ -70,29 +70,29 @@ fn what_others_may_write_is_not_believed() {
         set_mode(&path, wide);
         assert_eq!(
             untrusted(Reader::open(&path)),
-            "others than its owner may write to the folder"
+            "users other than its owner may write to the directory"
         );
     }
     set_mode(&path, 0o750);
     set_mode(&path.join("control"), 0o660);
     assert_eq!(
         untrusted(Reader::open(&path)),
-        "others than its owner may write to the file"
+        "users other than its owner may write to the file"
     );
     set_mode(&path.join("control"), 0o640);
     let mut reader = Reader::open(&path).unwrap();
     set_mode(&snapshot_file(&path, 1), 0o642);
     assert_eq!(
         untrusted(reader.snapshot()),
-        "others than its owner may write to the file"
+        "users other than its owner may write to the file"
     );
     assert_eq!(
         untrusted(Snapshot::open_file(&snapshot_file(&path, 1))),
-        "others than its owner may write to the file"
+        "users other than its owner may write to the file"
     );
     set_mode(&snapshot_file(&path, 1), 0o640);
     assert_eq!(reader.snapshot().unwrap().len(), 1);
-    // A copy that others may have written does not spare a reader the file.
+    // An arena that others can write to is ignored.
     for revision in 3..5 {
         publisher.publish_changes(revision, []).unwrap();
     }
@@ -121,7 +121,7 @@ fn only_regular_files_are_opened() {
     set_mode(&file, 0o750);
     assert_eq!(untrusted(reader.snapshot()), "it is not a regular file");
     fs::remove_dir(&file).unwrap();
-    // A pipe that nobody writes to: an ordinary open would wait for ever.
+    // A blocking open of a pipe without a writer would hang.
     assert!(
         std::process::Command::new("mkfifo")
             .arg("-m640")
@@ -144,10 +144,10 @@ fn only_regular_files_are_opened() {
     assert_eq!(untrusted(Reader::open(&path)), "it is a symbolic link");
     assert!(
         matches!(Reader::open(&control), Err(ReadError::NotFound { .. })),
-        "a file is no mirror"
+        "a file is not a mirror"
     );
     drop(publisher);
-    // A publisher does not write through the link either: it makes a page of its own.
+    // A publisher replaces the link with a new page instead of writing through it.
     let before = fs::read(&elsewhere).unwrap();
     let publisher = open(dir.path());
     assert_eq!(fs::read(&elsewhere).unwrap(), before);

@@ -1,6 +1,6 @@
 //! Several processes on one mirror: crashes, forks, other users, a full file system.
 //!
-//! Has a `main` of its own, because it forks: a process with one thread may, a test harness with several may not.
+//! These tests have their own `main`, because forking is not safe in the multi-threaded test harness.
 
 mod support;
 
@@ -17,27 +17,33 @@ use cfgstore_mirror::{
 use support::*;
 use tempfile::TempDir;
 
-/// Long enough never to pass on a loaded machine; only a lost wake-up makes a test wait for it.
+/// A timeout that only a lost wake-up reaches, even on a loaded machine.
 const BOUND: Duration = Duration::from_secs(60);
 const NOBODY: u32 = 65534;
 
 fn main() {
     let cases: [(&str, fn()); 12] = [
         ("a_snapshot_is_never_torn", a_snapshot_is_never_torn),
-        ("a_killed_publisher_is_succeeded", a_killed_publisher_is_succeeded),
+        (
+            "a_new_publisher_continues_after_a_kill",
+            a_new_publisher_continues_after_a_kill,
+        ),
         ("only_one_publisher_wins", only_one_publisher_wins),
-        ("a_lock_ends_with_its_publisher", a_lock_ends_with_its_publisher),
+        (
+            "dropping_a_publisher_releases_its_lock",
+            dropping_a_publisher_releases_its_lock,
+        ),
         ("a_reader_survives_fork", a_reader_survives_fork),
         ("a_sleeper_is_woken", a_sleeper_is_woken),
-        ("a_wait_ends_at_a_signal", a_wait_ends_at_a_signal),
+        ("a_signal_interrupts_a_wait", a_signal_interrupts_a_wait),
         ("a_killed_reader_holds_no_memory", a_killed_reader_holds_no_memory),
         (
             "a_full_file_system_keeps_the_last_generation",
             a_full_file_system_keeps_the_last_generation,
         ),
         (
-            "copies_leave_room_for_generations",
-            copies_leave_room_for_generations,
+            "copies_leave_space_for_generations",
+            copies_leave_space_for_generations,
         ),
         (
             "a_rewrite_that_does_not_fit_is_deferred",
@@ -60,7 +66,7 @@ fn main() {
         println!("test {name} ... {}", if ok { "ok" } else { "FAILED" });
         *if ok { &mut passed } else { &mut failed } += 1;
     }
-    // As cargo's own harness says it: what runs all tests counts by this line.
+    // The test runner counts results by parsing this line, which copies libtest's format.
     println!(
         "\ntest result: {}. {passed} passed; {failed} failed; 0 ignored; 0 measured; {filtered_out} filtered out; finished in {:.2}s\n",
         if failed == 0 { "ok" } else { "FAILED" },
@@ -74,7 +80,7 @@ fn main() {
 struct Child(libc::pid_t);
 
 impl Child {
-    /// Runs `work` in a forked process, which ends with it: status 0, or 101 after a panic.
+    /// Runs `work` in a forked process that exits with status 0, or 101 after a panic.
     fn run(work: impl FnOnce()) -> Child {
         // SAFETY: this program has one thread, so the child may do whatever the parent may.
         let pid = unsafe { libc::fork() };
@@ -83,16 +89,17 @@ impl Child {
             return Child(pid);
         }
         let ok = catch_unwind(AssertUnwindSafe(work)).is_ok();
-        // SAFETY: ends this process at once, without the parent's destructors (temporary folders).
+        // SAFETY: `_exit` is always safe. It skips destructors, which would remove the parent's temporary
+        // directories.
         unsafe { libc::_exit(if ok { 0 } else { 101 }) }
     }
 
     fn signal(&self, signal: i32) {
-        // SAFETY: a child that has not been waited for; its number is not used again.
+        // SAFETY: the child has not been reaped, so its process id cannot have been reused.
         assert_eq!(unsafe { libc::kill(self.0, signal) }, 0);
     }
 
-    /// Until the kernel says that the child sleeps: there is no event for that.
+    /// Polls `/proc` until the child sleeps. There is no event to wait for.
     fn wait_until_asleep(&self) {
         for _ in 0..60_000 {
             let stat = fs::read_to_string(format!("/proc/{}/stat", self.0)).unwrap();
@@ -125,7 +132,7 @@ impl Child {
         let status = self.wait();
         assert!(
             libc::WIFSIGNALED(status),
-            "it had ended before it was killed: {status:#x}"
+            "the child exited before it was killed: {status:#x}"
         );
     }
 }
@@ -140,13 +147,13 @@ impl Drop for Child {
     }
 }
 
-/// A test that passed without what it tests would hide that.
+/// Fails without root, because skipping would hide that the test did not run.
 fn need_root(what: &str) {
     // SAFETY: cannot fail.
     assert!(unsafe { libc::geteuid() == 0 }, "{what} needs root");
 }
 
-/// In a child process: a tmpfs of that size over `dir`, seen by this process only, gone with it.
+/// Mounts a tmpfs on `dir` in a private mount namespace. Call this only in a child process.
 fn private_tmpfs(dir: &Path, size_bytes: u64) {
     let path = std::ffi::CString::new(dir.as_os_str().as_encoded_bytes()).unwrap();
     let options = std::ffi::CString::new(format!("size={size_bytes},mode=755")).unwrap();
@@ -184,7 +191,7 @@ fn free_bytes(dir: &Path) -> u64 {
     }
 }
 
-/// Runs a test that needs a file system of its own in a child that has one.
+/// Runs `work` in a child process with a private tmpfs.
 fn with_private_tmpfs(size_bytes: u64, work: impl FnOnce(&Path)) {
     need_root("mounting a small tmpfs");
     let dir = shm_dir();
@@ -203,12 +210,12 @@ fn numbered_keys() -> Vec<String> {
     (0..KEYS).map(|i| format!("pair/{i:03}")).collect()
 }
 
-/// All values of one generation are the same number, in a length that depends on it.
+/// Returns the value that all keys have at revision `number`. Its length varies with the number.
 fn number_value(number: i64) -> String {
     format!("{number}:{}", "v".repeat((number % 97) as usize * 3))
 }
 
-/// Checks one snapshot in all ways of reading and returns its number.
+/// Checks a snapshot by lookup and by iteration, and returns its revision.
 fn check_numbers(snapshot: &Snapshot, keys: &[String]) -> i64 {
     let expected = number_value(snapshot.revision());
     for key in keys {
@@ -225,7 +232,7 @@ fn number_changes<'a>(keys: &'a [String], value: &'a str, number: i64) -> Vec<cf
     keys.iter().map(|key| put(key, value, number)).collect()
 }
 
-/// Beside the numbered keys there is enough else that changes go into deltas, and bases come now and then.
+/// Returns a policy that, with the ballast key, produces mostly deltas and occasional bases.
 fn numbered_options(dir: &Path) -> PublisherOptions {
     let mut options = options(dir);
     options.rewrite = RewritePolicy {
@@ -248,14 +255,19 @@ fn publish_numbers_full(publisher: &mut Publisher, keys: &[String], number: i64)
 
 fn a_snapshot_is_never_torn() {
     const LAST: i64 = 5_000;
+    // The publisher waits for all readers at this interval, so none of them can miss the whole run.
+    const SYNC_INTERVAL: i64 = 250;
     let dir = shm_dir();
     let keys = numbered_keys();
     let mut publisher = Publisher::open(numbered_options(dir.path())).unwrap();
     publish_numbers_full(&mut publisher, &keys, 1);
     let path = publisher.dir().to_path_buf();
+    let mut acks = Vec::new();
     let readers: Vec<Child> = (0..4)
         .map(|which| {
             let (path, keys) = (&path, &keys);
+            let (ack_rx, mut ack_tx) = pipe().unwrap();
+            acks.push(ack_rx);
             Child::run(move || {
                 let mut reader = Reader::open(path).unwrap();
                 let (mut generation, mut number, mut seen) = (0, 0, 0);
@@ -271,6 +283,9 @@ fn a_snapshot_is_never_torn() {
                         let now = check_numbers(&snapshot, keys);
                         assert!(now > number, "{now} after {number}");
                         number = now;
+                        if number % SYNC_INTERVAL == 0 {
+                            ack_tx.write_all(b"a").unwrap();
+                        }
                     }
                 }
                 assert!(seen > 10, "a reader that saw {seen} generations tested nothing");
@@ -279,6 +294,11 @@ fn a_snapshot_is_never_torn() {
         .collect();
     let (mut bases, mut deltas) = (0, 0);
     for number in 2..=LAST {
+        if (number - 1) % SYNC_INTERVAL == 0 {
+            for ack in &mut acks {
+                ack.read_exact(&mut [0]).expect("the reader should be running");
+            }
+        }
         if number % 500 == 0 {
             publish_numbers_full(&mut publisher, &keys, number);
             continue;
@@ -299,7 +319,7 @@ fn a_snapshot_is_never_torn() {
     }
 }
 
-fn a_killed_publisher_is_succeeded() {
+fn a_new_publisher_continues_after_a_kill() {
     let dir = shm_dir();
     let keys = numbered_keys();
     let options = numbered_options(dir.path());
@@ -310,7 +330,7 @@ fn a_killed_publisher_is_succeeded() {
     for round in 0..40 {
         let child = Child::run(|| {
             let mut publisher = Publisher::open(options.clone()).unwrap();
-            let current = publisher.current().expect("the last generation is whole");
+            let current = publisher.current().expect("the last generation is intact");
             let mut number = check_numbers(current, &keys);
             loop {
                 number += 1;
@@ -320,7 +340,7 @@ fn a_killed_publisher_is_succeeded() {
                     .unwrap();
             }
         });
-        // Killed at some step of some publish: each round after another count of generations.
+        // Vary the number of generations, so that the kill hits different steps of a publish.
         for _ in 0..=round % 7 {
             assert!(reader.wait(generation, BOUND), "the successor publishes");
             let snapshot = reader.snapshot().unwrap();
@@ -340,7 +360,7 @@ fn a_killed_publisher_is_succeeded() {
     let left = files(&path);
     assert!(
         left.len() <= 4,
-        "control, lock, a base and a delta, no copies, but not {left:?}"
+        "expected at most control, lock, a base and a delta, found {left:?}"
     );
 }
 
@@ -364,27 +384,27 @@ fn only_one_publisher_wins() {
                         }
                         Err(other) => panic!("{other}"),
                     };
-                    // Holds on until the parent has heard all.
+                    // Keep the lock until the parent has all results.
                     let mut go = go_rx.try_clone().unwrap();
                     let _ = go.read(&mut [0]).unwrap();
                     drop(publisher);
                 })
             })
             .collect();
-        let mut answers = [0; 4];
-        tried_rx.read_exact(&mut answers).unwrap();
+        let mut results = [0; 4];
+        tried_rx.read_exact(&mut results).unwrap();
         assert_eq!(
-            answers.iter().filter(|answer| **answer == b'W').count(),
+            results.iter().filter(|result| **result == b'W').count(),
             1,
-            "{answers:?}"
+            "{results:?}"
         );
         (&go_tx).write_all(&[0; 4]).unwrap();
         children.into_iter().for_each(Child::join);
     }
 }
 
-/// A child that somebody forked and that has not come to its exec yet holds the publisher's descriptors.
-fn a_lock_ends_with_its_publisher() {
+/// The lock must be released even while a forked child still has the publisher's descriptors.
+fn dropping_a_publisher_releases_its_lock() {
     let dir = shm_dir();
     let publisher = open(dir.path());
     let (mut go_rx, go_tx) = pipe().unwrap();
@@ -427,7 +447,7 @@ fn a_reader_survives_fork() {
     assert_eq!(value_of(&reader.snapshot().unwrap(), "a"), Some("3"));
 }
 
-/// By a generation and by the retirement, each after it has gone to sleep.
+/// Both a new generation and retirement must wake a sleeping reader.
 fn a_sleeper_is_woken() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
@@ -437,8 +457,8 @@ fn a_sleeper_is_woken() {
         for generation in 0..2 {
             let started = Instant::now();
             assert!(reader.wait(generation, BOUND));
-            // At its bound, a wait looks at the word once more: the answer would be right, and late.
-            assert!(started.elapsed() < BOUND, "it slept on");
+            // A wait checks the word again on timeout, so only the elapsed time reveals a lost wake-up.
+            assert!(started.elapsed() < BOUND, "the wake-up was lost");
             woken_tx.write_all(b"w").unwrap();
         }
         assert!(reader.is_retired());
@@ -453,7 +473,7 @@ fn a_sleeper_is_woken() {
     child.join();
 }
 
-fn a_wait_ends_at_a_signal() {
+fn a_signal_interrupts_a_wait() {
     extern "C" fn handler(_: i32) {}
     let dir = shm_dir();
     let publisher = open(dir.path());
@@ -473,22 +493,22 @@ fn a_wait_ends_at_a_signal() {
     });
     drop(done_tx);
     ready_rx.read_exact(&mut [0]).unwrap();
-    // The signal may come before the sleep begins, so it is sent until it was heard.
+    // The signal may arrive before the wait starts, so repeat it until the child responds.
     let mut poll = libc::pollfd {
         fd: std::os::fd::AsRawFd::as_raw_fd(&done_rx),
         events: libc::POLLIN,
         revents: 0,
     };
-    let mut heard = false;
+    let mut interrupted = false;
     for _ in 0..6000 {
         child.signal(libc::SIGUSR1);
         // SAFETY: one open descriptor.
         if unsafe { libc::poll(&raw mut poll, 1, 10) } == 1 {
-            heard = true;
+            interrupted = true;
             break;
         }
     }
-    assert!(heard, "the wait went on");
+    assert!(interrupted, "the signal did not interrupt the wait");
     done_rx.read_exact(&mut [0]).unwrap();
     child.join();
 }
@@ -498,13 +518,13 @@ fn a_killed_reader_holds_no_memory() {
         let mut publisher = open(dir);
         let big = vec![1; 16 << 20];
         publisher.publish_full(origin(2), [entry(b"a", &big, 2)]).unwrap();
-        let empty_but_for_one = free_bytes(dir);
+        let free_with_one_file = free_bytes(dir);
         let (mut ready_rx, mut ready_tx) = pipe().unwrap();
         let child = Child::run(|| {
             let held = Reader::open(publisher.dir()).unwrap().snapshot().unwrap();
             ready_tx.write_all(b"r").unwrap();
             assert_eq!(held.get(b"a").unwrap().unwrap().value, big);
-            // Until it is killed.
+            // Wait to be killed.
             loop {
                 std::thread::park();
             }
@@ -513,12 +533,12 @@ fn a_killed_reader_holds_no_memory() {
         for revision in 3..6 {
             publisher.publish_full(origin(revision), []).unwrap();
         }
-        // The file has no name any more, yet the reader has it.
+        // The file is unlinked, but the reader's mapping keeps its memory allocated.
         assert!(files(publisher.dir()).iter().all(|name| name != "1.snap"));
-        assert!(free_bytes(dir) < empty_but_for_one + (8 << 20));
-        // The publisher has let go of it, so with the reader it goes.
+        assert!(free_bytes(dir) < free_with_one_file + (8 << 20));
+        // The reader has the last mapping, so killing it frees the memory.
         child.kill();
-        assert!(free_bytes(dir) > empty_but_for_one + (15 << 20));
+        assert!(free_bytes(dir) > free_with_one_file + (15 << 20));
     });
 }
 
@@ -534,7 +554,7 @@ fn a_full_file_system_keeps_the_last_generation() {
             while file.write_all(&[0; 4096]).is_ok() {}
             assert_eq!(free_bytes(dir), 0);
         };
-        // Not even room for the control page.
+        // Not even the control page fits.
         fill();
         no_space(Publisher::open(options(dir)));
         assert!(matches!(
@@ -561,11 +581,11 @@ fn a_full_file_system_keeps_the_last_generation() {
         assert_eq!(
             reader.heartbeat_boot_ms(),
             7,
-            "a full file system is no dead publisher"
+            "heartbeats should work on a full file system"
         );
         let held = reader.snapshot().unwrap();
         assert_eq!((held.generation(), value_of(&held, "a")), (1, Some(&*value)));
-        // A publisher that starts now takes over what is there.
+        // A restarted publisher takes over the existing generation.
         drop(publisher);
         let mut publisher = open(dir);
         assert_eq!(publisher.current().unwrap().revision(), 2);
@@ -584,7 +604,7 @@ fn a_full_file_system_keeps_the_last_generation() {
             2
         );
         assert_eq!(reader.snapshot().unwrap().len(), 2);
-        // Larger than the whole file system: refused before it is filled, so that nobody else suffers.
+        // A generation that cannot fit is rejected before it uses any space.
         let free = free_bytes(dir);
         no_space(publisher.publish_changes(4, [put("big", &"x".repeat(2 << 20), 4)]));
         assert_eq!(free_bytes(dir), free);
@@ -592,13 +612,13 @@ fn a_full_file_system_keeps_the_last_generation() {
     });
 }
 
-fn copies_leave_room_for_generations() {
+fn copies_leave_space_for_generations() {
     with_private_tmpfs(3 << 20, |dir| {
         let mut publisher = open(dir);
         let has_arena = |publisher: &Publisher| files(publisher.dir()).contains(&"recent.1".to_owned());
         let mut reader = Reader::open(publisher.dir()).unwrap();
         publisher.publish_full(origin(2), []).unwrap();
-        // There is room for an arena, but it would be more than an eighth of that.
+        // An arena would fit, but would use more than an eighth of the free space.
         let filler = dir.join("filler");
         fs::write(&filler, vec![0; 1500 << 10]).unwrap();
         publisher.publish_changes(3, [put("a", "1", 3)]).unwrap();
@@ -607,7 +627,7 @@ fn copies_leave_room_for_generations() {
         fs::remove_file(&filler).unwrap();
         publisher.publish_changes(4, []).unwrap();
         assert!(has_arena(&publisher));
-        // Its memory is there already, so that a file system that is full later does no harm.
+        // The arena is fully allocated, so it keeps working if the file system fills up.
         let arena = fs::metadata(publisher.dir().join("recent.1")).unwrap();
         assert_eq!((arena.len(), arena.blocks() * 512), (256 << 10, 256 << 10));
     });
@@ -628,7 +648,7 @@ fn a_rewrite_that_does_not_fit_is_deferred() {
             (FileKind::Delta, true)
         );
         assert_eq!(value_of(&reader.snapshot().unwrap(), "a"), Some(&*value));
-        // Once less is there, the next change makes the base that was due.
+        // Once the data shrinks, the deferred base is written.
         publisher
             .publish_changes(4, [put("a", "", 4), put("big", "small", 4)])
             .unwrap();
@@ -641,7 +661,7 @@ fn a_rewrite_that_does_not_fit_is_deferred() {
     });
 }
 
-/// In a child process: becomes a user without any rights but the given group's.
+/// Switches to the user `nobody` with only the group `gid`. Call this only in a child process.
 fn become_nobody(gid: u32) {
     // SAFETY: plain calls; an empty list of further groups.
     unsafe {
@@ -665,7 +685,7 @@ fn another_user_reads_by_group_only() {
     let mut publisher = Publisher::open(options.clone()).unwrap();
     publisher.publish_full(origin(2), [entry(b"a", b"1", 2)]).unwrap();
     let path = publisher.dir().to_path_buf();
-    // A link that nobody made leads to root's folder: nobody's choice, not root's.
+    // A link to root's directory is trusted if root owns it, but not if `nobody` does.
     let link = dir.path().join("link");
     symlink(&path, &link).unwrap();
     assert_eq!(Reader::open(&link).unwrap().snapshot().unwrap().len(), 1);
@@ -702,7 +722,7 @@ fn another_user_reads_by_group_only() {
             Publisher::open(options.clone()),
             Err(PublishError::Unusable { .. })
         ));
-        // Waiting needs no right to write.
+        // Waiting needs no write permission.
         ready_tx.write_all(b"r").unwrap();
         assert!(reader.wait(1, BOUND));
         assert_eq!(value_of(&reader.snapshot().unwrap(), "a"), Some("2"));
@@ -710,7 +730,7 @@ fn another_user_reads_by_group_only() {
     ready_rx.read_exact(&mut [0]).unwrap();
     publisher.publish_changes(3, [put("a", "2", 3)]).unwrap();
     child.join();
-    // Nor may it write where copies are, which it reads: the copy is all that there is.
+    // The group can read the arena but not write to it. Moving the file away forces the use of the copy.
     publisher.publish_changes(4, [put("a", "3", 4)]).unwrap();
     let file = path.join("3.snap");
     fs::rename(&file, dir.path().join("aside")).unwrap();
@@ -725,7 +745,7 @@ fn another_user_reads_by_group_only() {
     .join();
     fs::rename(dir.path().join("aside"), &file).unwrap();
 
-    // A file of another owner in a folder that was open to others for a while.
+    // Files of another owner are rejected. They could date from a time when the directory was writable.
     lchown(&file, Some(NOBODY), None).unwrap();
     lchown(path.join("recent.1"), Some(NOBODY), None).unwrap();
     let untrusted = Reader::open(&path).unwrap().snapshot();
@@ -733,7 +753,7 @@ fn another_user_reads_by_group_only() {
         matches!(untrusted, Err(ReadError::Untrusted { .. })),
         "{untrusted:?}"
     );
-    // A folder of another owner is not taken over.
+    // A directory of another owner is not taken over.
     drop(publisher);
     lchown(&path, Some(NOBODY), None).unwrap();
     assert!(matches!(

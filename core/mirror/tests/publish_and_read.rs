@@ -1,4 +1,4 @@
-//! What a reader sees of what a publisher publishes.
+//! Tests that readers see exactly the published data.
 
 #[path = "publish_and_read/recent.rs"]
 mod recent;
@@ -34,7 +34,7 @@ fn a_generation_is_read_as_it_was_published() {
     let snapshot = reader.snapshot().unwrap();
     assert_eq!(snapshot.generation(), 1);
     assert_eq!(snapshot.revision(), 7);
-    assert_eq!(snapshot.cluster_id(), SOURCE);
+    assert_eq!(snapshot.cluster_id(), CLUSTER_ID);
     assert_eq!(snapshot.len(), 3);
     assert!(!snapshot.is_restored() && snapshot.published_unix_ms() > 0);
     assert_eq!(snapshot.get(b"a").unwrap(), Some(entry(b"a", b"1", 2)));
@@ -64,7 +64,7 @@ fn an_empty_mirror_is_a_generation() {
 }
 
 #[test]
-fn changes_lie_over_their_base() {
+fn a_delta_overlays_its_base() {
     let dir = shm_dir();
     let mut options = options(dir.path());
     options.rewrite = prefer_deltas();
@@ -108,7 +108,7 @@ fn changes_lie_over_their_base() {
     assert_eq!(value_of(&second, "a/1"), None);
     assert_eq!(value_of(&second, "a/2"), Some("deux"));
     assert_eq!(value_of(&second, "b"), Some(&*long));
-    // What was held before has not changed.
+    // The earlier snapshot is unchanged.
     assert_eq!((first.revision(), first.len()), (4, 3));
     assert_eq!(value_of(&first, "a/1"), Some("one"));
 
@@ -123,7 +123,7 @@ fn changes_lie_over_their_base() {
 }
 
 #[test]
-fn a_snapshot_is_reused_until_the_generation_moves() {
+fn a_snapshot_is_reused_until_the_generation_changes() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     publisher.publish_full(origin(2), [entry(b"a", b"1", 2)]).unwrap();
@@ -137,7 +137,7 @@ fn a_snapshot_is_reused_until_the_generation_moves() {
 }
 
 #[test]
-fn the_last_of_several_entries_with_one_key_counts() {
+fn the_last_entry_wins_for_duplicate_keys() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     let twice = [
@@ -166,7 +166,7 @@ fn the_last_of_several_entries_with_one_key_counts() {
 }
 
 #[test]
-fn what_was_never_in_the_base_leaves_nothing_in_the_delta() {
+fn a_delta_has_no_tombstones_for_keys_outside_the_base() {
     let dir = shm_dir();
     let mut options = options(dir.path());
     options.rewrite = prefer_deltas();
@@ -186,7 +186,7 @@ fn what_was_never_in_the_base_leaves_nothing_in_the_delta() {
 }
 
 #[test]
-fn one_generation_back_is_kept_and_freed_when_idle() {
+fn the_previous_generation_is_kept_until_idle() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     for revision in 2..6 {
@@ -239,13 +239,13 @@ fn bases_are_rewritten_by_the_policy() {
     let mut options = options(dir.path());
     options.rewrite.small_bytes = 8 * 1024;
     let mut publisher = Publisher::open(options).unwrap();
-    // Small: always whole.
+    // A small mirror is always written as a base.
     publisher.publish_full(origin(2), [entry(b"k", b"1", 2)]).unwrap();
     assert_eq!(
         publisher.publish_changes(3, [put("a", "1", 3)]).unwrap().kind,
         FileKind::Base
     );
-    // Grown: a delta, until it is an eighth of the base.
+    // A larger one gets deltas until they reach an eighth of the base.
     let big = "x".repeat(100_000);
     assert_eq!(
         publisher.publish_changes(4, [put("big", &big, 4)]).unwrap().kind,
@@ -264,7 +264,7 @@ fn bases_are_rewritten_by_the_policy() {
         publisher.publish_changes(7, [put("s3", &some, 7)]).unwrap().kind,
         FileKind::Base
     );
-    // The same small change again and again: deltas, until they have cost four times the base.
+    // Repeated small changes are deltas until their total reaches four times the base.
     let mut kinds = Vec::new();
     for revision in 8..100 {
         kinds.push(
@@ -303,7 +303,7 @@ fn changes_need_a_base_and_do_not_go_back() {
             published: 9
         })
     ));
-    // A full copy may: a cluster restored from a backup.
+    // A full copy may lower the revision, as after a restore from a backup.
     publisher
         .publish_full(
             Origin {
@@ -318,7 +318,7 @@ fn changes_need_a_base_and_do_not_go_back() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_and_the_rest_stays() {
+fn an_oversized_generation_is_rejected_without_effect() {
     let dir = shm_dir();
     let mut options = options(dir.path());
     options.max_bytes = 10_000;
@@ -357,12 +357,18 @@ fn a_reader_waits_for_the_next_generation() {
     publisher.publish_full(origin(2), []).unwrap();
     let reader = Reader::open(publisher.dir()).unwrap();
     let started = Instant::now();
-    assert!(!reader.wait(1, Duration::from_millis(20)), "nothing moved");
+    assert!(
+        !reader.wait(1, Duration::from_millis(20)),
+        "the generation is unchanged"
+    );
     assert!(started.elapsed() >= Duration::from_millis(20));
-    assert!(reader.wait(0, Duration::ZERO), "already moved");
-    // Each side waits for the other's step, so a lost wake-up shows as a wait that ends at its bound.
+    assert!(
+        reader.wait(0, Duration::ZERO),
+        "the generation has already changed"
+    );
+    // The two sides run in lockstep, so a lost wake-up causes a timeout.
     let path = publisher.dir().to_path_buf();
-    let (seen, heard) = std::sync::mpsc::channel();
+    let (seen_tx, seen_rx) = std::sync::mpsc::channel();
     let waiter = std::thread::spawn(move || {
         let mut reader = Reader::open(&path).unwrap();
         for generation in 1..500 {
@@ -371,7 +377,7 @@ fn a_reader_waits_for_the_next_generation() {
                 "woken after {generation}"
             );
             assert_eq!(reader.snapshot().unwrap().generation(), generation + 1);
-            seen.send(generation + 1).unwrap();
+            seen_tx.send(generation + 1).unwrap();
         }
         assert!(
             reader.wait(500, Duration::from_secs(20)),
@@ -382,7 +388,7 @@ fn a_reader_waits_for_the_next_generation() {
     });
     for generation in 2..=500 {
         assert_eq!(publisher.publish_changes(2, []).unwrap().generation, generation);
-        assert_eq!(heard.recv_timeout(Duration::from_secs(20)), Ok(generation));
+        assert_eq!(seen_rx.recv_timeout(Duration::from_secs(20)), Ok(generation));
     }
     publisher.retire();
     waiter.join().unwrap();
@@ -399,11 +405,11 @@ fn heartbeat_close_and_pid_are_seen() {
     publisher.heartbeat(then, true).unwrap();
     assert_eq!(reader.heartbeat_boot_ms(), then);
     assert!(reader.heartbeat_age().unwrap() >= Duration::from_millis(1));
-    // It lives on, and does not know whether what it has published is current.
+    // The publisher is alive but cannot confirm that its data is current.
     publisher.heartbeat(then + 1, false).unwrap();
     assert_eq!(reader.heartbeat_boot_ms(), then);
     assert!(reader.silence().unwrap() < reader.heartbeat_age().unwrap());
-    // From before a reboot, in a folder that outlived it: whoever wrote it is gone.
+    // A timestamp in the future comes from before a reboot.
     publisher.heartbeat(then + 3_600_000, true).unwrap();
     assert_eq!((reader.heartbeat_age(), reader.silence()), (None, None));
     assert_eq!(reader.publisher_pid(), std::process::id());
@@ -420,7 +426,7 @@ fn the_generation_word_can_be_read_through_its_address() {
     let mut publisher = open(dir.path());
     let reader = Reader::open(publisher.dir()).unwrap();
     let pointer = reader.generation_ptr();
-    // SAFETY: valid while the reader lives; nobody writes meanwhile, all in this thread.
+    // SAFETY: the pointer is valid while the reader exists, and all writes happen on this thread.
     let word = || unsafe { pointer.read_volatile() };
     assert_eq!(word(), 0);
     publisher.publish_full(origin(2), []).unwrap();
@@ -447,7 +453,7 @@ fn the_last_copy_is_complete_without_the_mirror() {
 
     let disk = tempfile::tempdir().unwrap();
     let path = disk.path().join("last.snap");
-    // What a crash in the middle of a former save left is no obstacle.
+    // A temporary file left by a crash does not prevent the save.
     std::fs::write(disk.path().join("last.snap.tmp"), b"half").unwrap();
     publisher.save_last_copy(&path).unwrap();
     publisher.save_last_copy(&path).unwrap();
@@ -456,10 +462,13 @@ fn the_last_copy_is_complete_without_the_mirror() {
     drop(dir);
 
     let copy = Snapshot::open_file(&path).unwrap();
-    assert_eq!((copy.revision(), copy.cluster_id(), copy.len()), (4, SOURCE, 2));
+    assert_eq!(
+        (copy.revision(), copy.cluster_id(), copy.len()),
+        (4, CLUSTER_ID, 2)
+    );
     assert_eq!(value_of(&copy, "a"), Some(&*long));
     assert_eq!(value_of(&copy, "b"), None);
-    // And it can be published again, marked as what it is.
+    // The copy can be published again, marked as restored.
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     let entries: Vec<_> = copy.iter().collect::<Result<_, _>>().unwrap();
@@ -486,10 +495,10 @@ fn a_failed_save_keeps_the_former_last_copy() {
     publisher.save_last_copy(&path).unwrap();
     assert!(
         publisher
-            .save_last_copy(&disk.path().join("no/such/folder"))
+            .save_last_copy(&disk.path().join("no/such/directory"))
             .is_err()
     );
-    // A folder in the way of the temporary file.
+    // A directory blocks the temporary file's name.
     std::fs::create_dir(disk.path().join("last.snap.tmp")).unwrap();
     assert!(publisher.save_last_copy(&path).is_err());
     assert_eq!(value_of(&Snapshot::open_file(&path).unwrap(), "a"), Some("1"));
@@ -499,7 +508,7 @@ fn a_failed_save_keeps_the_former_last_copy() {
 fn default_options_are_those_documented() {
     let options = PublisherOptions::linked("/x/mirror");
     assert_eq!(
-        (options.file_mode, options.folder_mode, options.max_bytes),
+        (options.file_mode, options.dir_mode, options.max_bytes),
         (0o640, 0o750, 1 << 30)
     );
     assert_eq!(options.rewrite.small_bytes, 16 * 1024);

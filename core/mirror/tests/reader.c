@@ -1,5 +1,5 @@
-/* A reader of the mirror written from docs/mirror-format.md alone: `reader <folder> get <key>...` prints each value or "(absent)",
- * `reader <folder> list` prints all keys and values in order. Little-endian machines only, as the format's loads are written plainly. */
+/* A reader of the mirror written from docs/mirror-format.md alone: `reader <dir> get <key>...` prints each value or "(absent)",
+ * `reader <dir> list` prints all keys and values in order. Little-endian machines only, as the format's loads are written plainly. */
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -81,10 +81,10 @@ static const uint8_t *map(const char *path, size_t *size) {
     return at;
 }
 
-static struct file map_generation(const char *folder, uint64_t generation, uint64_t mirror_id) {
+static struct file map_generation(const char *dir, uint64_t generation, uint64_t mirror_id) {
     char path[4096];
     size_t size;
-    snprintf(path, sizeof path, "%s/%llu.snap", folder, (unsigned long long)generation);
+    snprintf(path, sizeof path, "%s/%llu.snap", dir, (unsigned long long)generation);
     const uint8_t *bytes = map(path, &size);
     const struct header *h = (const struct header *)bytes;
     if (memcmp(h->magic, "CFGSNAP", 8) != 0 || h->format_version != 1 || h->header_size != 128) fail("magic or version");
@@ -132,7 +132,7 @@ static int compare(const struct record *a, const struct record *b) {
 int main(int argc, char **argv) {
     char path[4096];
     size_t size;
-    if (argc < 3) fail("usage: reader <folder> get <key>... | list");
+    if (argc < 3) fail("usage: reader <dir> get <key>... | list");
     snprintf(path, sizeof path, "%s/control", argv[1]);
     const uint8_t *control = map(path, &size);
     if (size != 4096 || memcmp(control, "CFGCTRL", 8) != 0 || *(const uint32_t *)(control + 8) != 2) fail("control page");

@@ -1,4 +1,4 @@
-//! Where the `cfgstored` binary is.
+//! Locates the `cfgstored` binary.
 
 use std::env;
 use std::ffi::OsString;
@@ -13,27 +13,32 @@ const NAME: &str = "cfgstored";
 /// php-fpm clears its workers' environment, PATH included.
 const PATH_WITHOUT_ENVIRONMENT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Finds the `cfgstored` to start: `explicit`; else `$CFGSTORE_CFGSTORED`; else beside the file this code was
-/// loaded from (shared object or program), or in the folder above it, or in `bin` there; else in `$PATH`.
+/// Finds the `cfgstored` binary to start. The search order is:
+///
+/// 1. `explicit`;
+/// 2. `$CFGSTORE_CFGSTORED`;
+/// 3. the directory of the shared object or program that contains this code, its parent, and `bin` in that
+///    parent;
+/// 4. `$PATH`.
 ///
 /// # Errors
-/// [`ErrorKind::Unavailable`] if there is none; the message says where it was looked for.
+/// Returns [`ErrorKind::Unavailable`] if no binary is found. The message lists the searched directories.
 pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
     let environment = env::var_os("CFGSTORE_CFGSTORED").filter(|path| !path.is_empty());
     if let Some((path, source)) = explicit
-        .map(|path| (path.to_owned(), "as set"))
+        .map(|path| (path.to_owned(), "from the settings"))
         .or(environment.map(|path| (path.into(), "from $CFGSTORE_CFGSTORED")))
     {
         return if is_program(&path) {
             Ok(std::path::absolute(&path).unwrap_or(path))
         } else {
             Err(missing(&format!(
-                "{} ({source}) is not a program that can be run",
+                "{} ({source}) is not an executable file",
                 path.display()
             )))
         };
     }
-    let mut tried = beside_this_code();
+    let mut tried = candidates_near_library();
     let path = env::var_os("PATH").unwrap_or_else(|| OsString::from(PATH_WITHOUT_ENVIRONMENT));
     tried.extend(
         env::split_paths(&path)
@@ -43,13 +48,16 @@ pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
     match tried.iter().find(|path| is_program(path)) {
         Some(found) => Ok(found.clone()),
         None => {
-            let mut folders: Vec<String> = tried
+            let mut dirs: Vec<String> = tried
                 .iter()
                 .filter_map(|path| path.parent())
                 .map(|dir| dir.display().to_string())
                 .collect();
-            folders.dedup();
-            Err(missing(&format!("there is none in {}", folders.join(", "))))
+            dirs.dedup();
+            Err(missing(&format!(
+                "there is none in {}",
+                dirs.join("not found in {}")
+            )))
         }
     }
 }
@@ -58,29 +66,29 @@ fn missing(why: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         format!(
-            "cannot start the embedded store: no cfgstored: {why}; install it, or name it in $CFGSTORE_CFGSTORED \
-             or in the setting for it"
+            "cannot start the embedded store: no cfgstored: {why}; install it, or set its path in \
+             $CFGSTORE_CFGSTORED or in the client's settings"
         ),
     )
 }
 
-fn beside_this_code() -> Vec<PathBuf> {
-    let mut folders: Vec<PathBuf> = Vec::new();
+fn candidates_near_library() -> Vec<PathBuf> {
+    let mut dirs: Vec<PathBuf> = Vec::new();
     for file in [sys::current_object_path(), env::current_exe().ok()]
         .into_iter()
         .flatten()
     {
         let file = file.canonicalize().unwrap_or(file);
         let Some(dir) = file.parent() else { continue };
-        folders.push(dir.to_owned());
+        dirs.push(dir.to_owned());
         if let Some(above) = dir.parent() {
-            folders.push(above.to_owned());
-            folders.push(above.join("bin"));
+            dirs.push(above.to_owned());
+            dirs.push(above.join("bin"));
         }
     }
     let mut seen = std::collections::HashSet::new();
-    folders.retain(|dir| seen.insert(dir.clone()));
-    folders.into_iter().map(|dir| dir.join(NAME)).collect()
+    dirs.retain(|dir| seen.insert(dir.clone()));
+    dirs.into_iter().map(|dir| dir.join(NAME)).collect()
 }
 
 fn is_program(path: &Path) -> bool {
@@ -104,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_folders_of_this_program_are_searched() {
+    fn the_dirs_of_this_program_are_searched() {
         let dir = env::current_exe()
             .unwrap()
             .canonicalize()
@@ -112,7 +120,7 @@ mod tests {
             .parent()
             .unwrap()
             .to_owned();
-        let tried = beside_this_code();
+        let tried = candidates_near_library();
         assert!(tried.contains(&dir.join(NAME)), "{tried:?}");
         assert!(tried.contains(&dir.parent().unwrap().join(NAME)), "{tried:?}");
     }

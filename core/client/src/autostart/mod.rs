@@ -1,15 +1,15 @@
-//! Starting the host's `cfgstored`, the embedded store or an agent for members, exactly once, as a process that outlives its starter.
+//! Starts the host's `cfgstored` (the embedded store or an agent) exactly once, as a detached process.
 //!
-//! Whoever finds no socket takes the lock file `autostart.lock` in the data folder, looks again, and starts
-//! `cfgstored` in a session of its own, with no descriptor of this process, and its stderr in `cfgstored.log`.
-//! The others wait for the lock and then find the socket. `cfgstored` itself locks the data folder for life, so
-//! even a starter that is killed half-way cannot lead to two.
+//! A client that cannot connect locks `autostart.lock` in the data directory, checks the socket again, and
+//! starts `cfgstored` in a new session. The server inherits no descriptors and logs to `cfgstored.log`. Other
+//! clients wait until the socket appears. `cfgstored` also locks the data directory while it runs, so killing
+//! a client during the start cannot result in two servers.
 //!
-//! Root starts it as the user whose data folder it is: a job of root's must not take the store away from the application. Nothing of
-//! root's own goes along: no secret of its environment, no group, no limit.
+//! A client running as root starts the server as the owner of the data directory, so that the application
+//! keeps access to the store. The server inherits none of root's secrets, groups or resource limits.
 //!
-//! It stays in the control group of its starter. Where that is a service, the service's end ends the store too, and the next client
-//! starts it again; a unit of its own (`deploy/`) avoids that.
+//! The server stays in the client's control group. If the client is a systemd service, stopping it also stops
+//! the server until the next client starts it. A separate unit (see `deploy/`) avoids this.
 
 mod binary;
 mod spawn;
@@ -32,20 +32,21 @@ use crate::host::HostPaths;
 use crate::options::Options;
 use crate::sys::{self, FileLock};
 use crate::trust;
-use spawn::{Ended, Started};
+use spawn::{EarlyExit, Started};
 
 const POLL: Duration = Duration::from_millis(10);
 
-/// A start that failed is not tried again for so long: a request that loops must not start a process each time.
-const FAILURE_HOLDS: Duration = Duration::from_secs(1);
+/// Minimum delay after a failed start, so that a caller's retry loop does not spawn a process per iteration.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns once something serves on the socket of these options' data folder, which is at once if it does already.
-/// Starts `cfgstored` if need be, whatever [`Options::autostart`] says. Bounded by [`Options::start_timeout`].
+/// Ensures that a server is listening on the socket in the data directory. Starts `cfgstored` if necessary,
+/// even if [`Options::autostart`] is off, and waits for at most [`Options::start_timeout`].
 ///
 /// # Errors
-/// [`ErrorKind::Unavailable`] if there is no binary or it ends, with the last lines of its log;
-/// [`ErrorKind::Denied`] and [`ErrorKind::Exhausted`] if the folder cannot be written or its disk is full;
-/// [`ErrorKind::Timeout`] if it runs and does not serve yet.
+/// - [`ErrorKind::Unavailable`] if the binary is missing or exits. The message includes the end of its log.
+/// - [`ErrorKind::Denied`] if the directory is not writable.
+/// - [`ErrorKind::Exhausted`] if the disk is full.
+/// - [`ErrorKind::Timeout`] if the server is running but not ready yet.
 pub async fn ensure(options: &Options) -> Result<()> {
     let autostart = Autostart::new(options);
     if autostart.is_served().await {
@@ -54,12 +55,12 @@ pub async fn ensure(options: &Options) -> Result<()> {
     autostart.ensure(Instant::now() + options.start_timeout).await
 }
 
-/// How a client starts `cfgstored`.
+/// Settings and state for starting `cfgstored` on demand.
 #[derive(Debug)]
 pub(crate) struct Autostart {
     paths: HostPaths,
     mirror_dir: Option<PathBuf>,
-    /// The members that an agent is started for; empty: it is the embedded store.
+    /// Member URLs for an agent. Empty for the embedded store.
     members: Vec<String>,
     binary: Option<PathBuf>,
     seed: Option<PathBuf>,
@@ -68,7 +69,7 @@ pub(crate) struct Autostart {
 }
 
 impl Autostart {
-    /// `None` if these options do not ask for it.
+    /// Returns `None` if autostart is off or does not apply to the address.
     pub fn of(options: &Options) -> Option<Autostart> {
         let startable = matches!(options.address, Address::Embedded | Address::Agent(_));
         (options.autostart && startable).then(|| Autostart::new(options))
@@ -89,7 +90,7 @@ impl Autostart {
         }
     }
 
-    /// Returns once something serves on the socket.
+    /// Returns once a server is listening on the socket.
     pub async fn ensure(&self, deadline: Instant) -> Result<()> {
         if let Some(error) = self.recent_failure() {
             return Err(error);
@@ -112,26 +113,26 @@ impl Autostart {
         let failure = self.failure();
         failure
             .as_ref()
-            .filter(|(at, _)| at.elapsed() < FAILURE_HOLDS)
+            .filter(|(at, _)| at.elapsed() < RESTART_DELAY)
             .map(|(_, error)| error.clone())
     }
 
     async fn start_or_wait(&self, deadline: Instant) -> Result<()> {
-        // Before anything is made on disk: without a binary nothing else matters.
+        // Find the binary first, so that nothing is created on disk if it is missing.
         let binary = find_binary(self.binary.as_deref())?;
         let owner = sys::other_owner(self.paths.data_dir());
-        let file = sys::with_files_of(owner, || self.open_lock())?;
+        let file = sys::with_fs_user(owner, || self.open_lock())?;
         let _starting = loop {
             if self.is_served().await {
                 return Ok(());
             }
             let taken = FileLock::try_take(&file)
-                .map_err(|error| self.cannot("lock", &self.paths.autostart_lock(), &error))?;
+                .map_err(|error| self.io_error("lock", &self.paths.autostart_lock(), &error))?;
             if let Some(lock) = taken {
                 break lock;
             }
             if Instant::now() >= deadline {
-                return Err(self.too_slow("another process is starting cfgstored and is not done"));
+                return Err(self.timeout_error("another process is still starting cfgstored"));
             }
             sleep(POLL).await;
         };
@@ -139,36 +140,39 @@ impl Autostart {
         if self.is_served().await {
             return Ok(());
         }
-        let told = spawn::Told {
+        let settings = spawn::Settings {
             paths: &self.paths,
             mirror_dir: self.mirror_dir.as_deref(),
             members: &self.members,
             seed: self.seed.as_deref(),
             owner,
         };
-        match spawn::start(&binary, told, deadline).await? {
+        match spawn::start(&binary, settings, deadline).await? {
             Started::Serving => Ok(()),
-            Started::TooSlow => Err(self.too_slow("cfgstored was started and does not serve yet")),
-            Started::Ended(ended) => self.wait_for_another(ended, deadline).await,
+            Started::TimedOut => Err(self.timeout_error("cfgstored was started and is not ready yet")),
+            Started::EarlyExit(exit) => self.wait_for_another(exit, deadline).await,
         }
     }
 
-    /// The process that was started ended again. If another one has the data folder, that one will serve.
-    async fn wait_for_another(&self, ended: Ended, deadline: Instant) -> Result<()> {
+    /// Handles an early exit of the started process. If another server has locked the data directory, waits
+    /// for that server instead of failing.
+    async fn wait_for_another(&self, exit: EarlyExit, deadline: Instant) -> Result<()> {
         while self.is_owned_by_another() {
             if self.is_served().await {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                return Err(self.too_slow("another cfgstored has the data folder and does not serve yet"));
+                return Err(self
+                    .timeout_error("another cfgstored has locked the data directory and is not ready yet"));
             }
             sleep(POLL).await;
         }
-        Err(ended.into_error(&self.paths))
+        Err(exit.into_error(&self.paths))
     }
 
     fn is_owned_by_another(&self) -> bool {
-        // The lock that this takes for a moment can be in nobody's way: nothing is being started now.
+        // Taking the lock briefly cannot disturb another autostart, because the caller holds the autostart
+        // lock.
         File::open(self.paths.lock())
             .is_ok_and(|file| FileLock::try_take(&file).is_ok_and(|lock| lock.is_none()))
     }
@@ -183,11 +187,11 @@ impl Autostart {
             .recursive(true)
             .mode(0o750)
             .create(dir)
-            .map_err(|error| self.cannot("create the data folder", dir, &error))?;
-        trust::check(dir).map_err(|planted| {
+            .map_err(|error| self.io_error("create the data directory", dir, &error))?;
+        trust::check(dir).map_err(|untrusted| {
             Error::new(
                 ErrorKind::Denied,
-                format!("cannot start cfgstored in {}: {planted}", dir.display()),
+                format!("cannot start cfgstored in {}: {untrusted}", dir.display()),
             )
         })?;
         let path = self.paths.autostart_lock();
@@ -197,29 +201,29 @@ impl Autostart {
             .write(true)
             .mode(0o660)
             .open(&path)
-            .map_err(|error| self.cannot("write", &path, &error))
+            .map_err(|error| self.io_error("write", &path, &error))
     }
 
-    fn cannot(&self, what: &str, path: &Path, error: &io::Error) -> Error {
+    fn io_error(&self, what: &str, path: &Path, error: &io::Error) -> Error {
         let kind = kind_of(error);
-        let next = match kind {
+        let advice = match kind {
             ErrorKind::Denied => format!(
-                "; give user {} the right to write there, name another data folder, or start cfgstored yourself",
+                "; give user {} write permission, choose another data directory, or start cfgstored yourself",
                 sys::effective_user_id()
             ),
-            ErrorKind::Exhausted => "; free space on that disk, or name another data folder".to_owned(),
+            ErrorKind::Exhausted => "; free space on that disk, or choose another data directory".to_owned(),
             _ => String::new(),
         };
         Error::new(
             kind,
             format!(
-                "cannot start cfgstored: cannot {what} {}: {error}{next}",
+                "cannot start cfgstored: cannot {what} {}: {error}{advice}",
                 path.display()
             ),
         )
     }
 
-    fn too_slow(&self, what: &str) -> Error {
+    fn timeout_error(&self, what: &str) -> Error {
         Error::new(
             ErrorKind::Timeout,
             format!(

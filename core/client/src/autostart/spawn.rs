@@ -17,40 +17,40 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::host::HostPaths;
 use crate::sys;
 
-/// Longest serving line that is read.
+/// Maximum length of the readiness line on stdout.
 const LINE_MAX_BYTES: usize = 4096;
-/// A log that is larger when `cfgstored` is started becomes the old log, and the old one goes.
+/// A larger log is rotated when `cfgstored` is started. One old log is kept.
 const LOG_MAX_BYTES: u64 = 1 << 20;
-/// Shown of the log when a start fails.
+/// Maximum size of the log excerpt in an error message.
 const LOG_TAIL_BYTES: usize = 2048;
 const LOG_TAIL_LINES: usize = 5;
 /// A disk with less than this counts as full when a start fails.
 const FULL_BELOW_BYTES: u64 = 1 << 20;
 
 pub(super) enum Started {
-    /// It said that it serves.
+    /// The server printed its readiness line.
     Serving,
-    /// It runs, and the deadline has passed.
-    TooSlow,
-    Ended(Ended),
+    /// The server was running but not ready at the deadline.
+    TimedOut,
+    EarlyExit(EarlyExit),
 }
 
-/// It ended, or closed its stdout, without serving.
-pub(super) struct Ended {
+/// Output of a server that exited, or closed its stdout, before it was ready.
+pub(super) struct EarlyExit {
     binary: String,
-    said: String,
+    stdout: String,
     log: String,
 }
 
-impl Ended {
+impl EarlyExit {
     pub fn into_error(self, paths: &HostPaths) -> Error {
         let full = self.log.contains("No space left on device")
             || sys::free_bytes(paths.data_dir()).is_ok_and(|free| free < FULL_BELOW_BYTES);
-        let (kind, next) = if full {
+        let (kind, advice) = if full {
             (
                 ErrorKind::Exhausted,
                 format!(
-                    "; no space is left on the disk of {}: free some there, or name another data folder",
+                    "; no space is left on the disk of {}: free space, or choose another data directory",
                     paths.data_dir().display()
                 ),
             )
@@ -60,38 +60,38 @@ impl Ended {
                 format!("; its log is {}", paths.log().display()),
             )
         };
-        let mut words: Vec<&str> = [self.said.trim(), self.log.trim()].into();
-        words.retain(|words| !words.is_empty());
-        let words = if words.is_empty() {
-            "it said nothing".to_owned()
+        let mut output: Vec<&str> = [self.stdout.trim(), self.log.trim()].into();
+        output.retain(|output| !output.is_empty());
+        let output = if output.is_empty() {
+            "it printed no output".to_owned()
         } else {
-            words.join("\n")
+            output.join("\n")
         };
-        Error::new(kind, format!("{} did not start: {words}{next}", self.binary))
+        Error::new(kind, format!("{} did not start: {output}{advice}", self.binary))
     }
 }
 
-/// What it is told on its command line.
-pub(super) struct Told<'a> {
+/// Settings for the new process.
+pub(super) struct Settings<'a> {
     pub paths: &'a HostPaths,
     pub mirror_dir: Option<&'a Path>,
-    /// URLs; empty: it is no agent.
+    /// Member URLs for an agent. Empty for the embedded store.
     pub members: &'a [String],
-    /// What an agent serves until a member answers.
+    /// Seed file that an agent serves until it reaches a member.
     pub seed: Option<&'a Path>,
-    /// Whom to start it as; `None`: as who this is.
+    /// User to run the server as. `None` keeps the current user.
     pub owner: Option<sys::User>,
 }
 
-/// Starts it and waits for its one line on stdout.
-pub(super) async fn start(binary: &Path, told: Told<'_>, deadline: Instant) -> Result<Started> {
-    let Told {
+/// Starts the server and waits for its readiness line on stdout.
+pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Instant) -> Result<Started> {
+    let Settings {
         paths,
         mirror_dir,
         members,
         seed,
         owner,
-    } = told;
+    } = settings;
     let fault = |what: &str, error: io::Error| {
         Error::new(
             kind_of(&error),
@@ -100,17 +100,17 @@ pub(super) async fn start(binary: &Path, told: Told<'_>, deadline: Instant) -> R
     };
     let log_path = paths.log();
     let log_named = log_path.display().to_string();
-    let log = sys::with_files_of(owner, || open_log(&log_path)).map_err(|error| fault(&log_named, error))?;
-    let log_begins = log.metadata().map_or(0, |found| found.len());
+    let log = sys::with_fs_user(owner, || open_log(&log_path)).map_err(|error| fault(&log_named, error))?;
+    let log_start = log.metadata().map_or(0, |found| found.len());
     let written_to = log.try_clone().map_err(|error| fault(&log_named, error))?;
     let (stdout, writer) = io::pipe().map_err(|error| fault("pipe", error))?;
-    // The child's folder is the root, so that no file system is kept busy.
-    let data_dir = std::path::absolute(paths.data_dir()).map_err(|error| fault("data folder", error))?;
+    // Paths must be absolute: the server runs in `/` so that it keeps no file system busy.
+    let data_dir = std::path::absolute(paths.data_dir()).map_err(|error| fault("data directory", error))?;
 
     let mut command = Command::new(binary);
     command.arg("--data-dir").arg(data_dir);
     if let Some(dir) = mirror_dir {
-        let dir = std::path::absolute(dir).map_err(|error| fault("mirror folder", error))?;
+        let dir = std::path::absolute(dir).map_err(|error| fault("mirror directory", error))?;
         command.arg("--mirror-dir").arg(dir);
     }
     if !members.is_empty() {
@@ -132,7 +132,7 @@ pub(super) async fn start(binary: &Path, told: Told<'_>, deadline: Instant) -> R
     let mut starter = command.spawn().map_err(|error| fault("run", error))?;
     // Closes this side's copy of the pipe's writing end.
     drop(command);
-    // The first child has ended already, unless the program ignores SIGCHLD and it is gone: both are well.
+    // Reap the intermediate child. This fails harmlessly if the program ignores SIGCHLD.
     let _ = starter.wait();
 
     let mut stdout =
@@ -141,7 +141,7 @@ pub(super) async fn start(binary: &Path, told: Told<'_>, deadline: Instant) -> R
     loop {
         let mut chunk = [0; 512];
         match timeout_at(deadline, stdout.read(&mut chunk)).await {
-            Err(_) => return Ok(Started::TooSlow),
+            Err(_) => return Ok(Started::TimedOut),
             Ok(Err(error)) => return Err(fault("its stdout", error)),
             Ok(Ok(0)) => break,
             Ok(Ok(length)) => line.extend_from_slice(&chunk[..length]),
@@ -156,15 +156,16 @@ pub(super) async fn start(binary: &Path, told: Told<'_>, deadline: Instant) -> R
             break;
         }
     }
-    Ok(Started::Ended(Ended {
+    Ok(Started::EarlyExit(EarlyExit {
         binary: binary.display().to_string(),
-        said: String::from_utf8_lossy(&line).into_owned(),
-        log: tail(&log, log_begins),
+        stdout: String::from_utf8_lossy(&line).into_owned(),
+        log: tail(&log, log_start),
     }))
 }
 
-/// Variables that the store is given: what it reads itself, and what finds a program that is named instead of it. Everything else is the
-/// caller's: secrets, settings of other servers (`ETCD_…`, `LISTEN_FDS`), and libraries to load.
+/// Environment variables that the server inherits: those it reads, and `PATH` for wrapper scripts. Others are
+/// removed because they may hold secrets, settings of other servers (`ETCD_…`, `LISTEN_FDS`) or libraries to
+/// preload.
 const VARIABLES: [&str; 5] = [
     "PATH",
     "CFGSTORE_SEED",
@@ -172,7 +173,8 @@ const VARIABLES: [&str; 5] = [
     "SSL_CERT_DIR",
     "RUST_BACKTRACE",
 ];
-/// Secrets of notifications. A user's own store gets those of the user; a user could read those of root in `/proc`.
+/// Prefix of notification secrets. They are not passed to a server of another user, who could read them in
+/// `/proc`.
 const SECRETS: &str = "CFGSTORE_SECRET_";
 
 fn environment(
@@ -190,11 +192,11 @@ fn is_serving_line(line: &[u8]) -> bool {
     line.starts_with(b"cfgstored ") && line.windows(9).any(|part| part == b" serving:")
 }
 
-/// The log, to be written and read. It is opened once: whoever owns its folder could put another file in its place, which the owner
-/// may not read and this process may.
+/// Opens the log for appending and reading. It must not be reopened later: the directory's owner could
+/// replace it with a file that only this process may read.
 fn open_log(path: &Path) -> io::Result<File> {
     if path.metadata().is_ok_and(|found| found.len() > LOG_MAX_BYTES) {
-        // Should it fail, the log grows on: no reason not to start.
+        // A failed rotation must not prevent the start.
         let _ = std::fs::rename(path, path.with_extension("log.old"));
     }
     OpenOptions::new()
@@ -205,11 +207,11 @@ fn open_log(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// The last lines that were written after `begins`; none, if this is no file that has places, such as a named pipe.
-fn tail(log: &File, begins: u64) -> String {
+/// Returns the last lines after offset `start`, or an empty string if the log is not seekable.
+fn tail(log: &File, start: u64) -> String {
     let length = log.metadata().map_or(0, |found| found.len());
     let mut bytes = [0; LOG_TAIL_BYTES];
-    let from = begins.max(length.saturating_sub(LOG_TAIL_BYTES as u64));
+    let from = start.max(length.saturating_sub(LOG_TAIL_BYTES as u64));
     let read = log.read_at(&mut bytes, from).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes[..read]);
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
@@ -221,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_serving_line_is_known() {
+    fn the_readiness_line_is_recognized() {
         assert!(is_serving_line(
             b"cfgstored 0.1.0 serving: data_dir=/x socket=/x/s"
         ));
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_log_is_kept_once() {
+    fn a_large_log_is_rotated() {
         let dir = tempfile::tempdir().unwrap();
         let (path, old) = (
             dir.path().join("cfgstored.log"),
@@ -247,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tail_begins_where_the_start_began() {
+    fn the_tail_omits_output_of_earlier_starts() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         std::fs::write(&path, "old\n1\n\n2\n3\n4\n5\n6\n").unwrap();

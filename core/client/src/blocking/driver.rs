@@ -1,4 +1,4 @@
-//! Who runs the asynchronous client, per mode and per process.
+//! Runs the asynchronous client on behalf of the blocking client.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -23,9 +23,9 @@ pub(super) struct Driver {
     session: ForkLocal<Session>,
 }
 
-/// What one process has: a forked child makes its own.
+/// Per-process state. A forked child creates a new session.
 struct Session {
-    /// Before `runner`: connections end while their runtime is there.
+    /// Declared before `runner`, so that connections are dropped before their runtime.
     client: Client,
     runner: Runner,
 }
@@ -66,7 +66,7 @@ impl Driver {
         self.session.get_or_try_init(|| {
             let mut options = self.options.clone();
             if self.mode == Mode::BackgroundThread {
-                // A process has its own: one that is inherited may be in use for ever.
+                // An inherited keyring may be locked by a thread that does not exist in this process.
                 options.keyring = options.keyring.map(|keyring| Arc::new(keyring.renewed()));
             }
             let client = Client::with_driver(options, self.mode == Mode::BackgroundThread)?;
@@ -78,20 +78,19 @@ impl Driver {
         })
     }
 
-    /// This process's client.
     pub fn client(&self) -> Result<Client> {
         Ok(self.session()?.client.clone())
     }
 
-    /// Runs a call to its end.
+    /// Runs a call to completion.
     pub fn run<T>(&self, call: impl AsyncFnOnce(Client) -> Result<T>) -> Result<T> {
         let session = self.session()?;
         let client = session.client.clone();
         self.block_on(async { call(client).await })
     }
 
-    /// Runs a future to its end, and with it, in mode `NoThread`, whatever else has become ready. Meanwhile the program's signal
-    /// handlers can run, if [`interruptible`](super::interruptible) was called.
+    /// Runs a future to completion. In mode `NoThread`, this also runs other ready tasks. Inside
+    /// [`interruptible`](super::interruptible), the program's signal handlers can run during the wait.
     pub fn block_on<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
         refuse_inside_a_runtime()?;
         if !interrupt::is_possible() {
@@ -100,23 +99,23 @@ impl Driver {
         let owner = Identity::current();
         let mut future = Box::pin(future);
         loop {
-            let waited = self.drive(async { Ok(timeout(interrupt::ASK_EVERY, &mut future).await) })?;
+            let waited = self.drive(async { Ok(timeout(interrupt::CHECK_INTERVAL, &mut future).await) })?;
             if let Ok(outcome) = waited {
                 return outcome;
             }
-            let goes_on = interrupt::check_interrupt();
+            let checked = interrupt::check_interrupt();
             if Identity::current() != owner {
-                // Its connection is the parent's, which goes on with the call.
+                // The connection belongs to the parent, which continues the call.
                 std::mem::forget(future);
-                return Err(interrupt::given_up(
+                return Err(interrupt::canceled(
                     "it belongs to the process that this one was forked from",
                 ));
             }
-            if let Err(given_up) = goes_on {
-                // What it holds may need the runtime, to give a lease back for instance.
+            if let Err(canceled) = checked {
+                // The future's destructors may need the runtime, for example to revoke a lease.
                 let _context = self.session()?.runner.enter();
                 drop(future);
-                return Err(given_up);
+                return Err(canceled);
             }
         }
     }
@@ -131,7 +130,7 @@ impl Driver {
         }
     }
 
-    /// Where tasks run that go on between calls.
+    /// Returns the runtime that keeps running between calls, if this mode has one.
     pub fn background(&self) -> Result<Option<Handle>> {
         match &self.session()?.runner {
             Runner::OnCall(_) => Ok(None),
@@ -140,22 +139,23 @@ impl Driver {
     }
 }
 
-/// Lets connections notice what happened to them since the runtime last ran, above all their end: a request on
-/// a connection that is known to be gone is sent on a new one instead of failing half-way.
+/// Processes I/O events that arrived since the runtime last ran. This detects closed connections, so the next
+/// request uses a new one instead of failing with an unknown outcome.
 ///
-/// One turn polls the sockets, the next runs the tasks that this woke, the last runs what those woke.
+/// The first yield polls the sockets, the second runs the woken tasks, and the third runs the tasks that
+/// those woke.
 pub(super) async fn settle() {
     for _ in 0..3 {
         run_woken().await;
     }
 }
 
-/// One turn: runs what is woken, then polls the sockets.
+/// Runs the woken tasks, then polls the sockets.
 pub(super) async fn run_woken() {
     tokio::task::yield_now().await;
 }
 
-/// A runtime without a thread: it runs only inside `block_on`.
+/// Creates a runtime without a thread. It runs only inside `block_on`.
 pub(super) fn new_runtime() -> Result<Runtime> {
     Builder::new_current_thread()
         .enable_io()
@@ -164,7 +164,7 @@ pub(super) fn new_runtime() -> Result<Runtime> {
         .map_err(|error| {
             Error::new(
                 ErrorKind::Exhausted,
-                format!("cannot set up the client: {error}; are descriptors used up?"),
+                format!("cannot set up the client: {error}; check the limit on open files"),
             )
         })
 }
@@ -187,7 +187,7 @@ impl Background {
             .spawn(move || {
                 sys::block_all_signals();
                 runtime.block_on(stopped.notified());
-                // A name that is being looked up must not hold up the end.
+                // A pending DNS lookup must not delay the shutdown.
                 runtime.shutdown_background();
             });
         let thread = thread.map_err(|error| {
@@ -208,7 +208,7 @@ impl Drop for Background {
     fn drop(&mut self) {
         self.stop.notify_one();
         if let Some(thread) = self.thread.take() {
-            // So that no code of this library runs any more when it is unloaded.
+            // The thread must exit before the library can be unloaded.
             let _ = thread.join();
         }
     }

@@ -12,17 +12,17 @@ use crate::fork::Identity;
 use crate::keyspace::printable;
 use crate::lock::{self, LockOptions};
 
-/// How long the end of a program may wait for a server to free a lock.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// Maximum time that `drop` waits for the server to release a lock.
+const RELEASE_ON_DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A lock that is held. Dropping it frees it. It belongs to the process that took it: in a forked child it is not
-/// held, and neither dropping nor releasing it there frees the parent's.
+/// A held lock, released on drop. It belongs to the process that acquired it: a forked child does not hold it
+/// and cannot release it.
 #[derive(Debug)]
 pub struct Lock {
     name: String,
     token: i64,
     key: Vec<u8>,
-    /// `None` only while it is dropped.
+    /// `None` only during `drop`.
     inner: Option<lock::Lock>,
     driver: Arc<Driver>,
     owner: Identity,
@@ -51,24 +51,24 @@ impl Lock {
         &self.key
     }
 
-    /// Whether it is still held, as far as this side can know now. Does not wait for the server.
+    /// Returns whether the lock is still held according to local state. Does not wait for the server.
     pub fn is_held(&mut self) -> bool {
         self.check().is_ok()
     }
 
-    /// [`ErrorKind::LockLost`] unless it is still held.
+    /// Fails with [`ErrorKind::LockLost`] if the lock is no longer held.
     pub fn check(&mut self) -> Result<()> {
         let driver = self.driver.clone();
         let inner = self.own()?;
         match driver.mode() {
-            // Takes in what has arrived: the agent's word, or the end of the connection.
+            // Run the runtime to notice a message from the agent or a closed connection.
             Mode::NoThread => driver.block_on(async { inner.check() }),
             Mode::BackgroundThread => inner.check(),
         }
     }
 
-    /// Frees it and waits until it is free. Fails with [`ErrorKind::LockLost`] if it was lost before; releasing
-    /// twice does nothing.
+    /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
+    /// already lost. A second call does nothing.
     pub fn release(&mut self) -> Result<()> {
         let driver = self.driver.clone();
         let inner = self.own()?;
@@ -95,18 +95,19 @@ impl Drop for Lock {
             return;
         };
         if self.owner != Identity::current() {
-            // The parent's: its connection and its lease are none of this process's business.
+            // A forked child must not touch the parent's connection or lease.
             std::mem::forget(inner);
             return;
         }
         if self.driver.mode() == Mode::BackgroundThread && Arc::strong_count(&self.driver) == 1 {
-            // The client is gone already, and its thread ends with this: it would take along what is only begun.
+            // This is the last user of the background thread, so a release in the background would not
+            // finish.
             let _ = self
                 .driver
-                .block_on(async { Ok(timeout(FAREWELL, inner.release()).await.is_ok()) });
+                .block_on(async { Ok(timeout(RELEASE_ON_DROP_TIMEOUT, inner.release()).await.is_ok()) });
             return;
         }
-        // The agent sees the end of the connection now, not when the runtime next runs.
+        // Close the connection now, because the runtime may not run again soon.
         inner.abandon();
         let background = self.driver.background();
         let _context = background

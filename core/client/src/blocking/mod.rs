@@ -1,9 +1,9 @@
 //! The client for programs without an asynchronous runtime.
 //!
-//! [`Mode`] chooses who drives the network. Both modes notice a fork: in the child, what was inherited is
-//! left alone (never closed towards the server) and built anew at the next use. Locks stay with the parent.
+//! [`Mode`] selects the thread that performs network I/O. Both modes are fork-safe: a child never uses or
+//! shuts down inherited connections, and opens its own on first use. Locks stay with the parent.
 //!
-//! Do not call from inside a tokio runtime; it is refused with [`ErrorKind::Unsupported`].
+//! Calls from inside a tokio runtime fail with [`ErrorKind::Unsupported`].
 
 mod driver;
 mod lock;
@@ -34,11 +34,11 @@ use crate::status::{AgentStatus, Status};
 use crate::txn::{Txn, TxnOutcome};
 use crate::watch::WatchOptions;
 
-/// Who drives the network.
+/// Selects the thread that performs network I/O.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Nobody, except a call while it runs: there is never a thread. For PHP and other places where threads and
-    /// forks do not mix. Locks need an agent behind a unix socket, which keeps them alive.
+    /// I/O runs on the calling thread, only during a call. This suits PHP and other programs that fork. Locks
+    /// need an agent on a unix socket to keep them alive.
     NoThread,
     /// One background thread per client, started at first use, with every signal blocked. Leases stay alive
     /// between calls, so locks work against any server.
@@ -47,27 +47,27 @@ pub enum Mode {
 
 /// A client whose calls block. Cheap to create: nothing is connected, started or read before the first call.
 ///
-/// Safe to share between threads: in mode [`NoThread`](Mode::NoThread) calls take turns, in mode
-/// [`BackgroundThread`](Mode::BackgroundThread) they run side by side.
+/// The client can be shared between threads. Calls take turns in mode [`NoThread`](Mode::NoThread) and run
+/// concurrently in mode [`BackgroundThread`](Mode::BackgroundThread).
 #[derive(Debug, Clone)]
 pub struct Client {
     driver: Arc<Driver>,
 }
 
 impl Client {
-    /// A client with these options. Fails only if the options contradict themselves.
+    /// Creates a client. Fails only if the options are invalid.
     pub fn new(options: Options, mode: Mode) -> Result<Client> {
         Ok(Client {
             driver: Arc::new(Driver::new(options, mode)?),
         })
     }
 
-    /// The options it was made with.
+    /// Returns the client's options.
     pub fn options(&self) -> &Options {
         self.driver.options()
     }
 
-    /// The mode it was made with.
+    /// Returns the client's mode.
     pub fn mode(&self) -> Mode {
         self.driver.mode()
     }
@@ -206,13 +206,13 @@ impl Client {
         Watch::new(self.driver.clone(), options)
     }
 
-    /// Takes the lock `name`, waiting for it as [`LockOptions::wait`] says.
+    /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`].
     pub fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Lock> {
         Lock::acquire(self.driver.clone(), name.as_ref(), options)
     }
 }
 
-/// Longest wait that is not "for ever"; keeps deadlines from overflowing.
+/// Upper bound on timeouts, so that deadlines cannot overflow.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(crate) fn refuse_inside_a_runtime() -> Result<()> {

@@ -1,4 +1,4 @@
-//! One descriptor for event loops, readable while a watch has something to do.
+//! A descriptor for event loops that is readable while a watch needs to be polled.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -7,14 +7,13 @@ use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sys::{Epoll, Event, Timer};
 
-/// An epoll set of three: the connection's socket (bytes have arrived), a flag (changes are decoded and not
-/// taken), and a timer (the watch has to reconnect, or to ask a silent peer for a sign of life). All are level-
-/// triggered, so nothing is missed however a loop waits.
+/// An epoll set of three descriptors: the socket (data has arrived), a flag (decoded changes are queued) and
+/// a timer (a reconnect or ping is due). All are level-triggered, so an event loop cannot miss a wake-up.
 pub(super) struct Pollable {
     set: Epoll,
     pending: Event,
     timer: Timer,
-    /// What `pending` and `timer` were last set to: most calls change neither, and a system call would.
+    /// Cached state of `pending` and `timer`, to avoid redundant system calls.
     is_pending: bool,
     has_timer: bool,
     connection: Option<Connection>,
@@ -38,7 +37,7 @@ impl Pollable {
         build().map_err(|error: std::io::Error| {
             Error::new(
                 ErrorKind::Exhausted,
-                format!("cannot set up a watch: {error}; are descriptors used up?"),
+                format!("cannot set up a watch: {error}; check the limit on open files"),
             )
         })
     }
@@ -59,12 +58,12 @@ impl Pollable {
         }
     }
 
-    /// Whether an event loop would be woken now.
+    /// Returns whether an event loop would be woken now.
     pub fn is_readable(&self) -> bool {
         crate::sys::is_readable(self.set.as_fd())
     }
 
-    /// Waits on this connection's socket from now on, and no longer on the last one's.
+    /// Replaces the socket in the epoll set.
     pub fn set_connection(&mut self, connection: Option<&Connection>) {
         let unchanged = match (&self.connection, connection) {
             (Some(old), Some(new)) => old.is_same(new),
@@ -74,7 +73,7 @@ impl Pollable {
         if unchanged {
             return;
         }
-        // Left in the set, a socket that other descriptors keep open would go on waking the loop.
+        // Remove it explicitly: while a duplicate descriptor is open, it would keep waking the loop.
         if let Some(old) = self.connection.take().as_ref().and_then(|old| old.socket().get()) {
             self.set.remove(old);
         }
@@ -86,14 +85,14 @@ impl Pollable {
         }
     }
 
-    /// Ends the connection now, as seen from the server.
+    /// Shuts the socket down, so that the server notices immediately.
     pub fn shut_down(&self) {
         if let Some(connection) = &self.connection {
             connection.socket().shut_down();
         }
     }
 
-    /// Whether bytes have arrived, or the end of the connection, that nobody has read.
+    /// Returns whether the socket has unread data or has reached end of stream.
     pub fn socket_is_readable(&self) -> bool {
         let socket = self
             .connection

@@ -15,15 +15,14 @@ use crate::watch::{ChangeBatch, WatchOptions};
 use background::BackgroundWatch;
 use on_call::OnCallWatch;
 
-/// A watch. It reconnects by itself and goes on where it was, without a gap or a duplicate.
+/// A stream of changes. It reconnects automatically and resumes without gaps or duplicates.
 ///
-/// In a forked child it begins anew, at the next change that the child has not taken; its descriptor is then
-/// another one.
+/// In a forked child, the watch restarts at the first undelivered change and gets a new descriptor.
 pub struct Watch {
     driver: Arc<Driver>,
-    /// What it begins with, in this process.
+    /// Options with which the watch was started in this process.
     options: WatchOptions,
-    /// `None` while it is dropped, and if a forked child could not make it anew.
+    /// `None` during `drop`, or if a forked child failed to restart the watch.
     inner: Option<Inner>,
     owner: Identity,
 }
@@ -44,11 +43,11 @@ impl Watch {
         })
     }
 
-    /// The next changes, all of one revision; `None`: none came within `timeout`. `None` as the timeout waits
-    /// for ever, zero takes only what has arrived.
+    /// Returns the changes of the next revision, or `None` on timeout. A `timeout` of `None` waits
+    /// indefinitely, and zero does not wait.
     ///
     /// # Errors
-    /// As [`crate::Watch::next`].
+    /// See [`crate::Watch::next`].
     pub fn next(&mut self, timeout: Option<Duration>) -> Result<Option<ChangeBatch>> {
         refuse_inside_a_runtime()?;
         match self.inner()? {
@@ -57,9 +56,9 @@ impl Watch {
         }
     }
 
-    /// A descriptor for event loops: readable when [`Watch::next`] should be called with a timeout of zero, until
-    /// it returns `None`. It may be readable without a change, never the other way round. Do not read from it
-    /// and do not close it; it lives as long as the watch.
+    /// Returns a descriptor for event loops. When it is readable, call [`Watch::next`] with a zero timeout
+    /// until that returns `None`. Spurious wake-ups are possible, but none is missed. The watch owns the
+    /// descriptor: do not read from it or close it.
     pub fn fd(&mut self) -> Result<BorrowedFd<'_>> {
         match self.inner()? {
             Inner::OnCall(watch) => Ok(watch.fd()),
@@ -67,15 +66,15 @@ impl Watch {
         }
     }
 
-    /// The revision from which another watch would go on without a gap once everything taken so far is handled; 0:
-    /// no server was reached yet.
+    /// Returns the revision at which a new watch must start to receive all undelivered changes, or 0 if it is
+    /// not known yet.
     pub fn position(&self) -> i64 {
         self.inner
             .as_ref()
             .map_or(self.options.from_revision, Inner::position)
     }
 
-    /// What belongs to this process.
+    /// Returns the inner watch, recreating it after a fork.
     fn inner(&mut self) -> Result<&mut Inner> {
         let current = Identity::current();
         let inner = match self.inner.take() {
@@ -84,7 +83,7 @@ impl Watch {
                 if let Some(inherited) = inherited {
                     self.options = (self.options.clone())
                         .from_revision(inherited.position())
-                        .of_cluster(inherited.store_of_position());
+                        .of_cluster(inherited.position_cluster_id());
                     std::mem::forget(inherited);
                 }
                 self.owner = current;
@@ -113,10 +112,10 @@ impl Inner {
         }
     }
 
-    fn store_of_position(&self) -> u64 {
+    fn position_cluster_id(&self) -> u64 {
         match self {
-            Inner::OnCall(watch) => watch.store_of_position(),
-            Inner::Background(watch) => watch.store_of_position(),
+            Inner::OnCall(watch) => watch.position_cluster_id(),
+            Inner::Background(watch) => watch.position_cluster_id(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A lock kept alive by the host's agent for as long as one connection lives.
+//! A lock that the host's agent keeps alive while a connection stays open.
 
 use std::time::Duration;
 
@@ -28,11 +28,11 @@ pub(super) struct AgentHold {
     responses: Streaming<pb::HoldResponse>,
 }
 
-/// Ends a connection when it is dropped, unless the lock was taken. The agent must not take the lock for a caller that has given up,
-/// and the runtime that would close the connection may never run again.
-struct EndUnlessTaken(Option<Connection>);
+/// Shuts the connection down on drop unless the lock was acquired. The agent must not acquire the lock for a
+/// canceled call, and the runtime that would close the connection may never run again.
+struct ShutdownGuard(Option<Connection>);
 
-impl Drop for EndUnlessTaken {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         if let Some(connection) = &self.0 {
             connection.socket().shut_down();
@@ -41,7 +41,7 @@ impl Drop for EndUnlessTaken {
 }
 
 impl AgentHold {
-    /// `None`: another has it, and the wait was in vain.
+    /// Returns `None` if another client still holds the lock after the wait.
     pub async fn acquire(
         client: &Client,
         name: &str,
@@ -49,26 +49,27 @@ impl AgentHold {
         options: &LockOptions,
     ) -> Result<Option<(Hold, Bytes, i64)>> {
         let connection = client.connections().dedicated(client.deadline()).await?;
-        let mut ending = EndUnlessTaken(Some(connection.clone()));
-        // The agent ends the wait itself; this bound is for an agent that hangs.
+        let mut guard = ShutdownGuard(Some(connection.clone()));
+        // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
         let deadline = client.deadline_after(options.wait);
         let acquire = pb::Acquire {
             name: key,
             ttl_ms: millis(options.ttl),
             wait_ms: millis(options.wait),
         };
-        let answer = timeout_at(deadline, open(connection.clone(), acquire)).await;
-        let call = Call {
-            name: "lock",
-            about: b"",
-            writes: false,
-        };
-        let (hold, response) = match answer {
+        let result = timeout_at(deadline, open(connection.clone(), acquire)).await;
+        let call = Call::read("lock", b"");
+        let (hold, response) = match result {
             Ok(Ok(opened)) => opened,
-            Ok(Err(status)) => return Err(named(name, call.error(&connection, &Failure::of(&status)))),
+            Ok(Err(status)) => {
+                return Err(with_lock_name(
+                    name,
+                    call.error(&connection, &Failure::of(&status)),
+                ));
+            }
             Err(_) => {
                 let message = format!(
-                    "lock {name}: the agent at {} does not answer",
+                    "lock {name}: the agent at {} does not respond",
                     connection.endpoint()
                 );
                 return Err(Error::new(ErrorKind::Timeout, message));
@@ -76,14 +77,14 @@ impl AgentHold {
         };
         match response {
             Some(Response::Acquired(held)) => {
-                ending.0 = None;
+                guard.0 = None;
                 Ok(Some((Hold::Agent(Box::new(hold)), held.key, held.token)))
             }
             Some(Response::TimedOut(_)) => Ok(None),
             Some(Response::Lost(lost)) => Err(super::lost(name, &lost.reason)),
             Some(Response::Released(_)) | None => {
                 let message = format!(
-                    "lock {name}: the agent at {} gave no answer",
+                    "lock {name}: the agent at {} sent no valid response",
                     connection.endpoint()
                 );
                 Err(Error::new(ErrorKind::Internal, message))
@@ -91,15 +92,15 @@ impl AgentHold {
         }
     }
 
-    /// Why it is lost, if it is, as far as has arrived.
+    /// Returns the reason if the messages received so far show that the lock was lost.
     pub fn lost(&mut self) -> Option<String> {
-        // Nothing is lost by asking again: a message that is not whole yet stays in the stream.
+        // Dropping the future is safe: a partial message stays buffered in the stream.
         match self.responses.message().now_or_never()? {
             Ok(Some(pb::HoldResponse {
                 response: Some(Response::Lost(lost)),
             })) => Some(lost.reason),
             Ok(Some(_)) => None,
-            Ok(None) => Some("the agent ended it".to_owned()),
+            Ok(None) => Some("the agent closed the lock's stream".to_owned()),
             Err(status) => Some(Failure::of(&status).text),
         }
     }
@@ -109,7 +110,7 @@ impl AgentHold {
             request: Some(Request::Release(pb::Release {})),
         };
         let released = async {
-            // A stream that has ended shows in what is received.
+            // If the stream is closed, the loop below detects it.
             let _ = self.requests.send(request).await;
             while let Some(response) = self.responses.message().await? {
                 match response.response {
@@ -121,16 +122,16 @@ impl AgentHold {
             Ok::<bool, Status>(false)
         };
         let released = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
-        // Whatever happened, the agent frees it when the connection ends.
+        // Closing the connection releases the lock in any case.
         self.connection.socket().shut_down();
         match released {
             Ok(Ok(true)) => Ok(()),
-            Ok(Ok(false)) => Err(super::lost(name, "the agent ended it")),
+            Ok(Ok(false)) => Err(super::lost(name, "the agent closed the lock's stream")),
             Ok(Err(status)) => Err(super::lost(name, &Failure::of(&status).text)),
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
                 format!(
-                    "lock {name}: the agent did not confirm its release; it is freed with the connection"
+                    "lock {name}: the agent did not confirm its release; closing the connection releases it"
                 ),
             )),
         }
@@ -146,7 +147,7 @@ async fn open(
     acquire: pb::Acquire,
 ) -> std::result::Result<(AgentHold, Option<Response>), Status> {
     let (requests, outgoing) = mpsc::channel(2);
-    // There is room for two.
+    // The channel is empty, so this cannot fail.
     let _ = requests.try_send(pb::HoldRequest {
         request: Some(Request::Acquire(acquire)),
     });
@@ -163,7 +164,7 @@ async fn open(
     ))
 }
 
-fn named(name: &str, mut error: Error) -> Error {
+fn with_lock_name(name: &str, mut error: Error) -> Error {
     error.message = format!("lock {name}: {}", error.message);
     error
 }

@@ -1,4 +1,4 @@
-//! A lock on any etcd server: a lease that a task of this client keeps alive, and etcd's Lock service.
+//! A lock built on etcd's Lock service and a lease that this client renews. It works with any etcd v3 server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,41 +6,41 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
-use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use cfgstore_proto::v3lockpb;
 use cfgstore_proto::v3lockpb::lock_client::LockClient;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-use tonic::{Response, Status};
+use tonic::Status;
 
 use super::{Hold, LockOptions};
+use crate::blocking::LONGEST_WAIT;
 use crate::call::{Call, attempt, on};
 use crate::client::Client;
-use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
+use crate::leases::renew;
 use crate::refusal::{Effect, Failure};
 
-/// How many keys below a lock's name are read at most to find its own places among them: other locks and keys may lie there too.
+/// Maximum number of keys read when searching for a lock's queue entries. Unrelated keys can share the lock's
+/// prefix.
 const MAX_KEYS_READ: i64 = 300;
 
 pub(super) struct LeaseHold {
     client: Client,
     lease: i64,
-    fate: Arc<watch::Sender<Fate>>,
-    keeper: AbortHandle,
+    state: Arc<watch::Sender<LeaseState>>,
+    renewal_task: AbortHandle,
 }
 
-/// What is known of the lease.
-struct Fate {
-    /// It has certainly not ended before this.
+struct LeaseState {
+    /// The lease cannot expire before this time.
     alive_until: Instant,
     ended: Option<String>,
 }
 
 const TOO_LATE: &str = "its lease could not be kept alive in time";
 
-impl Fate {
+impl LeaseState {
     fn lost(&self) -> Option<String> {
         if let Some(reason) = &self.ended {
             return Some(reason.clone());
@@ -50,7 +50,7 @@ impl Fate {
 }
 
 impl LeaseHold {
-    /// `None`: another has it, and the wait was in vain.
+    /// Returns `None` if another client still holds the lock after the wait.
     pub async fn acquire(
         client: &Client,
         name: &str,
@@ -71,53 +71,50 @@ impl LeaseHold {
             return Ok(None);
         }
         let mut hold = LeaseHold::begin(client, options.ttl).await?;
-        let bound = match options.wait {
-            // The lock was free a moment ago. If somebody has taken it since, wait one second at most.
+        let wait_deadline = match options.wait {
+            // The lock was free a moment ago. If another client has acquired it since, wait for at most one
+            // second.
             Duration::ZERO => Instant::now() + client.options().call_timeout.min(Duration::from_secs(1)),
-            wait => Instant::now() + wait,
+            wait => Instant::now() + wait.min(LONGEST_WAIT),
         };
-        let bound = bound.min(deadline);
-        let Some(key) = hold.wait_for(name, key, options.ttl, bound).await? else {
+        let wait_deadline = wait_deadline.min(deadline);
+        let Some(key) = hold.wait_for(name, key, options.ttl, wait_deadline).await? else {
             hold.release().await?;
             return Ok(None);
         };
-        // The create revision is the token; it also proves that the key outlived the wait.
+        // The create revision is the token. Reading it also proves that the key still exists.
         match hold.create_revision(&key).await? {
             Some(token) if hold.lost().is_none() => Ok(Some((Hold::Lease(hold), key, token))),
             _ => Err(super::lost(name, "its lease ended during the wait")),
         }
     }
 
-    /// Has a lease granted, and keeps it alive. It is revoked when this is dropped.
+    /// Grants a lease and starts renewing it. The lease is revoked on drop.
     async fn begin(client: &Client, ttl: Duration) -> Result<LeaseHold> {
         let granted = Instant::now();
         let lease = client.lease_grant(ttl).await?;
-        let fate = Arc::new(watch::Sender::new(Fate {
+        let state = Arc::new(watch::Sender::new(LeaseState {
             alive_until: granted + ttl,
             ended: None,
         }));
-        let keeper = tokio::spawn(keep_alive(client.clone(), lease, ttl, fate.clone())).abort_handle();
+        let renewal_task = tokio::spawn(keep_alive(client.clone(), lease, ttl, state.clone())).abort_handle();
         Ok(LeaseHold {
             client: client.clone(),
             lease,
-            fate,
-            keeper,
+            state,
+            renewal_task,
         })
     }
 
-    /// The key, once the lock is held; `None`: the bound passed first.
+    /// Returns the lock's key once it is acquired, or `None` if `wait_deadline` passes first.
     async fn wait_for(
         &mut self,
         name: &str,
         key: Bytes,
         ttl: Duration,
-        bound: Instant,
+        wait_deadline: Instant,
     ) -> Result<Option<Bytes>> {
-        let call = Call {
-            name: "lock",
-            about: b"",
-            writes: false,
-        };
+        let call = Call::read("lock", b"");
         let mut backoff = Duration::from_millis(20);
         loop {
             let connection = self.client.connections().shared(self.client.deadline()).await?;
@@ -126,9 +123,9 @@ impl LeaseHold {
                 lease: self.lease,
             };
             let mut service = on!(LockClient, connection.clone());
-            let failure = match timeout_at(bound, service.lock(request)).await {
+            let failure = match timeout_at(wait_deadline, service.lock(request)).await {
                 Err(_) => return Ok(None),
-                Ok(Ok(answer)) => return Ok(Some(answer.into_inner().key)),
+                Ok(Ok(response)) => return Ok(Some(response.into_inner().key)),
                 Ok(Err(status)) => Failure::of(&status),
             };
             if failure.broken {
@@ -137,7 +134,7 @@ impl LeaseHold {
             if failure.kind == ErrorKind::NotFound {
                 return Err(super::lost(name, "its lease ended during the wait"));
             }
-            if failure.effect == Effect::Refused || Instant::now() + backoff >= bound {
+            if failure.effect == Effect::Refused || Instant::now() + backoff >= wait_deadline {
                 let mut error = call.error(&connection, &failure);
                 error.message = format!("lock {name}: {}", error.message);
                 return Err(error);
@@ -145,8 +142,8 @@ impl LeaseHold {
             sleep(backoff).await;
             backoff = (backoff * 2).min(Duration::from_millis(500));
             if failure.effect == Effect::Unknown {
-                // A member that finds its caller gone gives up the place of this lease, at any time from now on. So the lock must not
-                // be held by the same place.
+                // A member that notices the broken call may delete this lease's queue entry at any later
+                // time, so the retry needs a new lease.
                 *self = LeaseHold::begin(&self.client, ttl).await?;
             }
         }
@@ -158,18 +155,14 @@ impl LeaseHold {
             keys_only: true,
             ..Default::default()
         };
-        let call = Call {
-            name: "lock",
-            about: b"",
-            writes: false,
-        };
+        let call = Call::read("lock", b"");
         let found = self.client.call(call, attempt!(KvClient, range, request)).await?;
         Ok(found.kvs.first().map(|kv| kv.create_revision))
     }
 
-    /// Why it is lost, if it is.
+    /// Returns the reason if the lock was lost.
     pub fn lost(&mut self) -> Option<String> {
-        self.fate.borrow().lost()
+        self.state.borrow().lost()
     }
 
     pub fn lease(&self) -> i64 {
@@ -177,37 +170,37 @@ impl LeaseHold {
     }
 
     pub async fn wait_until_lost(&self) -> String {
-        let mut fate = self.fate.subscribe();
+        let mut state = self.state.subscribe();
         loop {
             let alive_until = {
-                let fate = fate.borrow_and_update();
-                if let Some(reason) = fate.lost() {
+                let state = state.borrow_and_update();
+                if let Some(reason) = state.lost() {
                     return reason;
                 }
-                fate.alive_until
+                state.alive_until
             };
             tokio::select! {
-                // The sender lives as long as this hold.
-                _ = fate.changed() => {}
+                // The sender lives as long as `self`.
+                _ = state.changed() => {}
                 () = sleep_until(alive_until) => {}
             }
         }
     }
 
     pub async fn release(self) -> Result<()> {
-        self.keeper.abort();
+        self.renewal_task.abort();
         let revoked = self.client.lease_revoke(self.lease).await;
-        // Revoked, or left to end by itself: nothing more for `drop`.
-        self.fate
-            .send_modify(|fate| fate.ended = Some("it was released".to_owned()));
+        // Keep `drop` from revoking the lease again. If the revocation failed, the lease expires.
+        self.state
+            .send_modify(|state| state.ended = Some("it was released".to_owned()));
         revoked
     }
 }
 
 impl Drop for LeaseHold {
     fn drop(&mut self) {
-        self.keeper.abort();
-        let ended = self.fate.borrow().ended.is_some();
+        self.renewal_task.abort();
+        let ended = self.state.borrow().ended.is_some();
         if let (false, Ok(runtime)) = (ended, tokio::runtime::Handle::try_current()) {
             let (client, lease) = (self.client.clone(), self.lease);
             runtime.spawn(async move { client.lease_revoke(lease).await });
@@ -215,7 +208,8 @@ impl Drop for LeaseHold {
     }
 }
 
-/// Whether somebody is known to have, or to wait for, the lock `name`. If not, the lock may still be taken.
+/// Returns whether the lock has a known holder or waiter. A result of false does not guarantee that it is
+/// free.
 async fn is_taken(client: &Client, name: &Bytes) -> Result<bool> {
     let queue = [name, &b"/"[..]].concat();
     let end = [name, &b"0"[..]].concat();
@@ -226,85 +220,65 @@ async fn is_taken(client: &Client, name: &Bytes) -> Result<bool> {
         limit: MAX_KEYS_READ,
         ..Default::default()
     };
-    let call = Call {
-        name: "lock",
-        about: b"",
-        writes: false,
-    };
+    let call = Call::read("lock", b"");
     let found = client.call(call, attempt!(KvClient, range, request)).await?;
     Ok(found
         .kvs
         .iter()
-        .any(|kv| kv.lease != 0 && is_place(&kv.key, &queue)))
+        .any(|kv| kv.lease != 0 && is_queue_entry(&kv.key, &queue)))
 }
 
-/// Whether a key is a place in a lock's queue, which ends in a lease in hexadecimal. Behind another slash, it is one of another lock.
-fn is_place(key: &[u8], queue: &[u8]) -> bool {
+/// Returns whether `key` is `queue` followed by a hexadecimal lease id. A key with a further slash belongs to
+/// another lock.
+fn is_queue_entry(key: &[u8], queue: &[u8]) -> bool {
     let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     key.strip_prefix(queue)
         .is_some_and(|lease| !lease.is_empty() && lease.iter().all(is_digit))
 }
 
-/// Keeps a lease alive until it ends, three times as often as needed.
-async fn keep_alive(client: Client, lease: i64, mut ttl: Duration, fate: Arc<watch::Sender<Fate>>) {
-    let call = Call {
-        name: "lease keep-alive",
-        about: b"",
-        writes: false,
-    };
+/// Renews a lease three times per time to live, until it is lost.
+async fn keep_alive(client: Client, lease: i64, mut ttl: Duration, state: Arc<watch::Sender<LeaseState>>) {
+    let call = Call::read("lease keep-alive", b"");
     loop {
-        let asked = Instant::now();
-        // A member that hangs must leave time to ask another. No lease is granted for less than a second.
-        let patience = ttl.max(Duration::from_secs(1)) / 3;
-        let answer = client
+        let sent_at = Instant::now();
+        // Leave time to try another member if this one hangs. A lease lasts at least one second.
+        let attempt_timeout = ttl.max(Duration::from_secs(1)) / 3;
+        let response = client
             .call(call, |connection| async move {
-                let silent = |_| Err(Status::unavailable("no answer in time"));
-                timeout(patience, renew(connection, lease))
+                let timed_out = |_| Err(Status::unavailable("the lease renewal timed out"));
+                timeout(attempt_timeout, renew(connection, lease))
                     .await
-                    .unwrap_or_else(silent)
+                    .unwrap_or_else(timed_out)
             })
             .await;
-        let ended = match answer {
-            Ok(answer) if answer.ttl > 0 => {
-                ttl = Duration::from_secs(answer.ttl.unsigned_abs());
-                fate.send_modify(|fate| fate.alive_until = asked + ttl);
+        let ended = match response {
+            Ok(response) if response.ttl > 0 => {
+                ttl = Duration::from_secs(response.ttl.unsigned_abs());
+                state.send_modify(|state| state.alive_until = sent_at + ttl);
                 sleep(ttl / 3).await;
                 continue;
             }
             Ok(_) => "its lease ended".to_owned(),
             Err(error) if !error.retryable() => error.message,
-            Err(_) if fate.borrow().lost().is_some() => TOO_LATE.to_owned(),
+            Err(_) if state.borrow().lost().is_some() => TOO_LATE.to_owned(),
             Err(_) => {
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        fate.send_modify(|fate| fate.ended = Some(ended));
+        state.send_modify(|state| state.ended = Some(ended));
         return;
     }
 }
 
-async fn renew(
-    connection: Connection,
-    lease: i64,
-) -> std::result::Result<Response<pb::LeaseKeepAliveResponse>, Status> {
-    let request = pb::LeaseKeepAliveRequest { id: lease };
-    let mut service = on!(LeaseClient, connection);
-    let mut answers = service.lease_keep_alive(tokio_stream::once(request)).await?;
-    let answer = answers.get_mut().message().await?;
-    answer
-        .map(Response::new)
-        .ok_or_else(|| Status::unavailable("the stream ended"))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::is_place;
+    use super::is_queue_entry;
 
     #[test]
-    fn a_lock_below_another_is_another() {
-        assert!(is_place(b"orders/694d7a", b"orders/"));
-        assert!(!is_place(b"orders/42/694d7a", b"orders/"));
-        assert!(!is_place(b"orders/settings", b"orders/"));
+    fn nested_lock_names_have_separate_queues() {
+        assert!(is_queue_entry(b"orders/694d7a", b"orders/"));
+        assert!(!is_queue_entry(b"orders/42/694d7a", b"orders/"));
+        assert!(!is_queue_entry(b"orders/settings", b"orders/"));
     }
 }

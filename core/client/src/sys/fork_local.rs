@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crate::fork::Identity;
 
-/// A value that belongs to the process that made it. A forked child finds none, makes its own, and never
-/// touches or drops what it inherited.
+/// A value that belongs to the process that created it. A forked child creates its own, and never uses or
+/// drops the inherited one.
 ///
-/// No lock: a child may be forked while another thread of its parent is inside.
+/// It is lock-free, because a child could inherit a mutex that another thread held during the fork.
 pub(crate) struct ForkLocal<T> {
     /// Null, or a leaked `Box` that is freed only by `drop` in the process that made it.
     cell: AtomicPtr<Cell<T>>,
@@ -31,33 +31,35 @@ impl<T> ForkLocal<T> {
         }
     }
 
-    /// This process's value, if it has one.
+    /// Returns this process's value, if it has one.
     pub fn get(&self) -> Option<&T> {
         let cell = self.load()?;
         (cell.identity == Identity::current()).then_some(&cell.value)
     }
 
-    /// This process's value, made now if need be. Two threads may both make one; one of them is dropped.
-    pub fn get_or_try_init<E>(&self, make: impl FnOnce() -> Result<T, E>) -> Result<&T, E> {
+    /// Returns this process's value, creating it if necessary. If two threads race, one of their values is
+    /// dropped.
+    pub fn get_or_try_init<E>(&self, init: impl FnOnce() -> Result<T, E>) -> Result<&T, E> {
+        // Load before the check, so that the exchange below cannot replace a value of this process.
+        let seen = self.cell.load(Ordering::Acquire);
         if let Some(value) = self.get() {
             return Ok(value);
         }
         let identity = Identity::current();
-        let seen = self.cell.load(Ordering::Acquire);
-        let made = Box::into_raw(Box::new(Cell {
+        let created = Box::into_raw(Box::new(Cell {
             identity,
-            value: make()?,
+            value: init()?,
         }));
         match self
             .cell
-            .compare_exchange(seen, made, Ordering::AcqRel, Ordering::Acquire)
+            .compare_exchange(seen, created, Ordering::AcqRel, Ordering::Acquire)
         {
-            // What was there belongs to the parent process: leaked on purpose.
-            // SAFETY: `made` is a valid cell that now lives as long as `self`.
-            Ok(_) => Ok(unsafe { &(*made).value }),
+            // The previous value belongs to the parent process and is leaked on purpose.
+            // SAFETY: `created` is a valid cell that now lives as long as `self`.
+            Ok(_) => Ok(unsafe { &(*created).value }),
             Err(winner) => {
-                // SAFETY: `made` came from `Box::into_raw` and nobody else has seen it.
-                drop(unsafe { Box::from_raw(made) });
+                // SAFETY: `created` came from `Box::into_raw` and was never shared.
+                drop(unsafe { Box::from_raw(created) });
                 // SAFETY: as in `load`. Another thread of this process stored it a moment ago.
                 Ok(unsafe { &(*winner).value })
             }
@@ -82,7 +84,7 @@ impl<T> Drop for ForkLocal<T> {
 impl<T> std::fmt::Debug for ForkLocal<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ForkLocal")
-            .field("made", &self.get().is_some())
+            .field("initialized", &self.get().is_some())
             .finish()
     }
 }

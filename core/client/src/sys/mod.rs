@@ -1,4 +1,4 @@
-//! The only unsafe code of this crate: thin safe faces of the system calls that `std` lacks.
+//! Safe wrappers for system calls that `std` lacks. All unsafe code of this crate is in this module.
 
 mod fork_local;
 mod library;
@@ -9,7 +9,7 @@ pub(crate) use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
 pub(crate) use poll::{Epoll, Event, Timer, is_readable};
 pub(crate) use process::{
-    User, block_all_signals, detach_before_exec, on_fork_in_child, other_owner, with_files_of,
+    User, block_all_signals, detach_before_exec, on_fork_in_child, other_owner, with_fs_user,
 };
 
 use std::fs::File;
@@ -19,33 +19,32 @@ use std::path::Path;
 
 use crate::fork::Identity;
 
-/// The user whose rights count.
 pub(crate) fn effective_user_id() -> u32 {
-    // SAFETY: takes nothing, cannot fail.
+    // SAFETY: the call has no arguments and cannot fail.
     unsafe { libc::geteuid() }
 }
 
-/// Closes a descriptor by its number. The caller owns it; nobody else closes it.
+/// Closes a raw descriptor, which the caller must own.
 pub(crate) fn close(fd: RawFd) {
     // SAFETY: closing is memory-safe for any number; callers own what they close.
     unsafe { libc::close(fd) };
 }
 
-/// Ends a connection in both directions at once, for every descriptor of it.
+/// Shuts a socket down in both directions. This affects all of its descriptors.
 pub(crate) fn shut_down(fd: BorrowedFd<'_>) {
     // SAFETY: `fd` is open; anything but a connected socket fails with an error code.
     unsafe { libc::shutdown(fd.as_raw_fd(), libc::SHUT_RDWR) };
 }
 
-/// The whole-file lock of an open file, until it is dropped by the process that took it. To close the file would not end it while a
-/// child that was forked meanwhile has the file open too.
+/// An exclusive `flock`, released when the owning process drops it. Closing the file would not be enough,
+/// because a forked child may still have it open.
 pub(crate) struct FileLock<'a> {
     file: &'a File,
     owner: Identity,
 }
 
 impl FileLock<'_> {
-    /// Does not wait; `None`: another process has it.
+    /// Acquires the lock without blocking. Returns `None` if another process holds it.
     pub fn try_take(file: &File) -> io::Result<Option<FileLock<'_>>> {
         // SAFETY: `file` is open.
         match check(unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }) {
@@ -69,7 +68,7 @@ impl Drop for FileLock<'_> {
     }
 }
 
-/// Bytes that an unprivileged user can still write below `path`.
+/// Returns the space available to unprivileged users on the file system of `path`.
 pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
     let path = std::ffi::CString::new(std::os::unix::ffi::OsStrExt::as_bytes(path.as_os_str()))?;
     // SAFETY: all zeroes is a valid `statvfs`.

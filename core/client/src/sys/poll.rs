@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{check, owned};
 
-/// A level-triggered set of descriptors; itself readable while one of them is.
+/// A level-triggered epoll set. It is readable while any descriptor in it is readable.
 pub(crate) struct Epoll(OwnedFd);
 
 impl Epoll {
@@ -35,8 +35,8 @@ impl Epoll {
     }
 
     pub fn remove(&self, fd: BorrowedFd<'_>) {
-        // SAFETY: both descriptors are open; the event is ignored by EPOLL_CTL_DEL. A failure means it was
-        // not in the set, which is what was asked for.
+        // SAFETY: both descriptors are open, and EPOLL_CTL_DEL ignores the event. The call fails harmlessly
+        // if `fd` is not in the set.
         unsafe {
             libc::epoll_ctl(
                 self.0.as_raw_fd(),
@@ -63,7 +63,7 @@ impl Event {
         owned(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) }).map(Event)
     }
 
-    /// Sets or clears it; both may be repeated.
+    /// Sets or clears the flag. Both are idempotent.
     pub fn set(&self, on: bool) {
         let mut count = 1u64;
         // SAFETY: the descriptor is open and `count` is 8 readable and writable bytes. The only failure,
@@ -84,7 +84,7 @@ impl AsFd for Event {
     }
 }
 
-/// A descriptor that becomes readable after a while.
+/// A descriptor that becomes readable after a delay.
 pub(crate) struct Timer(OwnedFd);
 
 impl Timer {
@@ -94,9 +94,10 @@ impl Timer {
             .map(Timer)
     }
 
-    /// Readable once `after` has passed, until set again; `None`: never.
+    /// Restarts the timer, or disarms it if `after` is `None`. An expired timer stays readable until the next
+    /// call.
     pub fn set(&self, after: Option<Duration>) {
-        // All zeroes would switch it off.
+        // A zero value would disarm the timer.
         let after = after.map_or(Duration::ZERO, |after| after.max(Duration::from_nanos(1)));
         let spec = libc::itimerspec {
             it_interval: libc::timespec {
@@ -119,7 +120,7 @@ impl AsFd for Timer {
     }
 }
 
-/// Whether reading would not block now: data, end of stream, or an error to be read.
+/// Returns whether reading would not block now: data, end of stream, or an error to be read.
 pub(crate) fn is_readable(fd: BorrowedFd<'_>) -> bool {
     let mut polled = libc::pollfd {
         fd: fd.as_raw_fd(),

@@ -1,4 +1,4 @@
-//! Forks, signals, and processes that outlive their starter.
+//! Forks, signals and detached processes.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -9,9 +9,9 @@ use std::ptr;
 
 use super::check;
 
-/// Has `handler` called in every child that this process forks from now on. It must be async-signal-safe.
+/// Registers `handler` to run in every forked child. It must be async-signal-safe.
 pub(crate) fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
-    // SAFETY: a function of this object; the C library forgets it when the object is unloaded.
+    // SAFETY: `handler` is in this shared object, and libc unregisters it when the object is unloaded.
     let result = unsafe { libc::pthread_atfork(None, None, Some(coerce(handler))) };
     if result == 0 {
         Ok(())
@@ -34,42 +34,44 @@ pub(crate) fn block_all_signals() {
     }
 }
 
-/// A user, and the group of theirs.
+/// A user id and group id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct User {
     pub id: u32,
     pub group: u32,
 }
 
-/// Whose files are below `folder`, if this is root and they are another's. Of a folder that is not there yet, the one above it decides.
-pub(crate) fn other_owner(folder: &Path) -> Option<User> {
-    let found = folder.ancestors().find_map(|folder| folder.metadata().ok())?;
+/// Returns the owner of `dir` if this process runs as root and the owner is another user. If `dir` does not
+/// exist, its nearest existing ancestor is used.
+pub(crate) fn other_owner(dir: &Path) -> Option<User> {
+    let found = dir.ancestors().find_map(|dir| dir.metadata().ok())?;
     (super::effective_user_id() == 0 && found.uid() != 0).then_some(User {
         id: found.uid(),
         group: found.gid(),
     })
 }
 
-/// Runs `body` with no more rights on files than `user` has, and as the owner of what it makes. Only this thread is that user meanwhile.
-pub(crate) fn with_files_of<T>(user: Option<User>, body: impl FnOnce() -> T) -> T {
-    struct Back {
+/// Runs `body` with the file system user and group ids of `user`. Only this thread is affected.
+pub(crate) fn with_fs_user<T>(user: Option<User>, body: impl FnOnce() -> T) -> T {
+    struct Restore {
         user: u32,
         group: u32,
     }
-    impl Drop for Back {
+    impl Drop for Restore {
         fn drop(&mut self) {
-            // SAFETY: numbers only.
+            // SAFETY: the calls take no pointers.
             unsafe {
                 libc::setfsuid(self.user);
                 libc::setfsgid(self.group);
             }
         }
     }
-    let _back = user.map(|user| {
-        // SAFETY: numbers only. The group first, for which the rights are needed that the user then lacks.
+    let _restore = user.map(|user| {
+        // SAFETY: the calls take no pointers. The group is set first, while the thread still has root's
+        // privileges.
         unsafe {
             let group = libc::setfsgid(user.group).cast_unsigned();
-            Back {
+            Restore {
                 user: libc::setfsuid(user.id).cast_unsigned(),
                 group,
             }
@@ -78,9 +80,8 @@ pub(crate) fn with_files_of<T>(user: Option<User>, body: impl FnOnce() -> T) -> 
     body()
 }
 
-/// Makes what `command` will start a process of its own: not a child of this one, in its own session, with
-/// no descriptor of this process but 0, 1 and 2, no blocked or ignored signal, no write right for others, and no limit on resources
-/// that this process has only set for itself. It runs as `user`, if one is given; this process is root then.
+/// Makes `command` start a daemon: the process is reparented, has a new session and inherits only descriptors
+/// 0 to 2. Its signals, umask and resource limits are reset. Passing a `user` to run as requires root.
 pub(crate) fn detach_before_exec(command: &mut Command, user: Option<User>) {
     // SAFETY: `detach` makes nothing but async-signal-safe calls and allocates nothing.
     unsafe { command.pre_exec(move || detach(user)) };
@@ -90,7 +91,7 @@ fn detach(user: Option<User>) -> io::Result<()> {
     // SAFETY: runs in a forked child before exec. Every call is async-signal-safe and gets valid arguments.
     unsafe {
         check(libc::setsid())?;
-        // The first child ends here; `Command::spawn` goes on waiting for the second one to reach exec.
+        // The first child exits here. `Command::spawn` keeps waiting until the second one calls exec.
         if check(libc::fork())? != 0 {
             libc::_exit(0);
         }
@@ -110,7 +111,8 @@ fn detach(user: Option<User>) -> io::Result<()> {
     Ok(())
 }
 
-/// A job may limit its own CPU time, memory or files (`ulimit`); the store, which goes on when the job has ended, would be killed.
+/// Lifts inherited limits on CPU time, memory and file size. Limits meant for a short job would kill the
+/// long-running server.
 fn raise_limits() {
     for resource in [
         libc::RLIMIT_CPU,
@@ -122,7 +124,8 @@ fn raise_limits() {
             rlim_cur: libc::RLIM_INFINITY,
             rlim_max: libc::RLIM_INFINITY,
         };
-        // SAFETY: `limit` is valid for each call. Only root may raise the hard limit; others raise the soft limit to it.
+        // SAFETY: `limit` is valid for each call. Only root may raise the hard limit; others raise the soft
+        // limit to it.
         unsafe {
             if libc::setrlimit(resource, &limit) != 0 && libc::getrlimit(resource, &raw mut limit) == 0 {
                 limit.rlim_cur = limit.rlim_max;
@@ -132,13 +135,12 @@ fn raise_limits() {
     }
 }
 
-/// Ends being root, without what was given to root alone: its groups, its session keyring, and its protection from the kernel when
-/// memory runs out.
+/// Switches from root to `user`, dropping root's groups, session keyring and protection from the OOM killer.
 fn become_user(user: User) -> io::Result<()> {
     const KEYCTL_JOIN_SESSION_KEYRING: libc::c_long = 1;
-    give_up_oom_protection();
-    // SAFETY: numbers and null pointers only. The groups first, which only root may change. A container may forbid the last call; it
-    // has no keyring then.
+    drop_oom_protection();
+    // SAFETY: the arguments are integers and null pointers. The groups are set first, because that requires
+    // root. A container may forbid `keyctl`, in which case it has no keyring.
     unsafe {
         check(libc::setgroups(0, ptr::null()))?;
         check(libc::setgid(user.group))?;
@@ -152,8 +154,8 @@ fn become_user(user: User) -> io::Result<()> {
     Ok(())
 }
 
-/// A failure changes nothing, and is no reason not to start.
-fn give_up_oom_protection() {
+/// Resets a negative `oom_score_adj`. Errors are ignored, because they must not prevent the start.
+fn drop_oom_protection() {
     let mut first = 0_u8;
     // SAFETY: a valid path, a local byte to read into, and a constant to write.
     unsafe {
@@ -171,16 +173,16 @@ fn give_up_oom_protection() {
     }
 }
 
-/// Marks every descriptor from 3 on as closed at exec. They stay open until then: one of them reports a failed
-/// exec to the parent.
+/// Marks every descriptor from 3 on as closed at exec. They stay open until then: one of them reports a
+/// failed exec to the parent.
 fn close_all_at_exec() {
     // SAFETY: takes no pointers.
     let result = unsafe { libc::syscall(libc::SYS_close_range, 3u32, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
     if result == 0 {
         return;
     }
-    // A kernel before 5.11.
-    // SAFETY: any number may be asked for.
+    // Fallback for kernels before 5.11.
+    // SAFETY: `sysconf` accepts any name.
     let open_max = unsafe { libc::sysconf(libc::_SC_OPEN_MAX) };
     for fd in 3..open_max.clamp(256, 1 << 20) as libc::c_int {
         // SAFETY: fails with EBADF where nothing is open.

@@ -1,4 +1,4 @@
-//! Changes from their arrival until they are taken.
+//! Buffers changes until the caller takes them.
 
 use std::collections::VecDeque;
 
@@ -11,9 +11,9 @@ use super::{Change, ChangeBatch, ChangeKind};
 use crate::keyspace::Keyspace;
 use crate::kv::KeyValue;
 
-/// Revisions kept for a reader that does not take them …
+/// Maximum number of buffered revisions.
 const MAX_REVISIONS: usize = 1024;
-/// … and bytes, which the last revisions to arrive may exceed.
+/// Maximum size of the buffer. The last response may exceed it.
 const MAX_BYTES: usize = 8 << 20;
 
 /// The changes of one revision as the server has sent them.
@@ -24,7 +24,7 @@ pub(crate) struct Received {
 }
 
 impl Received {
-    /// Opens the values that are sealed, which takes as long as reading the keyring.
+    /// Decrypts the sealed values. This may block while the keyring is loaded.
     pub fn open(self, keyspace: &Keyspace) -> ChangeBatch {
         ChangeBatch {
             revision: self.revision,
@@ -35,7 +35,7 @@ impl Received {
     }
 }
 
-/// Changes that wait to be taken, in order.
+/// A queue of undelivered changes.
 #[derive(Default)]
 pub(crate) struct Backlog {
     received: VecDeque<Received>,
@@ -79,13 +79,12 @@ impl Backlog {
         self.received.is_empty()
     }
 
-    /// Then the server has to wait.
     pub fn is_full(&self) -> bool {
         self.received.len() >= MAX_REVISIONS || self.size_bytes >= MAX_BYTES
     }
 }
 
-/// `None`: the event names no key.
+/// Returns `None` if the event has no key.
 fn change(event: mvccpb::Event, keyspace: &Keyspace) -> Option<Change> {
     let kind = match event.r#type() {
         EventType::Put => ChangeKind::Put,
@@ -127,30 +126,30 @@ mod tests {
         }
     }
 
-    /// How many revisions with values of this size are taken in.
+    /// Fills the backlog with values of this size and returns the number of revisions added.
     fn fill(backlog: &mut Backlog, value_bytes: usize) -> i64 {
         (1..)
             .take_while(|revision| {
-                let has_room = !backlog.is_full();
-                if has_room {
+                let has_capacity = !backlog.is_full();
+                if has_capacity {
                     backlog.add(*revision, event(value_bytes));
                 }
-                has_room
+                has_capacity
             })
             .count() as i64
     }
 
     #[test]
     fn a_backlog_is_bounded_in_number_and_in_bytes() {
-        for (value_bytes, room) in [(0, 1024), (1 << 20, 8), (100 << 20, 1)] {
+        for (value_bytes, capacity) in [(0, 1024), (1 << 20, 8), (100 << 20, 1)] {
             let mut backlog = Backlog::default();
-            assert_eq!(fill(&mut backlog, value_bytes), room);
+            assert_eq!(fill(&mut backlog, value_bytes), capacity);
             let first = backlog.pop().unwrap();
             assert!(first.revision == 1 && !backlog.is_full());
             backlog.push(first);
             assert!(backlog.is_full());
             while backlog.pop().is_some() {}
-            assert_eq!(fill(&mut backlog, value_bytes), room);
+            assert_eq!(fill(&mut backlog, value_bytes), capacity);
         }
     }
 }

@@ -1,11 +1,11 @@
-//! What is watched, and what is seen.
+//! Watch options and change events.
 
 use bytes::Bytes;
 
 use crate::error::Error;
 use crate::kv::KeyValue;
 
-/// What to watch, and from when.
+/// Selects the keys and the start revision of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchOptions {
     pub(super) start: Vec<u8>,
@@ -17,7 +17,7 @@ pub struct WatchOptions {
 }
 
 impl WatchOptions {
-    /// One key.
+    /// Watches one key.
     pub fn key(key: impl AsRef<[u8]>) -> WatchOptions {
         let start = key.as_ref().to_vec();
         WatchOptions {
@@ -30,7 +30,7 @@ impl WatchOptions {
         }
     }
 
-    /// Every key that begins with `prefix`; empty: every key below the client's prefix.
+    /// Watches all keys that start with `prefix`. An empty prefix selects all keys under the client's prefix.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> WatchOptions {
         WatchOptions {
             single: false,
@@ -38,27 +38,28 @@ impl WatchOptions {
         }
     }
 
-    /// Begin with the changes of this revision, even if it is past; 0: with the first after the watch has reached
-    /// the server.
+    /// Starts at `revision`, which may be in the past. With 0, starts at the first change after the server
+    /// creates the watch.
     pub fn from_revision(mut self, revision: i64) -> WatchOptions {
         self.from_revision = revision;
         self
     }
 
-    /// Says which store the revision is of: the `cluster_id` of an answer's header. Another store, or the same one at an earlier
-    /// revision, then ends the watch with [`ErrorKind::Compacted`](crate::ErrorKind::Compacted).
+    /// Sets the cluster id that the start revision refers to. The watch fails with
+    /// [`ErrorKind::Compacted`](crate::ErrorKind::Compacted) if it finds another cluster, or the same cluster
+    /// at an earlier revision.
     pub fn of_cluster(mut self, cluster_id: u64) -> WatchOptions {
         self.cluster_id = cluster_id;
         self
     }
 
-    /// Have each change carry what the key was before.
+    /// Includes the previous value in each change.
     pub fn with_previous(mut self) -> WatchOptions {
         self.with_previous = true;
         self
     }
 
-    /// Have cfgstore's own keys, which are left out otherwise, seen too.
+    /// Includes cfgstore's reserved keys, which are hidden by default.
     pub fn with_reserved(mut self) -> WatchOptions {
         self.with_reserved = true;
         self
@@ -79,13 +80,13 @@ pub enum ChangeKind {
 pub struct Change {
     /// Put or delete.
     pub kind: ChangeKind,
-    /// The key, below the client's prefix.
+    /// The key, without the client's prefix.
     pub key: Bytes,
-    /// The new value, the one that was put if it was sealed; empty for a delete.
+    /// The new value, decrypted if sealed. Empty for a delete.
     pub value: Bytes,
-    /// Why a sealed value could not be opened; then `value` is what is stored. `None`: there is nothing wrong.
+    /// Set if a sealed value could not be decrypted. `value` then holds the stored bytes.
     pub unopened: Option<Box<Error>>,
-    /// What it was before, if asked for and still known.
+    /// The key's previous state, if requested and still available.
     pub previous: Option<KeyValue>,
     /// Revision of this change.
     pub revision: i64,
@@ -93,7 +94,7 @@ pub struct Change {
     pub version: i64,
     /// Revision in which the key was created; 0 for a delete.
     pub create_revision: i64,
-    /// The lease it dies with; 0: none.
+    /// Id of the attached lease, or 0 for none.
     pub lease: i64,
 }
 

@@ -1,23 +1,23 @@
 #!/usr/bin/env python3
 """A cfgstored that starts like the real one and serves nothing.
 
-Its behaviour is in the file `fake` of the data folder, one word; without it, it serves:
+Its behaviour is in the file `fake` of the data directory, one word; without it, it serves:
   slow     serves after a second
-  silent   takes the folder, says so by the file `taken`, and never serves
-  fails    logs an error and ends
-  swaps    puts another file in the place of its log, logs an error and ends
+  silent   locks the directory, creates the file `taken`, and never serves
+  fails    logs an error and exits
+  swaps    replaces its log with another file, logs an error and exits
 """
 import fcntl, json, os, resource, signal, socket, sys, time
 
 arguments = dict(zip(sys.argv[1::2], sys.argv[2::2]))
-folder = arguments["--data-dir"]
+directory = arguments["--data-dir"]
 
 
-def in_folder(name):
-    return os.path.join(folder, name)
+def in_directory(name):
+    return os.path.join(directory, name)
 
 
-with open(in_folder("starts"), "a") as starts:
+with open(in_directory("starts"), "a") as starts:
     state = {
         "arguments": arguments,
         "cwd": os.getcwd(),
@@ -37,36 +37,36 @@ with open(in_folder("starts"), "a") as starts:
     }
     starts.write(json.dumps(state) + "\n")
 
-lock = open(in_folder("lock"), "a+")
+lock = open(in_directory("lock"), "a+")
 try:
     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
 except BlockingIOError:
-    sys.exit("the data folder is in use by another process")
+    sys.exit("the data directory is in use by another process")
 
 try:
-    behaviour = open(in_folder("fake")).read().strip()
+    behaviour = open(in_directory("fake")).read().strip()
 except FileNotFoundError:
     behaviour = "serves"
 if behaviour == "fails":
     sys.exit("first line\nthe log is damaged at offset 17\n")
 if behaviour == "swaps":
-    os.rename(in_folder("cfgstored.log"), in_folder("moved"))
-    with open(in_folder("cfgstored.log"), "w") as other:
+    os.rename(in_directory("cfgstored.log"), in_directory("moved"))
+    with open(in_directory("cfgstored.log"), "w") as other:
         other.write("a line of another file\n")
     sys.exit("the log is damaged at offset 17")
 if behaviour == "silent":
-    open(in_folder("taken"), "w").close()
+    open(in_directory("taken"), "w").close()
     time.sleep(600)
 if behaviour == "slow":
     time.sleep(1)
 
-path = in_folder("cfgstore.sock")
+path = in_directory("cfgstore.sock")
 if os.path.exists(path):
     os.unlink(path)
 listener = socket.socket(socket.AF_UNIX)
 listener.bind(path)
 listener.listen(64)
-print(f"cfgstored 0.0.0 serving: data_dir={folder} socket={path}", flush=True)
+print(f"cfgstored 0.0.0 serving: data_dir={directory} socket={path}", flush=True)
 accepted = []
 while True:
     accepted.append(listener.accept())

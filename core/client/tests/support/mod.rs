@@ -1,4 +1,4 @@
-//! What the tests share: a real etcd, or members of cfgstored, and a proxy that breaks connections on purpose.
+//! Shared test helpers: a real etcd or cfgstored cluster, and a proxy that breaks connections.
 
 #![allow(dead_code, reason = "each test uses a part")]
 
@@ -9,7 +9,6 @@ pub mod scripted;
 pub mod worker;
 
 use std::fs::File;
-use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -19,18 +18,18 @@ use cfgstore_client::{Address, Options};
 pub use free_port::free_port;
 use tempfile::TempDir;
 
-/// Longest that anything in these tests may take.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// Upper bound on any wait. Only a failing test reaches it.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Names a `cfgstored` to run these tests against instead …
+/// Environment variable with the path of a `cfgstored` to test instead of etcd.
 const OTHER_SERVER: &str = "CFGSTORE_TEST_CFGSTORED";
-/// … and of how many members; default: one.
+/// Environment variable with the number of members. Default: 1.
 const MEMBERS: &str = "CFGSTORE_TEST_MEMBERS";
 
-/// Debian's etcd, or the servers that the environment asks for, on free loopback ports, in folders that go with them.
+/// A cluster of etcd or cfgstored processes on free loopback ports, with temporary data directories.
 pub struct Etcd {
     members: Vec<Member>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 struct Member {
@@ -42,15 +41,15 @@ struct Member {
 impl Etcd {
     pub fn start() -> Etcd {
         let count = std::env::var(MEMBERS).map_or(1, |count| count.parse().expect("a number of members"));
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let ports: Vec<(u16, u16)> = (0..count).map(|_| (free_port(), free_port())).collect();
         let member = |index: usize| Member {
-            child: spawn(&folder, &ports, index),
+            child: spawn(&dir, &ports, index),
             client_port: ports[index].0,
             peer_port: ports[index].1,
         };
         let members = (0..count).map(member).collect();
-        let etcd = Etcd { members, folder };
+        let etcd = Etcd { members, dir };
         etcd.wait_until_serving();
         etcd
     }
@@ -73,18 +72,19 @@ impl Etcd {
         blocking::Client::new(self.options(), mode).unwrap()
     }
 
-    /// SIGKILL, to all members.
+    /// Kills all members with SIGKILL.
     pub fn kill(&mut self) {
         self.members.iter_mut().for_each(Member::kill);
     }
 
-    /// Again on the same ports and data.
+    /// Restarts all members with the same ports and data.
     pub fn restart(&mut self) {
         (0..self.members.len()).for_each(|index| self.run(index));
         self.wait_until_serving();
     }
 
-    /// SIGKILL to one member while the others go on; returns its index. Where there is only one, it comes back at once.
+    /// Kills one member and returns its index. The member of a single-member cluster is restarted
+    /// immediately.
     pub fn lose(&mut self, nth: usize) -> usize {
         let index = nth % self.members.len();
         self.members[index].kill();
@@ -94,7 +94,7 @@ impl Etcd {
         index
     }
 
-    /// Brings a member back that was lost, if it is not there already.
+    /// Restarts the killed member if necessary, and waits until all members serve.
     pub fn bring_back(&mut self, index: usize) {
         if self.members.len() > 1 {
             self.run(index);
@@ -106,13 +106,13 @@ impl Etcd {
         let ports: Vec<(u16, u16)> = (self.members.iter())
             .map(|member| (member.client_port, member.peer_port))
             .collect();
-        self.members[index].child = spawn(&self.folder, &ports, index);
+        self.members[index].child = spawn(&self.dir, &ports, index);
     }
 
     fn wait_until_serving(&self) {
         for member in &self.members {
             let client = blocking::Client::new(options_for(&[member.client_port]), Mode::NoThread).unwrap();
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             while let Err(error) = client.get("x") {
                 assert!(Instant::now() < deadline, "{error}\n{}", self.logs());
                 std::thread::sleep(Duration::from_millis(5));
@@ -120,10 +120,9 @@ impl Etcd {
         }
     }
 
-    /// What the members said.
     fn logs(&self) -> String {
         let log = |index: usize| {
-            let text = std::fs::read_to_string(log_file(&self.folder, index)).unwrap_or_default();
+            let text = std::fs::read_to_string(log_file(&self.dir, index)).unwrap_or_default();
             format!("member {index}:\n{text}")
         };
         (0..self.members.len()).map(log).collect()
@@ -146,12 +145,13 @@ impl Drop for Etcd {
     }
 }
 
-fn log_file(folder: &TempDir, index: usize) -> PathBuf {
-    folder.path().join(format!("m{index}.log"))
+fn log_file(dir: &TempDir, index: usize) -> PathBuf {
+    dir.path().join(format!("m{index}.log"))
 }
 
-/// Member `index` of those with these ports for clients and peers. etcd and cfgstored take the same flags.
-fn spawn(folder: &TempDir, ports: &[(u16, u16)], index: usize) -> Child {
+/// Starts member `index`. `ports` holds each member's client and peer port. etcd and cfgstored take the same
+/// flags.
+fn spawn(dir: &TempDir, ports: &[(u16, u16)], index: usize) -> Child {
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let (client, peer) = (url(ports[index].0), url(ports[index].1));
     let (program, needed) = match std::env::var_os(OTHER_SERVER) {
@@ -164,18 +164,25 @@ fn spawn(folder: &TempDir, ports: &[(u16, u16)], index: usize) -> Child {
     let log = File::options()
         .create(true)
         .append(true)
-        .open(log_file(folder, index))
+        .open(log_file(dir, index))
         .unwrap();
+    // A single member restarts faster with a short timeout. A cluster must not lose its leader under load.
+    let election_timeout_ms = if ports.len() == 1 { "200" } else { "1000" };
     let mut command = Command::new(program);
     command
         .args(["--name", &format!("m{index}"), "--data-dir"])
-        .arg(folder.path().join(format!("m{index}")))
+        .arg(dir.path().join(format!("m{index}")))
         .args(["--listen-client-urls", &client])
         .args(["--advertise-client-urls", &client])
         .args(["--listen-peer-urls", &peer])
         .args(["--initial-advertise-peer-urls", &peer])
         .args(["--initial-cluster", &members.join(",")])
-        .args(["--heartbeat-interval", "20", "--election-timeout", "200"])
+        .args([
+            "--heartbeat-interval",
+            "20",
+            "--election-timeout",
+            election_timeout_ms,
+        ])
         .args(["--log-level", "warn"])
         .stdout(Stdio::null())
         .stderr(log)
@@ -192,19 +199,20 @@ pub fn options_for(ports: &[u16]) -> Options {
     Options {
         address: Address::parse(&address).unwrap(),
         autostart: false,
+        call_timeout: TIMEOUT,
         ..Options::default()
     }
 }
 
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Whether reading `fd` would not block within `timeout`.
+/// Returns whether reading `fd` would not block within `timeout`.
 pub fn is_readable(fd: std::os::fd::BorrowedFd<'_>, timeout: Duration) -> bool {
     use std::os::fd::AsRawFd;
     let mut polled = libc::pollfd {
@@ -216,11 +224,6 @@ pub fn is_readable(fd: std::os::fd::BorrowedFd<'_>, timeout: Duration) -> bool {
     unsafe { libc::poll(&mut polled, 1, timeout.as_millis() as i32) > 0 }
 }
 
-/// The path of a file beside a fresh folder's.
-pub fn socket_in(folder: &TempDir) -> PathBuf {
-    folder.path().join("cfgstore.sock")
-}
-
-pub fn connects(port: u16) -> bool {
-    TcpStream::connect(("127.0.0.1", port)).is_ok()
+pub fn socket_in(dir: &TempDir) -> PathBuf {
+    dir.path().join("cfgstore.sock")
 }

@@ -1,4 +1,4 @@
-//! A proxy in front of a server, that can cut, hold back or refuse.
+//! A TCP proxy that can close connections, delay responses or refuse connections.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -13,14 +13,14 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct Control {
-    /// Answers of the server are kept back.
-    holds_answers: AtomicBool,
+    /// While set, the server's responses are delayed.
+    holds_responses: AtomicBool,
     /// Connections are closed as soon as they are accepted.
     refuses: AtomicBool,
-    /// Connections made so far.
+    /// Number of connections accepted so far.
     accepted: AtomicUsize,
     open: Mutex<Vec<TcpStream>>,
-    /// Connections that neither side has ended.
+    /// Number of open connections.
     alive: AtomicUsize,
 }
 
@@ -30,7 +30,7 @@ impl Proxy {
         let port = listener.local_addr().unwrap().port();
         let control = Arc::new(Control::default());
         let shared = control.clone();
-        // Ends with the test program.
+        // The thread runs until the test process exits.
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 shared.accepted.fetch_add(1, Ordering::SeqCst);
@@ -60,8 +60,8 @@ impl Proxy {
         self.port
     }
 
-    pub fn hold_answers(&self, hold: bool) {
-        self.control.holds_answers.store(hold, Ordering::SeqCst);
+    pub fn hold_responses(&self, hold: bool) {
+        self.control.holds_responses.store(hold, Ordering::SeqCst);
     }
 
     pub fn refuse(&self, refuse: bool) {
@@ -72,7 +72,7 @@ impl Proxy {
         self.control.accepted.load(Ordering::SeqCst)
     }
 
-    /// Connections that neither side has ended.
+    /// Number of open connections.
     pub fn open(&self) -> usize {
         self.control.alive.load(Ordering::SeqCst)
     }
@@ -85,11 +85,11 @@ impl Proxy {
     }
 }
 
-fn forward(mut from: TcpStream, mut to: TcpStream, control: Arc<Control>, is_answer: bool) {
+fn forward(mut from: TcpStream, mut to: TcpStream, control: Arc<Control>, is_response: bool) {
     std::thread::spawn(move || {
         let mut buffer = [0; 64 * 1024];
         while let Ok(length @ 1..) = from.read(&mut buffer) {
-            while is_answer && control.holds_answers.load(Ordering::SeqCst) {
+            while is_response && control.holds_responses.load(Ordering::SeqCst) {
                 std::thread::sleep(std::time::Duration::from_millis(2));
             }
             if to.write_all(&buffer[..length]).is_err() {
@@ -98,7 +98,7 @@ fn forward(mut from: TcpStream, mut to: TcpStream, control: Arc<Control>, is_ans
         }
         let _ = to.shutdown(Shutdown::Both);
         let _ = from.shutdown(Shutdown::Both);
-        if is_answer {
+        if is_response {
             control.alive.fetch_sub(1, Ordering::SeqCst);
         }
     });

@@ -1,4 +1,4 @@
-//! A server on a unix socket whose watches and locks do what a test tells them to.
+//! A server on a unix socket that sends scripted responses to watches and locks.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -19,13 +19,13 @@ use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream, UnixListen
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-pub type WatchAnswer = Result<pb::WatchResponse, Status>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub type WatchResult = Result<pb::WatchResponse, Status>;
 
-/// What happened to the server, in order.
+/// An event that the server recorded.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Seen {
-    /// A watch was asked for from this revision.
+    /// A watch was requested from this revision.
     Watch(i64),
     Acquire(agent::Acquire),
     Release,
@@ -35,21 +35,21 @@ pub enum Seen {
 
 #[derive(Default)]
 struct Script {
-    /// Each watch takes one list of answers; a stream ends after its list unless it is the last, which stays open.
-    watches: VecDeque<Vec<WatchAnswer>>,
-    /// Each lock is answered with one.
+    /// One list of responses per watch. Each stream closes after its list, except for the last.
+    watches: VecDeque<Vec<WatchResult>>,
+    /// One response per lock request.
     locks: VecDeque<HoldResponse>,
     seen: Vec<Seen>,
-    /// To push to the latest lock.
+    /// Sends further responses to the latest lock.
     lock: Option<mpsc::Sender<Result<agent::HoldResponse, Status>>>,
-    /// To push to the latest open watch.
-    watch: Option<mpsc::UnboundedSender<WatchAnswer>>,
+    /// Sends further responses to the latest open watch.
+    watch: Option<mpsc::UnboundedSender<WatchResult>>,
 }
 
 #[derive(Clone, Default)]
 struct Service(Arc<Mutex<Script>>);
 
-/// The server; ends when dropped.
+/// A running server, stopped on drop.
 pub struct Scripted {
     path: PathBuf,
     service: Service,
@@ -92,15 +92,15 @@ impl Scripted {
         &self.path
     }
 
-    pub fn on_watch(&self, answers: Vec<WatchAnswer>) {
-        self.service.0.lock().unwrap().watches.push_back(answers);
+    pub fn on_watch(&self, responses: Vec<WatchResult>) {
+        self.service.0.lock().unwrap().watches.push_back(responses);
     }
 
-    pub fn on_lock(&self, answer: HoldResponse) {
-        self.service.0.lock().unwrap().locks.push_back(answer);
+    pub fn on_lock(&self, response: HoldResponse) {
+        self.service.0.lock().unwrap().locks.push_back(response);
     }
 
-    pub fn push_to_watch(&self, answer: WatchAnswer) {
+    pub fn push_to_watch(&self, response: WatchResult) {
         self.service
             .0
             .lock()
@@ -108,15 +108,15 @@ impl Scripted {
             .watch
             .as_ref()
             .unwrap()
-            .send(answer)
+            .send(response)
             .unwrap();
     }
 
-    pub fn push_to_lock(&self, answer: HoldResponse) {
+    pub fn push_to_lock(&self, response: HoldResponse) {
         let sender = self.service.0.lock().unwrap().lock.clone().unwrap();
         sender
             .blocking_send(Ok(agent::HoldResponse {
-                response: Some(answer),
+                response: Some(response),
             }))
             .unwrap();
     }
@@ -135,7 +135,7 @@ impl Drop for Scripted {
 
 #[tonic::async_trait]
 impl Watch for Service {
-    type WatchStream = Answers<pb::WatchResponse>;
+    type WatchStream = ResponseStream<pb::WatchResponse>;
 
     async fn watch(
         &self,
@@ -147,23 +147,23 @@ impl Watch for Service {
         };
         let mut script = self.0.lock().unwrap();
         script.seen.push(Seen::Watch(create.start_revision));
-        let answers = script.watches.pop_front().unwrap_or_default();
+        let responses = script.watches.pop_front().unwrap_or_default();
         let (pushes, pushed) = mpsc::unbounded_channel();
         let stays_open = script.watches.is_empty();
         script.watch = stays_open.then_some(pushes);
-        let answers = tokio_stream::iter(answers);
+        let responses = tokio_stream::iter(responses);
         if stays_open {
             return Ok(Response::new(Box::pin(
-                answers.chain(UnboundedReceiverStream::new(pushed)),
+                responses.chain(UnboundedReceiverStream::new(pushed)),
             )));
         }
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 
 #[tonic::async_trait]
 impl Agent for Service {
-    type HoldStream = Answers<agent::HoldResponse>;
+    type HoldStream = ResponseStream<agent::HoldResponse>;
 
     async fn status(
         &self,
@@ -181,24 +181,24 @@ impl Agent for Service {
         let Some(HoldRequest::Acquire(acquire)) = first.request else {
             panic!("{first:?}")
         };
-        let (answers, answered) = mpsc::channel(4);
+        let (responses, receiver) = mpsc::channel(4);
         {
             let mut script = self.0.lock().unwrap();
             script.seen.push(Seen::Acquire(acquire));
-            let answer = script.locks.pop_front().unwrap();
-            answers
+            let response = script.locks.pop_front().unwrap();
+            responses
                 .try_send(Ok(agent::HoldResponse {
-                    response: Some(answer),
+                    response: Some(response),
                 }))
                 .unwrap();
-            script.lock = Some(answers.clone());
+            script.lock = Some(responses.clone());
         }
         let script = self.0.clone();
         tokio::spawn(async move {
             while let Ok(Some(_release)) = requests.message().await {
                 script.lock().unwrap().seen.push(Seen::Release);
                 let released = HoldResponse::Released(agent::Released {});
-                let _ = answers
+                let _ = responses
                     .send(Ok(agent::HoldResponse {
                         response: Some(released),
                     }))
@@ -206,6 +206,6 @@ impl Agent for Service {
             }
             script.lock().unwrap().seen.push(Seen::Gone);
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answered))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }

@@ -1,10 +1,10 @@
-//! Processes of this very test program that play one part each.
+//! Runs part of a test in a child process of the test binary.
 
 use std::process::{Child, Command, Stdio};
 
 const ROLE: &str = "CFGSTORE_TEST_ROLE";
 
-/// What the process was started for: the arguments given to [`start`], if this is one.
+/// Returns the arguments given to [`start`], or `None` if this process is not a worker.
 pub fn role() -> Option<Vec<String>> {
     let role = std::env::var(ROLE).ok()?;
     Some(role.split('\n').map(str::to_owned).collect())
@@ -22,17 +22,17 @@ pub fn start(name: &str, arguments: &[&str]) -> Child {
         .unwrap()
 }
 
-/// Runs it to its end, which must be a good one.
+/// Runs a worker and asserts that it succeeds.
 pub fn run(name: &str, arguments: &[&str]) {
-    let ended = start(name, arguments).wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&ended.stdout);
+    let output = start(name, arguments).wait_with_output().unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(
-        ended.status.success(),
-        "{name} {arguments:?}: {}\n{said}",
-        ended.status
+        output.status.success(),
+        "{name} {arguments:?}: {}\n{stdout}",
+        output.status
     );
     assert!(
-        said.contains("1 passed"),
-        "{name} is no test of this program:\n{said}"
+        stdout.contains("1 passed"),
+        "{name} is not a test of this program:\n{stdout}"
     );
 }

@@ -1,4 +1,4 @@
-//! Copies of small generations: readers use them without a look at the folder, and never a wrong one.
+//! Tests that readers use copies of small generations instead of the files, and never use an invalid copy.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -10,11 +10,11 @@ use super::support::*;
 
 /// The largest file that gets a copy.
 const MAX_COPY: usize = 16 << 10;
-/// Where the control page says where the newest copy is, and the arena's number in that word.
-const PLACE_AT: u64 = 72;
+/// Offset of the copy location in the control page. The location is `arena * NUMBER + offset / 64`.
+const LOCATION_AT: u64 = 72;
 const NUMBER: u64 = 1 << 16;
 
-/// A publisher at generation 2, which has made its arena: the next generation is the first with a copy.
+/// Returns a publisher at generation 2. It has an arena, so the next generation is the first with a copy.
 fn started(dir: &Path) -> Publisher {
     let mut publisher = open(dir);
     publisher.publish_full(origin(2), [entry(b"a", b"1", 2)]).unwrap();
@@ -28,7 +28,7 @@ fn change(publisher: &mut Publisher, value: &str) -> u64 {
     published.unwrap().generation
 }
 
-/// Leaves readers nothing but the copy.
+/// Removes the generation file, so that readers must use the copy.
 fn remove_file(publisher: &Publisher) {
     fs::remove_file(snapshot_file(publisher.dir(), publisher.generation())).unwrap();
 }
@@ -38,11 +38,11 @@ fn write_at(publisher: &Publisher, file: &str, at: u64, bytes: &[u8]) {
     file.unwrap().write_all_at(bytes, at).unwrap();
 }
 
-fn read_place(publisher: &Publisher) -> u64 {
-    let mut place = [0; 8];
+fn read_location(publisher: &Publisher) -> u64 {
+    let mut location = [0; 8];
     let control = fs::File::open(publisher.dir().join("control")).unwrap();
-    control.read_exact_at(&mut place, PLACE_AT).unwrap();
-    u64::from_le_bytes(place)
+    control.read_exact_at(&mut location, LOCATION_AT).unwrap();
+    u64::from_le_bytes(location)
 }
 
 fn arenas(publisher: &Publisher) -> Vec<String> {
@@ -56,7 +56,7 @@ fn a_small_generation_is_read_without_its_file_for_as_long_as_it_is_held() {
     let mut publisher = started(dir.path());
     let mut reader = Reader::open(publisher.dir()).unwrap();
     let mut held = Vec::new();
-    // More than two arenas hold, in sizes that leave another rest in each.
+    // Fill several arenas, with varying sizes so that each ends with a different remainder.
     for n in 0..120usize {
         let value = format!("{n}:{}", "v".repeat(n * 7_919 % 15_000));
         let generation = change(&mut publisher, &value);
@@ -109,27 +109,27 @@ fn a_file_of_up_to_16_kib_gets_a_copy() {
 }
 
 #[test]
-fn what_is_wrong_with_a_copy_is_made_good_by_its_file() {
-    type Spoil = fn(&Publisher);
-    // Generation 4 is the second with a copy: behind the arena's header and the copy of generation 3.
-    fn set_place(publisher: &Publisher, place: u64) {
-        write_at(publisher, "control", PLACE_AT, &place.to_le_bytes());
+fn readers_fall_back_to_the_file_if_a_copy_is_invalid() {
+    type Corrupt = fn(&Publisher);
+    // The copy of generation 4 follows the arena's header and the copy of generation 3.
+    fn set_location(publisher: &Publisher, location: u64) {
+        write_at(publisher, "control", LOCATION_AT, &location.to_le_bytes());
     }
-    fn spoil_copy(publisher: &Publisher, at: u64, bytes: &[u8]) {
-        let offset = read_place(publisher) % NUMBER * 64;
+    fn corrupt_copy(publisher: &Publisher, at: u64, bytes: &[u8]) {
+        let offset = read_location(publisher) % NUMBER * 64;
         write_at(publisher, "recent.1", offset + at, bytes);
     }
-    let spoils: [(&str, Spoil); 14] = [
-        ("no place", |p| set_place(p, 0)),
-        ("no copy", |p| set_place(p, NUMBER)),
-        ("the copy before", |p| set_place(p, NUMBER + 1)),
-        ("where nothing is yet", |p| set_place(p, NUMBER + 1_000)),
-        ("at the end", |p| set_place(p, NUMBER + (256 << 10) / 64 - 1)),
-        ("beyond the end", |p| set_place(p, NUMBER + 0xffff)),
-        ("an arena that is not there", |p| set_place(p, 7 * NUMBER + 1)),
-        ("damaged tables", |p| spoil_copy(p, 130, b"\xff")),
-        ("damaged header", |p| spoil_copy(p, 64, b"\xff")),
-        ("size beyond the end", |p| spoil_copy(p, 104, &[0xff; 8])),
+    let cases: [(&str, Corrupt); 14] = [
+        ("no location", |p| set_location(p, 0)),
+        ("no copy", |p| set_location(p, NUMBER)),
+        ("the copy before", |p| set_location(p, NUMBER + 1)),
+        ("unused space", |p| set_location(p, NUMBER + 1_000)),
+        ("at the end", |p| set_location(p, NUMBER + (256 << 10) / 64 - 1)),
+        ("beyond the end", |p| set_location(p, NUMBER + 0xffff)),
+        ("an arena that is not there", |p| set_location(p, 7 * NUMBER + 1)),
+        ("damaged tables", |p| corrupt_copy(p, 130, b"\xff")),
+        ("damaged header", |p| corrupt_copy(p, 64, b"\xff")),
+        ("size beyond the end", |p| corrupt_copy(p, 104, &[0xff; 8])),
         ("foreign arena", |p| write_at(p, "recent.1", 0, b"X")),
         ("arena of another version", |p| write_at(p, "recent.1", 8, &[2])),
         ("arena of another mirror", |p| {
@@ -140,13 +140,13 @@ fn what_is_wrong_with_a_copy_is_made_good_by_its_file() {
             arena.unwrap().set_len(128 << 10).unwrap();
         }),
     ];
-    for (name, spoil) in spoils {
+    for (name, corrupt) in cases {
         let dir = shm_dir();
         let mut publisher = started(dir.path());
         change(&mut publisher, "3");
         change(&mut publisher, "4");
         let fresh = || Reader::open(publisher.dir()).unwrap().snapshot();
-        spoil(&publisher);
+        corrupt(&publisher);
         assert_eq!(value_of(&fresh().unwrap(), "a"), Some("4"), "{name}");
         remove_file(&publisher);
         let refused = fresh();
@@ -157,19 +157,20 @@ fn what_is_wrong_with_a_copy_is_made_good_by_its_file() {
     }
 }
 
-/// A publisher that died after it wrote a copy: before it stored the generation, and between that and the place.
+/// The publisher crashes after writing a copy: either before storing the generation, or between storing the
+/// generation and the location.
 #[test]
 fn a_copy_that_was_never_published_is_not_read() {
     for stored in [false, true] {
         let dir = shm_dir();
         let mut publisher = started(dir.path());
         change(&mut publisher, "3");
-        let place = read_place(&publisher);
+        let location = read_location(&publisher);
         let mut reader = Reader::open(publisher.dir()).unwrap();
         reader.snapshot().unwrap();
         change(&mut publisher, "4");
         let path = publisher.dir().to_path_buf();
-        write_at(&publisher, "control", PLACE_AT, &place.to_le_bytes());
+        write_at(&publisher, "control", LOCATION_AT, &location.to_le_bytes());
         if !stored {
             write_at(&publisher, "control", 64, &6u64.to_le_bytes());
         }
@@ -182,10 +183,14 @@ fn a_copy_that_was_never_published_is_not_read() {
             );
         }
         let mut publisher = open(dir.path());
-        assert_eq!(arenas(&publisher), [""; 0], "the former publisher's is not used");
+        assert_eq!(arenas(&publisher), [""; 0], "the old arena should be removed");
         let generation = change(&mut publisher, "new");
         assert_eq!(generation, if stored { 5 } else { 4 });
-        assert_eq!(arenas(&publisher), ["recent.2"], "its number is not given again");
+        assert_eq!(
+            arenas(&publisher),
+            ["recent.2"],
+            "arena numbers must not be reused"
+        );
         assert_eq!(value_of(&reader.snapshot().unwrap(), "a"), Some("new"));
         change(&mut publisher, "newest");
         remove_file(&publisher);
@@ -198,21 +203,25 @@ fn a_copy_that_was_never_published_is_not_read() {
 }
 
 #[test]
-fn what_a_crash_left_of_an_arena_is_removed() {
+fn arenas_left_by_a_crash_are_removed() {
     let dir = shm_dir();
     let path = started(dir.path()).dir().to_path_buf();
     for name in ["recent.tmp", "recent.2", "recent.02", "recent.x"] {
         fs::write(path.join(name), b"half an arena").unwrap();
     }
     let mut publisher = open(dir.path());
-    assert_eq!(arenas(&publisher), ["recent.02", "recent.x"], "not names of ours");
+    assert_eq!(
+        arenas(&publisher),
+        ["recent.02", "recent.x"],
+        "unrelated files should be kept"
+    );
     change(&mut publisher, "3");
-    // A number that no reader was ever told is free.
+    // A number that was never published can be reused.
     assert_eq!(arenas(&publisher), ["recent.02", "recent.1", "recent.x"]);
 }
 
 #[test]
-fn without_an_arena_the_mirror_goes_on() {
+fn the_mirror_works_without_an_arena() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     publisher.publish_full(origin(2), [entry(b"a", b"1", 2)]).unwrap();
@@ -224,7 +233,7 @@ fn without_an_arena_the_mirror_goes_on() {
         assert_eq!(value_of(&reader.snapshot().unwrap(), "a"), Some(value));
     }
     assert_eq!(arenas(&publisher), ["recent.tmp"]);
-    // Tried again with each change.
+    // Each publish tries to create the arena again.
     fs::remove_dir(&in_the_way).unwrap();
     change(&mut publisher, "4");
     change(&mut publisher, "5");

@@ -1,4 +1,4 @@
-//! What several tests share.
+//! Shared test helpers.
 #![allow(dead_code, reason = "each test binary uses its part")]
 
 use std::collections::BTreeMap;
@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use cfgstore_mirror::{Change, Entry, Origin, Publisher, PublisherOptions, RewritePolicy, Snapshot};
 use tempfile::TempDir;
 
-pub const SOURCE: u64 = 0xc105_7e12;
+pub const CLUSTER_ID: u64 = 0xc105_7e12;
 
-/// A folder on tmpfs, like a real mirror's.
+/// Creates a temporary directory on tmpfs.
 pub fn shm_dir() -> TempDir {
     tempfile::Builder::new()
         .prefix("mirror-test-")
@@ -21,7 +21,7 @@ pub fn options(dir: &Path) -> PublisherOptions {
     PublisherOptions::folder(dir.join("m"))
 }
 
-/// Every publish of changes writes a delta, unless it outgrows its base.
+/// Returns a policy that writes a delta unless it would be larger than its base.
 pub fn prefer_deltas() -> RewritePolicy {
     RewritePolicy {
         small_bytes: 0,
@@ -36,7 +36,7 @@ pub fn open(dir: &Path) -> Publisher {
 
 pub fn origin(revision: i64) -> Origin {
     Origin {
-        cluster_id: SOURCE,
+        cluster_id: CLUSTER_ID,
         revision,
         restored: false,
     }
@@ -84,7 +84,7 @@ pub fn assert_same(snapshot: &Snapshot, model: &Model) {
     }
 }
 
-/// Names of the files in a mirror's folder, sorted.
+/// Names of the files in a mirror's directory, sorted.
 pub fn files(dir: &Path) -> Vec<String> {
     let mut names: Vec<_> = std::fs::read_dir(dir)
         .expect("listed")

@@ -183,6 +183,6 @@ mod tests {
             panic!("the client is told that the call failed");
         };
         assert_eq!(status.code(), Code::Unavailable);
-        assert!(status.message().contains("got no answer"), "{status}");
+        assert!(status.message().contains("got no response"), "{status}");
     }
 }

@@ -1,4 +1,4 @@
-//! A watch that a task of the client's background thread runs.
+//! A watch that runs on the client's background thread.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -18,21 +18,22 @@ use crate::watch::{Backlog, ChangeBatch, Watch};
 
 pub(super) struct BackgroundWatch {
     shared: Arc<Shared>,
-    /// Opens what is sealed, on the thread that takes it: the client's own keeps its locks alive too, and reading a keyring may take long.
+    /// Decrypts sealed values on the caller's thread. Loading a keyring can be slow, and must not delay lease
+    /// renewals on the background thread.
     keyspace: Keyspace,
     task: AbortHandle,
 }
 
 struct Shared {
     queue: Mutex<Queue>,
-    /// From where another watch would go on. Set with the queue locked and read without: a forked child finds the lock as it was in
-    /// the moment of the fork, perhaps held by a thread that it does not have.
+    /// Revision to resume from. It is written under the queue's lock but read without it, because a forked
+    /// child may inherit the mutex in the locked state.
     resume_at: AtomicI64,
-    /// Names the store that `resume_at` is of.
+    /// Cluster id that `resume_at` refers to.
     cluster_id: AtomicU64,
     arrived: Condvar,
     taken: Notify,
-    /// Set while the queue has something.
+    /// Set while the queue has changes or an unreported error.
     pending: Event,
 }
 
@@ -40,9 +41,9 @@ struct Shared {
 struct Queue {
     received: Backlog,
     failed: Option<Error>,
-    /// The failure was reported; it is reported again on demand, but no longer announced.
+    /// The error was returned once. Later calls return it again, but it no longer sets `pending`.
     failure_seen: bool,
-    /// Position of the watch behind what was received.
+    /// Position of the watch after the changes in `received`.
     position: i64,
 }
 
@@ -51,7 +52,7 @@ impl BackgroundWatch {
         let pending = Event::new().map_err(|error| {
             Error::new(
                 ErrorKind::Exhausted,
-                format!("cannot set up a watch: {error}; are descriptors used up?"),
+                format!("cannot set up a watch: {error}; check the limit on open files"),
             )
         })?;
         let queue = Queue {
@@ -60,7 +61,7 @@ impl BackgroundWatch {
         };
         let shared = Arc::new(Shared {
             resume_at: AtomicI64::new(queue.position),
-            cluster_id: AtomicU64::new(watch.store_of_position()),
+            cluster_id: AtomicU64::new(watch.position_cluster_id()),
             queue: Mutex::new(queue),
             arrived: Condvar::new(),
             taken: Notify::new(),
@@ -83,7 +84,7 @@ impl BackgroundWatch {
         self.shared.resume_at.load(Ordering::Relaxed)
     }
 
-    pub fn store_of_position(&self) -> u64 {
+    pub fn position_cluster_id(&self) -> u64 {
         self.shared.cluster_id.load(Ordering::Relaxed)
     }
 
@@ -92,19 +93,19 @@ impl BackgroundWatch {
         let mut queue = self.shared.lock();
         loop {
             if let Some(received) = queue.received.pop() {
-                self.shared.note_resume_at(&queue);
-                self.shared.announce(&queue);
+                self.shared.update_resume_at(&queue);
+                self.shared.update_pending(&queue);
                 self.shared.taken.notify_one();
                 drop(queue);
                 return Ok(Some(received.open(&self.keyspace)));
             }
             if let Some(error) = queue.failed.clone() {
                 queue.failure_seen = true;
-                if !is_over(&error) {
+                if !is_fatal(&error) {
                     queue.failed = None;
                     self.shared.taken.notify_one();
                 }
-                self.shared.announce(&queue);
+                self.shared.update_pending(&queue);
                 return Err(error);
             }
             let now = Instant::now();
@@ -128,19 +129,19 @@ impl Shared {
         self.queue.lock().ignore_poison()
     }
 
-    fn note_resume_at(&self, queue: &Queue) {
+    fn update_resume_at(&self, queue: &Queue) {
         let resume_at = queue.received.first_revision().unwrap_or(queue.position);
         self.resume_at.store(resume_at, Ordering::Relaxed);
     }
 
-    /// Brings the flag in line with the queue. Called with the queue locked, so the two never disagree.
-    fn announce(&self, queue: &Queue) {
+    /// Updates `pending`. The caller holds the queue's lock, so the two are always consistent.
+    fn update_pending(&self, queue: &Queue) {
         self.pending
             .set(!queue.received.is_empty() || (queue.failed.is_some() && !queue.failure_seen));
     }
 }
 
-fn is_over(error: &Error) -> bool {
+fn is_fatal(error: &Error) -> bool {
     error.kind != ErrorKind::Unavailable
 }
 
@@ -148,13 +149,13 @@ async fn run(mut watch: Watch, shared: Arc<Shared>) {
     loop {
         std::future::poll_fn(|cx| {
             let arrived = watch.poll_received(cx);
-            // It also moves on without changes, with the server's first answer and its progress reports. Together with what has
-            // arrived: whoever goes on from the position must not miss that.
+            // The position also advances on the first response and on progress notifications. It is updated
+            // under the same lock as the queue, so that resuming from it never skips a change.
             let mut queue = shared.lock();
             queue.position = watch.position();
             shared
                 .cluster_id
-                .store(watch.store_of_position(), Ordering::Relaxed);
+                .store(watch.position_cluster_id(), Ordering::Relaxed);
             let arrived = arrived.map(|arrived| {
                 match arrived {
                     Ok(received) => queue.received.push(received),
@@ -163,22 +164,22 @@ async fn run(mut watch: Watch, shared: Arc<Shared>) {
                         queue.failed = Some(error);
                     }
                 }
-                shared.announce(&queue);
+                shared.update_pending(&queue);
                 shared.arrived.notify_all();
             });
-            shared.note_resume_at(&queue);
+            shared.update_resume_at(&queue);
             arrived
         })
         .await;
         loop {
-            // Made before looking, so that no notification falls between.
+            // Subscribe before checking, so that no notification is lost.
             let taken = shared.taken.notified();
             let (full, failed) = {
                 let queue = shared.lock();
                 (queue.received.is_full(), queue.failed.clone())
             };
             match failed {
-                Some(error) if is_over(&error) => return,
+                Some(error) if is_fatal(&error) => return,
                 None if !full => break,
                 _ => taken.await,
             }
@@ -192,7 +193,7 @@ mod tests {
     use crate::watch::WatchOptions;
     use crate::{Address, Client, Options};
 
-    /// As a forked child finds it, if the client's thread held it.
+    /// A forked child can inherit the queue in the locked state.
     #[test]
     fn the_position_is_known_while_the_queue_is_locked() {
         let runtime = crate::blocking::driver::new_runtime().unwrap();
@@ -204,13 +205,13 @@ mod tests {
             .unwrap()
             .watch(WatchOptions::prefix("").from_revision(7))
             .unwrap();
-        // Nothing runs it: the queue stays as it is.
+        // The runtime never runs, so the queue does not change.
         let watch = BackgroundWatch::new(watch, runtime.handle()).unwrap();
         let shared = watch.shared.clone();
         let locked = shared.lock();
-        let (told, hears) = std::sync::mpsc::channel();
-        std::thread::spawn(move || told.send(watch.position()));
-        assert_eq!(hears.recv_timeout(Duration::from_secs(20)), Ok(7));
+        let (sender, receiver) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(watch.position()));
+        assert_eq!(receiver.recv_timeout(Duration::from_secs(20)), Ok(7));
         drop(locked);
     }
 }

@@ -13,27 +13,27 @@ use crate::blocking::pollable::Pollable;
 use crate::error::Result;
 use crate::watch::{ChangeBatch, Watch};
 
-/// It has a runtime of its own: were it shared, another call would read the watch's bytes from the socket, and an
-/// event loop waiting on that socket would never hear of them.
+/// Each watch has its own runtime. With a shared one, another call could drain the watch's socket, and an
+/// event loop waiting on that socket would miss the data.
 pub(super) struct OnCallWatch {
-    /// Before `runtime`: its connection ends while the runtime is there.
+    /// Declared before `runtime`, so that the connection is dropped first.
     watch: Watch,
     pollable: Pollable,
     runtime: Runtime,
-    /// Nothing more could be done when it last ran: what there is to do from then on, the descriptor tells.
+    /// The last run finished all pending work, so the descriptor signals any new work.
     is_settled: bool,
 }
 
 impl OnCallWatch {
     pub fn new(watch: Watch) -> Result<OnCallWatch> {
-        let mut made = OnCallWatch {
+        let mut this = OnCallWatch {
             watch,
             pollable: Pollable::new()?,
             runtime: new_runtime()?,
             is_settled: false,
         };
-        made.update();
-        Ok(made)
+        this.update();
+        Ok(this)
     }
 
     pub fn fd(&self) -> BorrowedFd<'_> {
@@ -44,13 +44,13 @@ impl OnCallWatch {
         self.watch.position()
     }
 
-    pub fn store_of_position(&self) -> u64 {
-        self.watch.store_of_position()
+    pub fn position_cluster_id(&self) -> u64 {
+        self.watch.position_cluster_id()
     }
 
     pub fn next(&mut self, timeout: Option<Duration>) -> Result<Option<ChangeBatch>> {
         let timeout = timeout.unwrap_or(LONGEST_WAIT).min(LONGEST_WAIT);
-        if !self.watch.has_something_to_take() {
+        if !self.watch.has_result() {
             if timeout.is_zero() && self.has_nothing_to_do() {
                 return Ok(None);
             }
@@ -61,13 +61,13 @@ impl OnCallWatch {
         taken.transpose()
     }
 
-    /// Asks with one system call what running would find out with many. While it connects, its descriptor only says when to try again.
+    /// Checks for work with one system call instead of running the runtime. This is valid only for an open
+    /// watch: while it connects, the descriptor only signals the retry timer.
     fn has_nothing_to_do(&self) -> bool {
         self.is_settled && self.watch.is_open() && !self.pollable.is_readable()
     }
 
-    /// Runs until there is something to take or the time is up, and then until nothing more can be done without
-    /// waiting.
+    /// Runs until a result is available or the timeout expires, then finishes all work that does not block.
     fn drive(&mut self, timeout: Duration) {
         let deadline = Instant::now() + timeout;
         let OnCallWatch {
@@ -78,18 +78,18 @@ impl OnCallWatch {
         } = self;
         *is_settled = runtime.block_on(async {
             let is_settled = settle_watch(watch, pollable).await;
-            if watch.has_something_to_take() || timeout.is_zero() {
+            if watch.has_result() || timeout.is_zero() {
                 return is_settled;
             }
             let arrived = std::future::poll_fn(|cx| {
                 watch.fill(cx);
-                if watch.has_something_to_take() {
+                if watch.has_result() {
                     Poll::Ready(())
                 } else {
                     Poll::Pending
                 }
             });
-            // The time being up is no failure.
+            // A timeout is not an error.
             let _ = timeout_at(deadline, arrived).await;
             settle_watch(watch, pollable).await
         });
@@ -97,24 +97,24 @@ impl OnCallWatch {
 
     fn update(&mut self) {
         self.pollable.set_connection(self.watch.connection());
-        self.pollable.set_pending(self.watch.announces_something());
-        self.pollable.set_timer(self.watch.wants_driving_after());
+        self.pollable.set_pending(self.watch.needs_wakeup());
+        self.pollable.set_timer(self.watch.next_poll_after());
     }
 }
 
-/// Takes in whatever the socket has, until it has nothing more: what is left unread there wakes an event loop,
-/// what is left half-way inside would not. False: something is left, as the watch takes in no more.
+/// Drains the socket and decodes its data, because data left in internal buffers would not wake an event
+/// loop. Returns false if it stopped early because the watch is full.
 async fn settle_watch(watch: &mut Watch, pollable: &mut Pollable) -> bool {
     settle().await;
     loop {
-        let moved = std::future::poll_fn(|cx| Poll::Ready(watch.fill(cx))).await;
+        let progressed = std::future::poll_fn(|cx| Poll::Ready(watch.fill(cx))).await;
         pollable.set_connection(watch.connection());
         if watch.is_full() {
-            // The flag is set while there is something to take, so the rest is not forgotten.
+            // The pending flag stays set, so the event loop calls again for the rest.
             return false;
         }
-        if moved {
-            // Lets the connection write what taking in has made it want to say.
+        if progressed {
+            // Let the connection send its replies, such as window updates.
             run_woken().await;
         } else if pollable.socket_is_readable() {
             settle().await;
