@@ -80,13 +80,13 @@ ok - the new key is found
 ok - the old key still opens values
 ok - the new key seals
 ok - changes
-Cfgstore\Exception\SealedException: the sealed value of "/keyring/e" is cut short; put it again, or restore it from the history
+Cfgstore\Exception\SealedException: the sealed value of "/keyring/e" is truncated; put it again, or restore it from the history
 Error: Typed property Cfgstore\Change::$value must not be accessed before initialization
 SealedException: the value of "/keyring/plain" is not sealed, and the keyring requires that it is (require_sealed): %s
 SealedException: the value of "/keyring/z" can be neither sealed nor opened: the keyring DIR/keyring.json has mode 0644, so that every user of this host may use it, and is refused: chmod 0600 it, %s
 SealedException: the value of "/keyring/z" can be neither sealed nor opened: the keyring DIR/missing.json cannot be read: No such file or directory%s
 InvalidArgumentException: the keyring's path is not absolute; %s
-InvalidArgumentException: the keyring's place makes no sense: env: is followed by no variable's name; %s
+InvalidArgumentException: the keyring source is invalid: env: must be followed by a variable name; %s
 InvalidArgumentException: keyring has a NUL byte
 AccessDeniedException: only php.ini may name a program that gives a keyring (cfgstore.keyring)
 SealedException: the value of "/keyring/z" can be neither sealed nor opened: the keyring in the environment variable CFGSTORE_NO_SUCH cannot be read: it is not set

@@ -60,10 +60,10 @@ ok - others see an envelope
 ok - no keyring at all
 ok - sealed here, opened elsewhere
 ok - sealed elsewhere, opened here
-SealedException: the value of "/sealed/secret/moved" does not open with key "one": it was altered, or moved here from another key, or the keyring's "one" is another key than the one that sealed it; put the value again, or restore it from the history
-SealedException: the sealed value of "/sealed/secret/cut" is cut short; put it again, or restore it from the history
+SealedException: the value of "/sealed/secret/moved" does not open with key "one": it was altered, or moved here from another key, or the keyring's "one" differs from the key that sealed it; put the value again, or restore it from the history
+SealedException: the sealed value of "/sealed/secret/cut" is truncated; put it again, or restore it from the history
 SealedException: the sealed value of "/sealed/secret/altered" is damaged: %s; put it again, or restore it from the history
-SealedException: the value of "/sealed/secret/unknown" is sealed with key "two", which this keyring does not have: add that key to the keyring, or have the value sealed anew with one that it has (cfgctl keys reseal)
+SealedException: the value of "/sealed/secret/unknown" is sealed with key "two", which this keyring does not have: add that key to the keyring, or have the value sealed again with one that it has (cfgctl keys reseal)
 SealedException: the value of "/sealed/secret/wrong" does not open with key "one": %s
 SealedException: the value of "/sealed/secret/later" is sealed in format "v9", which this version of cfgstore does not know; use a newer one
 no failure: 'not yet'

@@ -333,7 +333,7 @@ fn an_abandoned_delivery_becomes_a_dead_letter_that_can_be_retried() {
     assert_eq!(letter["from_revision"], revision(&refused));
     let reason = letter["reason"].as_str().expect("a reason");
     assert!(
-        reason.contains("127.0.0.1 answered 500") && !reason.contains("hunter2"),
+        reason.contains("127.0.0.1 returned 500") && !reason.contains("hunter2"),
         "{reason}"
     );
 

@@ -70,7 +70,9 @@ fn make(
     patterns: &[String],
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let patterns = patterns.iter().map(|text| Pattern::parse(text));
+    let patterns = patterns
+        .iter()
+        .map(|text| Pattern::parse(text).map_err(|error| error.to_string()));
     let patterns = patterns
         .collect::<Result<Vec<_>, _>>()
         .map_err(Failure::invalid)?;

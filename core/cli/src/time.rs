@@ -1,21 +1,19 @@
-//! Times as people write and read them: RFC 3339 in UTC, dates, and ages.
+//! Parses and formats times: RFC 3339 timestamps, dates and ages.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-const DAY_SECS: i64 = 86_400;
+use chrono::{DateTime, SecondsFormat, Utc};
 
 /// Milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Time(pub i64);
 
-/// Where a query begins.
+/// The start of a history query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Since {
     Revision(i64),
     Time(Time),
 }
 
-/// As the argument of `--since`.
+/// Parses the argument of `--since`.
 pub fn since(text: &str) -> Result<Since, String> {
     match text.parse::<i64>() {
         Ok(revision) if revision > 0 => Ok(Since::Revision(revision)),
@@ -24,7 +22,7 @@ pub fn since(text: &str) -> Result<Since, String> {
     }
 }
 
-/// A date, a date with a time, or how long ago.
+/// Parses a date, a timestamp, or an age relative to now.
 pub fn time(text: &str) -> Result<Time, String> {
     let ago = |secs: u64| now().saturating_sub_unsigned(secs.saturating_mul(1000));
     match age(text) {
@@ -35,11 +33,10 @@ pub fn time(text: &str) -> Result<Time, String> {
 }
 
 fn now() -> i64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
+    Utc::now().timestamp_millis()
 }
 
-/// The date in UTC, as 2026-11-30.
+/// Returns today's date in UTC, such as 2026-11-30.
 pub fn today() -> String {
     date(now())
 }
@@ -50,7 +47,7 @@ fn date(unix_ms: i64) -> String {
     time
 }
 
-/// As the argument of `--max-age`, in seconds.
+/// Parses the argument of `--max-age` into seconds.
 pub fn max_age(text: &str) -> Result<u64, String> {
     age(text)
         .filter(|secs| *secs > 0)
@@ -70,7 +67,7 @@ fn age(text: &str) -> Option<u64> {
     number.parse::<u64>().ok().filter(|_| digits)?.checked_mul(unit)
 }
 
-/// An age in the largest unit that says it exactly.
+/// Formats an age in the largest unit that divides it.
 pub fn age_text(secs: u64) -> String {
     for (unit, name) in [(86_400, 'd'), (3600, 'h'), (60, 'm')] {
         if secs > 0 && secs.is_multiple_of(unit) {
@@ -80,107 +77,31 @@ pub fn age_text(secs: u64) -> String {
     format!("{secs}s")
 }
 
+/// Parses an RFC 3339 timestamp, or a date as midnight UTC, into milliseconds since 1970.
 fn rfc3339(text: &str) -> Option<i64> {
-    let (date, time) = match text.split_once(['T', 't', ' ']) {
-        Some((date, time)) => (date, Some(time)),
-        None => (text, None),
-    };
-    let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
-    if !(1..=12).contains(&month) || day < 1 || day > days_of_month(year, month) {
-        return None;
-    }
-    let midnight = days_before(year, month) + day - 1;
-    let Some(time) = time else {
-        return Some(midnight * DAY_SECS * 1000);
-    };
-    let (clock, offset) = match time.strip_suffix(['Z', 'z']) {
-        Some(clock) => (clock, 0),
-        None => {
-            let (clock, offset) = time.split_at_checked(time.len().checked_sub(6)?)?;
-            let sign = match offset.bytes().next()? {
-                b'+' => 1,
-                b'-' => -1,
-                _ => return None,
-            };
-            let [hours, minutes] = numbers(&offset[1..], ':', [2, 2])?;
-            (clock, sign * (hours * 3600 + minutes * 60))
-        }
-    };
-    let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
-    if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let [hours, minutes, secs] = numbers(clock, ':', [2, 2, 2])?;
-    if hours > 23 || minutes > 59 || secs > 59 {
-        return None;
-    }
-    let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-    Some((midnight * DAY_SECS + hours * 3600 + minutes * 60 + secs - offset) * 1000 + millis)
+    let time = DateTime::parse_from_rfc3339(text)
+        .or_else(|_| DateTime::parse_from_rfc3339(&format!("{text}T00:00:00Z")));
+    Some(time.ok()?.timestamp_millis())
 }
 
-/// As many numbers as there are widths, each of as many digits.
-fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> Option<[i64; N]> {
-    let mut parts = text.split(separator);
-    let mut found = [0; N];
-    for (number, width) in found.iter_mut().zip(widths) {
-        let part = parts.next().filter(|part| part.len() == width)?;
-        *number = part
-            .bytes()
-            .all(|byte| byte.is_ascii_digit())
-            .then(|| part.parse().ok())??;
-    }
-    parts.next().is_none().then_some(found)
-}
-
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-fn days_of_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days from 1970 to the first of a month.
-fn days_before(year: i64, month: i64) -> i64 {
-    let before = year - 1;
-    let leap_days = before.div_euclid(4) - before.div_euclid(100) + before.div_euclid(400);
-    // From the year 1 to 1970 they are 719,162.
-    let to_year = before * 365 + leap_days - 719_162;
-    to_year + (1..month).map(|month| days_of_month(year, month)).sum::<i64>()
-}
-
-/// Milliseconds since 1970, as RFC 3339 in UTC, to the second.
+/// Formats milliseconds since 1970 as RFC 3339 in UTC, truncated to seconds.
+///
+/// A time outside the calendar's range (about 262,000 years) is printed as a number.
 pub fn utc(unix_ms: i64) -> String {
-    let secs = unix_ms.div_euclid(1000);
-    let (days, of_day) = (secs.div_euclid(DAY_SECS), secs.rem_euclid(DAY_SECS));
-    // 146,097 days are 400 years; the guess is at most one year off.
-    let mut year = 1970 + days * 400 / 146_097;
-    while days_before(year, 1) > days {
-        year -= 1;
+    match DateTime::from_timestamp_millis(unix_ms) {
+        Some(time) => time.to_rfc3339_opts(SecondsFormat::Secs, true),
+        None => unix_ms.to_string(),
     }
-    while days_before(year + 1, 1) <= days {
-        year += 1;
-    }
-    let month = (2..=12)
-        .take_while(|month| days_before(year, *month) <= days)
-        .last()
-        .unwrap_or(1);
-    let day = days - days_before(year, month) + 1;
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const DAY_SECS: i64 = 86_400;
+
     #[test]
-    fn times_are_read_as_they_are_written() {
+    fn timestamps_round_trip() {
         for (text, secs) in [
             ("1970-01-01T00:00:00Z", 0),
             ("1969-12-31T23:59:59Z", -1),
@@ -218,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn days_are_dates() {
+    fn dates_omit_the_time() {
         for (day, expected) in [
             (0, "1970-01-01"),
             (11_016, "2000-02-29"),

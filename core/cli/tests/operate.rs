@@ -275,7 +275,7 @@ fn notifications_are_set_listed_retried_and_removed() {
     let first = letters.lines().next().unwrap();
     assert!(
         first.starts_with("ops ")
-            && first.ends_with(": revision 2: given up after 1 attempts: 127.0.0.1 answered 500"),
+            && first.ends_with(": revision 2: abandoned after 1 attempts: 127.0.0.1 returned 500"),
         "{letters}"
     );
     assert_eq!(letters.lines().count(), 2, "{letters}");

@@ -108,7 +108,7 @@ fn damaged_and_foreign_files_are_refused() {
     fs::write(&file, "hello").unwrap();
     let (code, message) = etcd.fails(&["snapshot", "status", path]);
     assert!(
-        code == 2 && message.contains("is no etcd snapshot"),
+        code == 2 && message.contains("is not an etcd snapshot"),
         "{code} {message}"
     );
 }

@@ -110,7 +110,7 @@ fn an_undecryptable_value_does_not_hide_others() {
             "{message}"
         ),
         3 => assert!(message.contains("moved here from another key"), "{message}"),
-        _ => assert!(message.contains("cut short"), "{message}"),
+        _ => assert!(message.contains("truncated"), "{message}"),
     };
     for at in 2..=4 {
         let message = message_of(&shop.get(format!("secret/{at}")).unwrap_err());

@@ -2,6 +2,8 @@
 //!
 //! An item belongs here only if it is needed by crates that do not otherwise depend on each other.
 
+mod pattern;
 mod poison;
 
+pub use pattern::{MAX_PATTERN_BYTES, Pattern, PatternError};
 pub use poison::IgnorePoison;

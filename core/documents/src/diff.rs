@@ -1,22 +1,22 @@
-//! What differs between two documents.
+//! Compares two documents.
 
 use std::collections::HashMap;
 
 use crate::value::{Value, join_path};
 
-/// One place at which two documents differ.
+/// A difference between two documents at one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference<'a> {
-    /// The path, with names joined by dots as PHP's extension reads them; empty: the document itself.
+    /// The dotted path, as the PHP extension reads it. It is empty for the root.
     pub path: String,
-    /// What is there in the first; `None`: nothing.
+    /// The value in the first document, if any.
     pub before: Option<&'a Value>,
-    /// What is there in the second; `None`: nothing.
+    /// The value in the second document, if any.
     pub after: Option<&'a Value>,
 }
 
 impl Difference<'_> {
-    /// Whether it is only the order of members.
+    /// Returns whether only the order of an object's members differs.
     pub fn is_order(&self) -> bool {
         match (self.before, self.after) {
             (Some(before @ Value::Object(_)), Some(after @ Value::Object(_))) => {
@@ -27,8 +27,8 @@ impl Difference<'_> {
     }
 }
 
-/// The places at which two documents differ, none of them inside another; empty if and only if they are equal. A sealed value is one
-/// place.
+/// Returns the differences between two documents, at non-overlapping paths. The result is empty if and only
+/// if the documents are equal. A sealed value is compared as a whole.
 pub fn diff<'a>(before: &'a Value, after: &'a Value) -> Vec<Difference<'a>> {
     let mut found = Vec::new();
     compare(String::new(), before, after, &mut found);
@@ -42,7 +42,7 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
     match (before, after) {
         (Value::Array(old), Value::Array(new)) => {
             for i in 0..old.len().max(new.len()) {
-                both(join_path(&path, &i.to_string()), old.get(i), new.get(i), found);
+                compare_optional(join_path(&path, &i.to_string()), old.get(i), new.get(i), found);
             }
         }
         (Value::Object(old), Value::Object(new)) if !before.is_sealed() && !after.is_sealed() => {
@@ -55,7 +55,7 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
             };
             let (old_names, new_names) = (names(old), names(new));
             for (name, value) in old {
-                both(
+                compare_optional(
                     join_path(&path, name),
                     Some(value),
                     new_names.get(name.as_str()).copied(),
@@ -66,7 +66,7 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
                 .iter()
                 .filter(|(name, _)| !old_names.contains_key(name.as_str()))
             {
-                both(join_path(&path, name), None, Some(value), found);
+                compare_optional(join_path(&path, name), None, Some(value), found);
             }
             if found.len() == known {
                 found.push(Difference {
@@ -84,7 +84,7 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
     }
 }
 
-fn both<'a>(
+fn compare_optional<'a>(
     path: String,
     before: Option<&'a Value>,
     after: Option<&'a Value>,
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_told_path_by_path() {
+    fn differences_are_reported_path_by_path() {
         assert_eq!(shown("[1,{\"a\":2}]", " [1, {\"a\": 2}]"), [""; 0]);
         assert_eq!(
             shown(

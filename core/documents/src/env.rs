@@ -1,4 +1,4 @@
-//! `.env` files: `NAME=value` lines, every value a string. No variable is replaced and no command run.
+//! `.env` files: `NAME=value` lines with string values. Variables and commands are not expanded.
 
 use std::collections::HashSet;
 
@@ -37,7 +37,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             scanner.take_while(|c| c != '\n');
         }
         if !matches!(scanner.peek(), None | Some('\n')) {
-            return Err(scanner.error("something follows the quoted value"));
+            return Err(scanner.error("unexpected text after the quoted value"));
         }
     }
 }
@@ -57,7 +57,7 @@ fn value(scanner: &mut Scanner) -> Result<String, ParseError> {
     let text = text.trim_matches(is_blank);
     match text.find(['$', '`', '"', '\'', '\\']) {
         Some(_) => Err(scanner.error(
-            "a value with $, `, \\ or quotes in it must be in single quotes: nothing is replaced in it here",
+            "a value with $, `, \\ or quotes in it must be in single quotes: variables are not expanded",
         )),
         None if text.starts_with('#') => Ok(String::new()),
         None => Ok(text.to_owned()),
@@ -82,7 +82,9 @@ fn double_quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
                 }
             },
             '$' | '`' => {
-                return Err(scanner.error("nothing is replaced here: write \\$ or \\`, or use single quotes"));
+                return Err(scanner.error(
+                    "variables and commands are not expanded: write \\$ or \\`, or use single quotes",
+                ));
             }
             c => text.push(c),
         }
@@ -103,7 +105,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
         return Err(PrintError::new(
             "",
-            "a .env file holds names and strings, and this is no object; use another format",
+            "a .env file holds names and strings, and this value is not an object; use another format",
         ));
     };
     let mut out = String::new();
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_shell_would_replace_is_refused() {
+    fn shell_expansions_are_refused() {
         for (text, line) in [
             ("A=$HOME", 1),
             ("\nA=`id`", 2),
@@ -202,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_string_has_no_form() {
+    fn unrepresentable_values_are_not_printed() {
         for json in [
             "[]",
             "{\"a b\":\"\"}",

@@ -1,22 +1,22 @@
-//! Why a file can't be read, or a value can't be written.
+//! Parsing and printing errors.
 
 use std::fmt;
 
-/// Why bytes are no document.
+/// The input is not a valid document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ParseError {
-    /// The line, from 1; 0: none in particular.
+    /// The line number, starting at 1, or 0 if the error concerns the whole input.
     pub line: usize,
-    /// What is wrong, and what to do.
+    /// The problem and how to fix it.
     pub message: String,
 }
 
-/// Why a value has no form in a format.
+/// A value cannot be represented in the requested format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct PrintError {
-    /// Where in the value; empty: the value itself.
+    /// The path of the offending value. It is empty for the root.
     pub path: String,
-    /// What is wrong, and what to do.
+    /// The problem and how to fix it.
     pub message: String,
 }
 

@@ -1,17 +1,18 @@
-//! The formats, and the names of their files.
+//! The supported file formats and their extensions.
 
 use crate::error::{ParseError, PrintError};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
 use crate::{env, ini, json, php, php_print, yaml, yaml_print};
 
-/// A format of files.
+/// A file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
     /// JSON (RFC 8259).
     Json,
     /// YAML 1.2 with its core schema.
     Yaml,
-    /// INI as PHP's `parse_ini_file` reads it with sections and `INI_SCANNER_TYPED`, without constants and operators.
+    /// INI as PHP's `parse_ini_file` reads it with sections and `INI_SCANNER_TYPED`, without constants and
+    /// operators.
     Ini,
     /// `NAME=value` lines; every value is a string.
     Env,
@@ -23,7 +24,7 @@ impl Format {
     /// Every format.
     pub const ALL: [Format; 5] = [Format::Json, Format::Yaml, Format::Ini, Format::Env, Format::Php];
 
-    /// The format of files with this extension (without the dot).
+    /// Returns the format of files with this extension (without the dot).
     pub fn of_extension(extension: &str) -> Option<Format> {
         match extension {
             "json" => Some(Format::Json),
@@ -35,7 +36,7 @@ impl Format {
         }
     }
 
-    /// The extension of its files, and its name.
+    /// Returns the file extension, which is also the format's name.
     pub fn extension(self) -> &'static str {
         match self {
             Format::Json => "json",
@@ -46,7 +47,7 @@ impl Format {
         }
     }
 
-    /// Reads a file.
+    /// Parses the content of a file.
     pub fn parse(self, bytes: &[u8]) -> Result<Value, ParseError> {
         if bytes.len() > MAX_DOCUMENT_BYTES {
             return Err(ParseError::new(
@@ -64,7 +65,7 @@ impl Format {
                 .count();
             ParseError::new(line, "not UTF-8")
         })?;
-        // Some editors of Windows begin a file with it.
+        // Some Windows editors write a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         match self {
             Format::Json => json::parse(text),

@@ -1,5 +1,7 @@
-//! INI files, as PHP's `parse_ini_file($file, true, INI_SCANNER_TYPED)` reads them. What PHP would replace (constants,
-//! variables, operators) must be quoted, for nothing is replaced here; a constant's bare name is a text.
+//! INI files, compatible with PHP's `parse_ini_file($file, true, INI_SCANNER_TYPED)`.
+//!
+//! Unlike PHP, this parser evaluates nothing. Variables and operators must be quoted, and the name of a
+//! constant is read as a string.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,7 +15,7 @@ const RESERVED: [&str; 8] = ["null", "yes", "no", "true", "false", "on", "off", 
 
 type Pairs = Vec<(String, Value)>;
 
-/// The names at one level.
+/// The entries of the top level or of one section.
 #[derive(Default)]
 struct Level {
     members: Vec<(String, Member)>,
@@ -25,11 +27,11 @@ enum Member {
     Array(Items),
 }
 
-/// An array in the making: `name[] = …` and `name[index] = …`.
+/// An array built from `name[] = …` and `name[index] = …` lines.
 struct Items {
     pairs: Pairs,
     seen: HashSet<String>,
-    /// The next index; `None`: PHP's versions differ.
+    /// The next automatic index. It is `None` after a negative index, where PHP versions disagree.
     next: Option<i64>,
 }
 
@@ -42,7 +44,7 @@ impl Level {
         Ok(())
     }
 
-    /// No index: the next one.
+    /// Adds an array item. An empty `index` selects the next automatic one.
     fn add_item(&mut self, line: usize, name: &str, index: &str, value: Value) -> Result<(), ParseError> {
         if !self.index.contains_key(name) {
             self.add(
@@ -155,7 +157,7 @@ fn section_name(scanner: &mut Scanner) -> Result<String, ParseError> {
     }
 }
 
-/// The name up to the `=`, and what is in brackets after it.
+/// Parses `name =` or `name[index] =`.
 fn name(scanner: &mut Scanner) -> Result<(String, Option<String>), ParseError> {
     let bad = scanner.error(
         "expected name = value, the name of letters, digits and - _ . : / or blanks between them, and no word like yes, on or null; \
@@ -200,7 +202,7 @@ fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
         .trim_end_matches(is_blank);
     if text.contains(['"', '\'', '=', '&', '|', '^', '~', '!', '(', ')', '{', '}', '$']) {
         return Err(scanner.error(
-            "a value with quotes or any of = & | ^ ~ ! ( ) { } $ must be in quotes: nothing is replaced here",
+            "a value with quotes or any of = & | ^ ~ ! ( ) { } $ must be in quotes: expressions are not evaluated",
         ));
     }
     match text.to_ascii_lowercase().as_str() {
@@ -214,7 +216,7 @@ fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
     }
     match Number::of_decimal(text) {
         Some(number) if text.contains('.') => Ok(Value::Number(number)),
-        // As in PHP.
+        // PHP reads an integer that overflows as a string.
         Some(number) if number.as_integer().is_none() => Ok(Value::String(text.to_owned())),
         Some(number) => Ok(Value::Number(number)),
         None => Err(scanner.error(format!(
@@ -223,7 +225,8 @@ fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
     }
 }
 
-/// What PHP takes for one: a sign only with an integer, no exponent, and not as many digits before the point as overflow an integer.
+/// Returns whether PHP reads the text as a number. PHP accepts a sign only on integers, no exponent, and
+/// fewer than 20 digits before a decimal point.
 fn is_number(text: &str) -> bool {
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     match text.split_once('.') {
@@ -237,7 +240,8 @@ fn is_number(text: &str) -> bool {
     }
 }
 
-/// In double quotes, PHP takes a `"` after a backslash for the end if and only if it ends the line, whatever is escaped.
+/// Parses a double-quoted string. In PHP, a `"` after a backslash closes the string exactly when it ends the
+/// line, even if the backslash is escaped. Input for which this quirk matters is rejected.
 fn double_quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
     let open = scanner.error("the \" is not closed");
     let quirk = "PHP reads a \" after a backslash as the end of the value at the end of a line only: use single quotes";
@@ -259,7 +263,7 @@ fn double_quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
                 continue;
             }
             '$' if scanner.peek() == Some('{') => {
-                return Err(scanner.error("nothing is replaced here: write \\${, or use single quotes"));
+                return Err(scanner.error("expressions are not evaluated: write \\${, or use single quotes"));
             }
             c => text.push(c),
         }
@@ -271,7 +275,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
         return Err(PrintError::new(
             "",
-            "an INI file holds names and values, and this is no object; use another format",
+            "an INI file holds names and values, and this value is not an object; use another format",
         ));
     };
     check_names("", members)?;
@@ -301,13 +305,13 @@ fn check_names(path: &str, members: &Pairs) -> Result<(), PrintError> {
     if !members.is_empty() && matches!(Value::of_pairs(members.clone()), Value::Array(_)) {
         return Err(PrintError::new(
             path,
-            "names that count from 0 would come back as a list; use another format",
+            "an object with the names 0, 1, 2, … would be read back as a list; use another format",
         ));
     }
     match members.iter().find(|(name, _)| !is_name(name)) {
         Some((name, _)) => Err(PrintError::new(
             join_path(path, name),
-            "INI has no such name; use another format",
+            "this name is not allowed in INI; use another format",
         )),
         None => Ok(()),
     }
@@ -327,13 +331,16 @@ fn print_members(path: &str, members: &[(String, Value)], out: &mut String) -> R
                 if matches!(Value::of_pairs(members.clone()), Value::Array(_)) {
                     return Err(PrintError::new(
                         path,
-                        "names that count from 0 would come back as a list; use another format",
+                        "an object with the names 0, 1, 2, … would be read back as a list; use another format",
                     ));
                 }
                 for (index, item) in members {
                     let path = join_path(&path, index);
                     if !is_text(index) {
-                        return Err(PrintError::new(path, "INI has no such name; use another format"));
+                        return Err(PrintError::new(
+                            path,
+                            "this name is not allowed in INI; use another format",
+                        ));
                     }
                     out.extend([name, "[", index, "] = ", &scalar(&path, item)?, "\n"]);
                 }
@@ -350,14 +357,14 @@ fn scalar(path: &str, value: &Value) -> Result<String, PrintError> {
         Value::Bool(value) => Ok(value.to_string()),
         Value::Number(number) => {
             let text = number.as_str();
-            let comes_back =
+            let round_trips =
                 is_number(text) && text != "-0" && (text.contains('.') || number.as_integer().is_some());
-            if comes_back {
+            if round_trips {
                 Ok(text.to_owned())
             } else {
                 Err(PrintError::new(
                     path,
-                    format!("INI has no number like {text}; use another format"),
+                    format!("INI cannot represent the number {text}; use another format"),
                 ))
             }
         }
@@ -379,7 +386,7 @@ fn scalar(path: &str, value: &Value) -> Result<String, PrintError> {
         }
         Value::Array(_) | Value::Object(_) => Err(PrintError::new(
             path,
-            "INI has sections of values and flat arrays, and nothing empty or deeper; use another format",
+            "INI cannot represent empty arrays or this depth of nesting; use another format",
         )),
     }
 }
@@ -414,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_or_replaced_is_refused() {
+    fn ambiguous_input_and_expressions_are_refused() {
         for text in [
             "a = b=c",
             "a = x&y",
@@ -452,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ini_can_not_say_has_no_form() {
+    fn unrepresentable_values_are_not_printed() {
         for json in [
             "1",
             "[]",

@@ -1,4 +1,4 @@
-//! JSON, with the order of members and the digits of numbers kept.
+//! A JSON parser and printer that preserve member order and the digits of numbers.
 
 use std::collections::HashSet;
 
@@ -19,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     skip(&mut scanner);
     match scanner.peek() {
         None => Ok(value),
-        Some(_) => Err(scanner.error("not JSON: something follows the value")),
+        Some(_) => Err(scanner.error("not JSON: unexpected text after the value")),
     }
 }
 
@@ -27,7 +27,7 @@ fn skip(scanner: &mut Scanner) {
     scanner.take_while(|c| is_blank(c) || c == '\n');
 }
 
-/// Kept small, as it nests.
+/// This function is recursive, so its stack frame must stay small.
 fn value(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     skip(scanner);
     if scanner.eat("[") {
@@ -112,7 +112,7 @@ fn scalar(scanner: &mut Scanner) -> Result<Value, ParseError> {
     }
 }
 
-/// The string that begins here; `None`: none does.
+/// Parses a string, or returns `None` if the next token is not a string.
 fn string(scanner: &mut Scanner) -> Result<Option<String>, ParseError> {
     let rest = scanner.rest();
     if !rest.starts_with('"') {
@@ -133,7 +133,7 @@ fn string(scanner: &mut Scanner) -> Result<Option<String>, ParseError> {
     Ok(Some(text))
 }
 
-/// A JSON string.
+/// Appends `text` as a JSON string.
 pub(crate) fn quote(text: &str, out: &mut String) {
     out.push_str(&serde_json::Value::from(text).to_string());
 }

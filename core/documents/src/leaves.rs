@@ -1,9 +1,9 @@
-//! The places of a document that hold a value of their own.
+//! Flattens a document into its leaves.
 
 use crate::value::{Value, join_path};
 
-/// The leaves of a document with their paths, in its order: everything but arrays and objects that have members. A sealed value is a
-/// leaf. Paths are those of [`diff()`](crate::diff()).
+/// Returns the leaves in document order, with paths as in [`diff()`](crate::diff()). Leaves are scalars,
+/// empty arrays and objects, and sealed values.
 pub fn leaves(document: &Value) -> Vec<(String, &Value)> {
     let mut found = Vec::new();
     collect(String::new(), document, &mut found);
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leaves_are_what_has_no_members() {
+    fn leaves_are_values_without_children() {
         let document =
             crate::json::parse(r#"{"a":[1,{"b.c":null}],"e":{},"f":[],"s":{"$sealed":{"k":1}}}"#).unwrap();
         let found: Vec<String> = leaves(&document)

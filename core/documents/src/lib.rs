@@ -1,10 +1,10 @@
-//! Documents of configuration as files: bytes in, bytes out.
+//! Parses, prints and compares configuration documents. This crate does no I/O.
 //!
-//! A [`Value`] is what JSON can say, with its order and its digits kept. [`Format`] reads and writes it as JSON, YAML, INI, a
-//! `.env` file or a PHP file that returns an array of literals; nothing in a file is executed or replaced. What a format can't
-//! hold without loss is an error. [`diff()`] says what differs between two documents, path by path.
+//! A [`Value`] is a JSON value that preserves member order and the digits of numbers. [`Format`] converts it
+//! to and from JSON, YAML, INI, `.env` and PHP files that return a literal. Parsers never execute code or
+//! expand variables, and a conversion that would lose information fails. [`diff()`] compares two documents.
 //!
-//! Reading is bounded by [`MAX_DOCUMENT_BYTES`] and [`MAX_DEPTH`], also where a file repeats a part of itself (YAML's aliases).
+//! Documents are limited by [`MAX_DOCUMENT_BYTES`] and [`MAX_DEPTH`], also after expanding YAML aliases.
 
 mod diff;
 mod env;

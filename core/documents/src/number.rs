@@ -1,12 +1,12 @@
-//! Numbers, with every digit that was written.
+//! Numbers that preserve their digits.
 
-/// A number as JSON writes it, digit by digit: `1.10` stays `1.10`, and an integer may have any length. What a reader makes
-/// of it is the reader's: PHP has 64-bit integers and floats.
+/// A JSON number stored as text, so `1.10` stays `1.10` and long integers stay exact. Programs that read it
+/// may have less precision; PHP uses 64-bit integers and floats.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Number(String);
 
 impl Number {
-    /// `None`: JSON has no such number, or it is beyond a 64-bit float (1e999).
+    /// Parses a JSON number. Returns `None` if it is invalid or overflows a 64-bit float, like `1e999`.
     pub fn of_json(text: &str) -> Option<Number> {
         let (mantissa, exponent) = match text.find(['e', 'E']) {
             Some(at) => (&text[..at], Some(&text[at + 1..])),
@@ -26,8 +26,8 @@ impl Number {
         (is_json && fits()).then(|| Number(text.to_owned()))
     }
 
-    /// As [`Number::of_json`], of what other formats allow besides: a plus sign, `.5` and `5.`. No zeros before other digits:
-    /// formats do not agree on what they mean.
+    /// Like [`Number::of_json`], but also accepts `+5`, `.5` and `5.`. Leading zeros are rejected because
+    /// formats disagree on their meaning.
     pub(crate) fn of_decimal(text: &str) -> Option<Number> {
         let unsigned = text.strip_prefix('+').unwrap_or(text);
         if unsigned.len() < text.len() && unsigned.starts_with('-') {
@@ -47,19 +47,19 @@ impl Number {
         Number::of_json(&format!("{sign}{mantissa}{exponent}"))
     }
 
-    /// An integer in another base; `None`: beyond 64 bits with sign.
+    /// Parses an integer in the given base. Returns `None` if it is not a valid `i64`.
     pub(crate) fn of_digits(negative: bool, digits: &str, base: u32) -> Option<Number> {
         let value = i128::from_str_radix(digits, base).ok()?;
         let value = i64::try_from(if negative { -value } else { value }).ok()?;
         Some(Number(value.to_string()))
     }
 
-    /// An index or a count.
+    /// Returns the number if it is written as an integer that fits in an `i64`.
     pub(crate) fn as_integer(&self) -> Option<i64> {
         self.0.parse().ok()
     }
 
-    /// Its text.
+    /// Returns the number as JSON text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -67,16 +67,6 @@ impl Number {
 
 fn digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Whether somebody could take a text for a number.
-pub(crate) fn looks_like_one(text: &str) -> bool {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let body = unsigned.strip_prefix('.').unwrap_or(unsigned);
-    body.starts_with(|c: char| c.is_ascii_digit())
-        && body
-            .chars()
-            .all(|c| c.is_ascii_hexdigit() || matches!(c, '.' | '_' | '+' | '-' | 'x' | 'X' | 'o' | 'O'))
 }
 
 #[cfg(test)]
@@ -106,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn other_notations_become_jsons() {
+    fn other_notations_are_converted_to_json() {
         for (text, json) in [
             ("+5", "5"),
             (".5", "0.5"),

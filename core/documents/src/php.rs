@@ -1,4 +1,5 @@
-//! PHP files that return a literal: `<?php return ['host' => 'db1'];`. No code is run; whatever would have to be is refused.
+//! Parses PHP files that return a literal, such as `<?php return ['host' => 'db1'];`. Anything that requires
+//! running code is rejected.
 
 use std::collections::HashSet;
 
@@ -42,7 +43,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     parser.0.take_while(char::is_whitespace);
     match parser.0.peek() {
         None => Ok(value),
-        Some(_) => Err(parser.0.error("something follows the return statement")),
+        Some(_) => Err(parser.0.error("unexpected text after the return statement")),
     }
 }
 
@@ -53,7 +54,7 @@ fn is_word(c: char) -> bool {
 struct Parser<'a>(Scanner<'a>);
 
 impl Parser<'_> {
-    /// Reads white space and comments.
+    /// Skips whitespace and comments.
     fn skip(&mut self) -> Result<(), ParseError> {
         loop {
             self.0.take_while(char::is_whitespace);
@@ -87,7 +88,7 @@ impl Parser<'_> {
         self.word() == word
     }
 
-    /// Kept small, as it nests: what nests not is in functions of its own.
+    /// This function is recursive. The non-recursive parts are separate to keep its stack frame small.
     fn value(&mut self, depth: usize) -> Result<Value, ParseError> {
         self.skip()?;
         let is_object = self.eat_object_cast()?;
@@ -99,7 +100,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `(object)`; any other parenthesis is an error.
+    /// Consumes an `(object)` cast, if present. Any other parenthesis is an error.
     fn eat_object_cast(&mut self) -> Result<bool, ParseError> {
         if !self.0.eat("(") {
             return Ok(false);
@@ -115,7 +116,7 @@ impl Parser<'_> {
         Ok(true)
     }
 
-    /// The opening of an array, and how it will close; `None`: something else begins here.
+    /// Consumes the start of an array, if present, and returns the matching closing delimiter.
     fn eat_array_open(&mut self) -> Result<Option<&'static str>, ParseError> {
         if self.0.eat("[") {
             return Ok(Some("]"));
@@ -138,7 +139,7 @@ impl Parser<'_> {
             Some('-' | '+' | '.' | '0'..='9') => self.number().map(Value::Number),
             Some('<') if self.0.rest().starts_with("<<<") => Err(self
                 .0
-                .error("heredoc and nowdoc are not read here: write a quoted string")),
+                .error("heredoc and nowdoc are not supported: write a quoted string")),
             Some(c) if is_word(c) || c == '\\' => match self.word().as_str() {
                 "true" => self.constant(Value::Bool(true)),
                 "false" => self.constant(Value::Bool(false)),
@@ -170,7 +171,7 @@ impl Parser<'_> {
             return Err(too_deep(self.0.line()));
         }
         let (mut pairs, mut seen) = (Vec::new(), HashSet::new());
-        // The key of the next item without one; `None`: PHP's versions differ.
+        // The next automatic key. It is `None` after a negative key, where PHP versions disagree.
         let mut next = Some(0i64);
         loop {
             self.skip()?;
@@ -227,7 +228,7 @@ impl Parser<'_> {
     fn number(&mut self) -> Result<Number, ParseError> {
         let bad = self
             .0
-            .error("no number that can be kept: expected an integer of 64 bits, or a decimal number");
+            .error("invalid number: expected an integer of 64 bits, or a decimal number");
         let negative = self.0.eat("-");
         if !negative {
             self.0.eat("+");
@@ -288,12 +289,12 @@ impl Parser<'_> {
                     {
                         return Err(self
                             .0
-                            .error("a variable would have to be replaced: write \\$, or use single quotes"));
+                            .error("variables are not expanded: write \\$, or use single quotes"));
                     }
                     '{' if self.0.peek() == Some('$') => {
                         return Err(self
                             .0
-                            .error("a variable would have to be replaced: write \\$, or use single quotes"));
+                            .error("variables are not expanded: write \\$, or use single quotes"));
                     }
                     c => text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
                 }
@@ -302,7 +303,7 @@ impl Parser<'_> {
         String::from_utf8(text).map_err(|_| self.0.error("the string is not UTF-8"))
     }
 
-    /// What follows a backslash in double quotes.
+    /// Parses the escape sequence after a backslash in a double-quoted string.
     fn escape(&mut self, text: &mut Vec<u8>) -> Result<(), ParseError> {
         let Some(c) = self.0.peek() else { return Ok(()) };
         let plain = match c {
@@ -318,7 +319,7 @@ impl Parser<'_> {
                 return self.byte(1, 2, 16, text);
             }
             '0'..='7' => return self.byte(0, 3, 8, text),
-            // Any other backslash stands for itself.
+            // An unknown escape keeps its backslash.
             _ => {
                 text.push(b'\\');
                 return Ok(());
@@ -353,7 +354,7 @@ impl Parser<'_> {
             value = value * base + digit;
             self.0.next();
         }
-        let byte = u8::try_from(value).map_err(|_| self.0.error("an octal escape goes to \\377"))?;
+        let byte = u8::try_from(value).map_err(|_| self.0.error("an octal escape must be at most \\377"))?;
         text.push(byte);
         Ok(())
     }
@@ -463,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_lost_is_refused() {
+    fn lossy_literals_are_refused() {
         for code in [
             "['a' => 1, 'a' => 2]",
             "[0 => 1, '0' => 2]",

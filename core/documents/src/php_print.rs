@@ -1,4 +1,4 @@
-//! A PHP file that returns a literal.
+//! Prints a value as a PHP file that returns a literal.
 
 use crate::value::Value;
 
@@ -18,7 +18,7 @@ fn print_value(value: &Value, depth: usize, out: &mut String) {
         Value::String(text) => print_string(text, out),
         Value::Array(items) => print_items(items.iter().map(|item| (None, item)), depth, out),
         Value::Object(members) => {
-            // As an array alone it would be a list.
+            // Without the cast, PHP would read these keys as a list.
             if matches!(Value::of_pairs(members.clone()), Value::Array(_)) {
                 out.push_str("(object) ");
             }
@@ -54,7 +54,7 @@ fn print_items<'a>(
     out.push(']');
 }
 
-/// In single quotes; with control characters in double quotes, where they are seen.
+/// Prints a single-quoted string, or a double-quoted one if control characters need escaping.
 fn print_string(text: &str, out: &mut String) {
     if !text.contains(char::is_control) {
         out.push('\'');

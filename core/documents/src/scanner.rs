@@ -1,4 +1,4 @@
-//! A place in a text, for the parsers of this crate.
+//! A text cursor shared by the parsers.
 
 use crate::error::ParseError;
 
@@ -13,7 +13,7 @@ impl<'a> Scanner<'a> {
         Scanner { text, at: 0, line: 1 }
     }
 
-    /// What is still to be read.
+    /// Returns the unread input.
     pub fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
@@ -43,7 +43,8 @@ impl<'a> Scanner<'a> {
         taken
     }
 
-    /// Everything up to a text, which is read too; `None`: it does not come, and nothing is read.
+    /// Consumes input through the delimiter `text` and returns the part before it. If the delimiter is
+    /// missing, consumes nothing and returns `None`.
     pub fn take_until(&mut self, text: &str) -> Option<&'a str> {
         let taken = &self.rest()[..self.rest().find(text)?];
         self.advance(taken.len() + text.len());
@@ -65,7 +66,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Blanks inside a line.
+/// Returns whether `c` is whitespace within a line.
 pub(crate) fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\r')
 }

@@ -1,4 +1,4 @@
-//! What a document holds.
+//! The document model.
 
 use std::fmt::Write;
 
@@ -6,13 +6,13 @@ use crate::error::ParseError;
 use crate::json;
 use crate::number::Number;
 
-/// Largest file, and largest document once everything in it is written out.
+/// Maximum size of a file, and of a document after expanding aliases.
 pub const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 
-/// Deepest nesting of arrays and objects, which is that of PHP's extension.
+/// Maximum nesting depth of arrays and objects. The PHP extension has the same limit.
 pub const MAX_DEPTH: usize = 512;
 
-/// A JSON value. Members keep their order, and no two have one name.
+/// A JSON value. Object members are ordered and have unique names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
     /// `null`
@@ -21,7 +21,7 @@ pub enum Value {
     Bool(bool),
     /// A number, with its digits.
     Number(Number),
-    /// A text.
+    /// A string.
     String(String),
     /// A list.
     Array(Vec<Value>),
@@ -30,8 +30,8 @@ pub enum Value {
 }
 
 impl Value {
-    /// What stored bytes stand for, as PHP reads them: JSON, or else a text. `Err`: neither, or JSON that a document can't hold
-    /// (two members of one name, nested too deep).
+    /// Decodes a stored value as the PHP extension does: as JSON if possible, and otherwise as a string.
+    /// Fails on invalid UTF-8, and on JSON with duplicate names or excessive nesting.
     pub fn of_stored(bytes: &[u8]) -> Result<Value, ParseError> {
         let text = std::str::from_utf8(bytes)
             .map_err(|_| ParseError::new(0, "neither JSON nor text: bytes that are not UTF-8"))?;
@@ -42,7 +42,7 @@ impl Value {
         }
     }
 
-    /// As JSON on one line: what is stored.
+    /// Returns compact JSON, which is the stored form.
     pub fn to_json(&self) -> String {
         let mut out = String::new();
         self.write_json(&mut out);
@@ -82,12 +82,12 @@ impl Value {
         }
     }
 
-    /// Whether it is a sealed value: an object whose one member is `$sealed`. Nothing looks into one.
+    /// Returns whether this is a sealed value: an object whose only member is `$sealed`. It is opaque.
     pub fn is_sealed(&self) -> bool {
         matches!(self, Value::Object(members) if members.len() == 1 && members[0].0 == "$sealed")
     }
 
-    /// Whether it is an array or object with something in it.
+    /// Returns whether this is a non-empty array or object.
     pub(crate) fn is_nested(&self) -> bool {
         match self {
             Value::Array(items) => !items.is_empty(),
@@ -96,7 +96,7 @@ impl Value {
         }
     }
 
-    /// Size in bytes, about as JSON.
+    /// Returns the approximate size as JSON.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
             Value::Null | Value::Bool(_) => 5,
@@ -110,7 +110,7 @@ impl Value {
         }
     }
 
-    /// Levels of arrays and objects.
+    /// Returns the nesting depth of arrays and objects.
     pub(crate) fn depth(&self) -> usize {
         match self {
             Value::Array(items) => 1 + items.iter().map(Value::depth).max().unwrap_or(0),
@@ -119,7 +119,7 @@ impl Value {
         }
     }
 
-    /// A list if the names are 0, 1, 2… in order, as in PHP, else an object.
+    /// Returns a list if the names are 0, 1, 2… in order, as in PHP, else an object.
     pub(crate) fn of_pairs(pairs: Vec<(String, Value)>) -> Value {
         if pairs
             .iter()
@@ -133,7 +133,7 @@ impl Value {
     }
 }
 
-/// A name as it stands in a path: `.` and `\` are escaped, as PHP's extension reads them.
+/// Appends a name to a path, escaping `.` and `\` as the PHP extension expects.
 pub(crate) fn join_path(path: &str, name: &str) -> String {
     let name = name.replace('\\', "\\\\").replace('.', "\\.");
     if path.is_empty() {
@@ -148,10 +148,10 @@ pub(crate) fn too_deep(line: usize) -> ParseError {
 }
 
 pub(crate) fn repeated(line: usize, name: &str) -> ParseError {
-    ParseError::new(line, format!("the name {name:?} is there twice"))
+    ParseError::new(line, format!("the name {name:?} occurs twice"))
 }
 
-/// The integer that PHP makes of a key.
+/// Returns the integer to which PHP would convert an array key, if any.
 pub(crate) fn as_index(name: &str) -> Option<i64> {
     name.parse::<i64>().ok().filter(|index| index.to_string() == name)
 }

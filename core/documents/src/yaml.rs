@@ -1,4 +1,5 @@
-//! YAML 1.2 with its core schema. Only `true` and `false` are booleans: `yes`, `no`, `on` and `off` are texts.
+//! YAML 1.2 with its core schema. Only `true` and `false` are booleans: `yes`, `no`, `on` and `off` are
+//! strings.
 
 use std::collections::{HashMap, HashSet};
 
@@ -32,14 +33,14 @@ struct Builder {
     document: Option<Value>,
     open: Vec<Container>,
     anchors: HashMap<usize, Value>,
-    /// Size of the document with its aliases written out: a few lines can stand for more than any memory holds.
+    /// Size of the document with aliases expanded. Without a limit, a few lines could exhaust memory.
     size_bytes: usize,
 }
 
 struct Container {
     anchor: usize,
     value: Value,
-    /// Of an object: the name that waits for its value, and the names there are.
+    /// In an object, the name whose value comes next.
     name: Option<String>,
     seen: HashSet<String>,
 }
@@ -83,7 +84,7 @@ impl Builder {
                 let Some(value) = self.anchors.get(&anchor) else {
                     return Err(ParseError::new(
                         line,
-                        "the alias stands inside what it stands for",
+                        "the alias refers to a value that contains it",
                     ));
                 };
                 if self.open.len() + value.depth() > MAX_DEPTH {
@@ -108,9 +109,8 @@ impl Builder {
     fn grow(&mut self, line: usize, bytes: usize) -> Result<(), ParseError> {
         self.size_bytes = self.size_bytes.saturating_add(bytes);
         if self.size_bytes > MAX_DOCUMENT_BYTES {
-            let message = format!(
-                "with its aliases written out, the document has more than {MAX_DOCUMENT_BYTES} bytes"
-            );
+            let message =
+                format!("with its aliases expanded, the document has more than {MAX_DOCUMENT_BYTES} bytes");
             return Err(ParseError::new(line, message));
         }
         Ok(())
@@ -126,7 +126,7 @@ impl Builder {
         if text == "<<" && style == TScalarStyle::Plain {
             return Err(ParseError::new(
                 line,
-                "merging (<<) is no part of YAML 1.2; write the members out",
+                "merging (<<) is not part of YAML 1.2; write the members out",
             ));
         }
         if tag.is_some_and(|tag| !is_string_tag(tag)) {
@@ -219,7 +219,8 @@ fn scalar(line: usize, text: String, style: TScalarStyle, tag: Option<&Tag>) -> 
     }
 }
 
-/// What the core schema takes for a number, or why it can't be kept as one.
+/// Parses a number of the core schema. Returns `None` for other text, and an error for a number that cannot
+/// be represented unambiguously.
 fn number(text: &str) -> Option<Result<Number, &'static str>> {
     let out_of_range = "is beyond the range of a number; quote it";
     for (prefix, base) in [("0x", 16), ("0o", 8)] {
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_core_schema_decides_what_a_plain_text_is() {
+    fn the_core_schema_determines_the_type_of_plain_scalars() {
         assert_eq!(
             parsed(
                 "a: [1, -2, +3, 0x1F, 0o17, 1.50, .5, 6., 1e3, 1.5E-3]\nb: [~, null, TRUE, false]\nd:\nc: [yes, No, on, 1_000, 12:30, 2024-01-01, 1.2.3, 0x, e5, '5', \"true\", !!str 5]\n5: x"
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_or_unknown_is_refused() {
+    fn ambiguous_or_unsupported_input_is_refused() {
         for (text, line) in [
             ("a: 010", 1),
             ("\na: .inf", 2),
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_billion_laughs_are_not_written_out() {
+    fn a_billion_laughs_are_not_expanded() {
         let mut bomb = String::from("a0: &a0 [lol, lol, lol, lol, lol, lol, lol, lol, lol]\n");
         for i in 1..40 {
             bomb += &format!(
@@ -327,7 +328,7 @@ mod tests {
             );
         }
         assert!(
-            parsed(&bomb).contains("with its aliases written out"),
+            parsed(&bomb).contains("with its aliases expanded"),
             "{}",
             parsed(&bomb)
         );

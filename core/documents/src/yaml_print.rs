@@ -1,10 +1,9 @@
-//! YAML that versions 1.1 and 1.2 read alike.
+//! Prints YAML, quoting the strings that versions 1.1 and 1.2 would read differently.
 
 use crate::json;
-use crate::number;
 use crate::value::Value;
 
-/// A longer name has to be announced by a question mark.
+/// Longer names need YAML's explicit key syntax (`? name`).
 const MAX_NAME: usize = 1000;
 
 pub(crate) fn print(value: &Value) -> String {
@@ -18,7 +17,7 @@ pub(crate) fn print(value: &Value) -> String {
     out
 }
 
-/// The lines of an array or object; the caller has written the indent of the first one.
+/// Prints an array or object. The caller has already indented the first line.
 fn print_nested(value: &Value, depth: usize, out: &mut String) {
     match value {
         Value::Array(items) => {
@@ -78,12 +77,11 @@ fn indent(depth: usize, out: &mut String) {
     out.extend(std::iter::repeat_n("  ", depth));
 }
 
-/// Without quotes only what nobody takes for anything else.
+/// Prints a string, quoted unless no parser could read it as another type.
 fn print_text(text: &str, out: &mut String) {
     let word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '/' | '-' | '@');
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '/'))
         && text.chars().all(word)
-        && !number::looks_like_one(text)
         && !matches!(
             text.to_ascii_lowercase().as_str(),
             "null" | "true" | "false" | "yes" | "no" | "on" | "off" | "y" | "n"
@@ -95,7 +93,7 @@ fn print_text(text: &str, out: &mut String) {
     let mut quoted = String::new();
     json::quote(text, &mut quoted);
     for c in quoted.chars() {
-        // YAML takes some for the end of a line, and others for nothing that can be printed.
+        // YAML treats these characters as line breaks or as unprintable.
         if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}') {
             out.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {

@@ -1,4 +1,4 @@
-//! INI and PHP files mean what PHP says that they mean.
+//! Compares the INI and PHP formats with PHP's own parsers.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -14,15 +14,15 @@ $flags = JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR;
 foreach (json_decode(stream_get_contents(STDIN), true, 512, JSON_THROW_ON_ERROR) as [$format, $text]) {
     try {
         $value = $format === 'ini' ? @parse_ini_string($text, true, INI_SCANNER_TYPED) : eval('?>' . $text);
-        $said[] = $format === 'ini' && $value === false ? ['error' => 'no INI'] : ['value' => json_encode($value, $flags)];
+        $parsed[] = $format === 'ini' && $value === false ? ['error' => 'no INI'] : ['value' => json_encode($value, $flags)];
     } catch (Throwable $e) {
-        $said[] = ['error' => $e->getMessage()];
+        $parsed[] = ['error' => $e->getMessage()];
     }
 }
-echo json_encode($said, $flags);
+echo json_encode($parsed, $flags);
 "#;
 
-/// What PHP makes of files, as JSON, or `None` where it fails.
+/// Parses the files with PHP. Returns each result as JSON, or `None` if PHP failed.
 fn php(files: &[(Format, String)]) -> Vec<Option<String>> {
     let mut child = Command::new("php8.2")
         .args(["-n", "-r", PHP])
@@ -40,14 +40,15 @@ fn php(files: &[(Format, String)]) -> Vec<Option<String>> {
         .unwrap();
     drop(stdin);
     let output = child.wait_with_output().unwrap();
-    let said: Vec<serde_json::Value> =
+    let parsed: Vec<serde_json::Value> =
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
-    said.iter()
-        .map(|said| said["value"].as_str().map(str::to_owned))
+    parsed
+        .iter()
+        .map(|parsed| parsed["value"].as_str().map(str::to_owned))
         .collect()
 }
 
-/// Equal for PHP, which knows no long integers, and no empty objects in INI.
+/// Compares values, allowing for PHP's lack of big integers and of empty objects in INI.
 fn agree(ours: &Value, theirs: &Value) -> bool {
     match (ours, theirs) {
         (Value::Number(a), Value::Number(b)) => match [a, b].map(|number| number.as_str().parse::<i64>()) {
@@ -71,9 +72,9 @@ fn compare(files: Vec<(Format, String)>) -> usize {
         };
         read += 1;
         let theirs = theirs.unwrap_or_else(|| panic!("{format:?}, PHP refuses: {text:?}"));
-        let said = Format::Json.parse(theirs.as_bytes()).unwrap();
+        let parsed = Format::Json.parse(theirs.as_bytes()).unwrap();
         assert!(
-            agree(&ours, &said),
+            agree(&ours, &parsed),
             "{format:?}: {text}\n  ours:   {}\n  theirs: {theirs}",
             ours.to_json()
         );
@@ -92,7 +93,7 @@ fn scalar() -> impl Strategy<Value = Value> {
 }
 
 #[test]
-fn what_is_written_php_reads_as_the_same() {
+fn php_agrees_on_printed_files() {
     let name = "[a-z][a-z.]{0,3}";
     let list = prop::collection::vec(scalar(), 1..4).prop_map(Value::Array);
     let member = prop_oneof![3 => scalar(), 1 => list];
@@ -116,7 +117,7 @@ fn what_is_written_php_reads_as_the_same() {
 }
 
 #[test]
-fn what_is_read_php_reads_as_the_same() {
+fn php_agrees_on_accepted_files() {
     let ini = [
         "a =",
         "a = b=c",

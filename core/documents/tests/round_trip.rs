@@ -1,4 +1,4 @@
-//! What a format writes it reads as the same value, and nothing makes a parser panic.
+//! Tests that printed values parse back unchanged, and that no input makes a parser panic.
 
 use cfgstore_documents::{Format, Number, Value, diff};
 use proptest::prelude::*;
@@ -99,7 +99,7 @@ fn value() -> impl Strategy<Value = Value> {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..6).prop_map(Value::Array),
             prop::collection::vec((name, inner.clone()), 0..6).prop_map(object),
-            // What PHP would take for a list.
+            // Objects that PHP would treat as lists.
             prop::collection::vec(inner, 0..4).prop_map(|items| Value::Object(
                 items
                     .into_iter()
@@ -140,7 +140,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_read_or_refused(json in "([\\[\\]{}:,]|\"a?\"|null|true|[ \n\t]|-?[0-9.]{1,3}(e5)?|\"\\\\[nux\"]){0,8}", bytes in prop::collection::vec(any::<u8>(), 0..60), text in any::<String>(), marks in "[\\[\\]{}:,\"'\\\\\n -=#&*!|>%?$<;()0-9a-c.]{0,40}") {
-        // What is JSON is told by the library that all else uses.
+        // serde_json, which the other crates use, is the reference for valid JSON.
         let theirs = serde_json::from_str::<serde_json::Value>(&json);
         match Format::Json.parse(json.as_bytes()) {
             Ok(_) => prop_assert!(theirs.is_ok(), "{}", json),
@@ -199,7 +199,7 @@ fn documents_are_bounded() {
 }
 
 #[test]
-fn what_is_no_json_is_a_text_as_in_php() {
+fn stored_non_json_is_a_string_as_in_php() {
     assert_eq!(
         Value::of_stored(b"not JSON"),
         Ok(Value::String("not JSON".into()))

@@ -1,9 +1,11 @@
-//! What etcd puts into its buckets.
+//! The contents of etcd's buckets. Integers are 8 bytes, big-endian.
 //!
-//! Bucket `key`: a revision key (below) and a `mvccpb.KeyValue`. Bucket `lease`: the id (8 bytes, big-endian) and a
-//! `leasepb.Lease`. Bucket `meta`: `consistent_index` and `term` (8 bytes, big-endian), `confState` (JSON),
-//! `storageVersion` (text), `scheduledCompactRev` and `finishedCompactRev` (revision keys), and of ours
-//! `cfgstore_cluster_id` (8 bytes, big-endian). Bucket `members`: the id in hexadecimal, and JSON.
+//! - `key` maps a revision key to a `mvccpb.KeyValue`.
+//! - `lease` maps an id to a `leasepb.Lease`.
+//! - `meta` has the integers `consistent_index`, `term` and our own `cfgstore_cluster_id`, the JSON
+//!   `confState`, the text `storageVersion`, and the revision keys `scheduledCompactRev` and
+//!   `finishedCompactRev`.
+//! - `members` maps a hexadecimal id to JSON.
 
 use cfgstore_store::codec::LeaseView;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
@@ -12,15 +14,15 @@ pub(crate) const BUCKET_KEY: &[u8] = b"key";
 pub(crate) const BUCKET_LEASE: &[u8] = b"lease";
 pub(crate) const BUCKET_MEMBERS: &[u8] = b"members";
 pub(crate) const BUCKET_META: &[u8] = b"meta";
-/// Ours, which etcd leaves alone: the rules, numbered, and what says to which revision they and the changes belong.
+/// A cfgstore bucket, which etcd ignores. It has the numbered rule items and [`RULES_REVISION`].
 pub(crate) const BUCKET_RULES: &[u8] = b"cfgstore_rules";
-/// Ours: the changes of the change log by revision and sub-revision.
+/// A cfgstore bucket with the change log, keyed by revision and sub-revision.
 pub(crate) const BUCKET_CHANGES: &[u8] = b"cfgstore_changes";
-/// In the bucket of the rules: the revision of the state they were saved with, 8 bytes, big-endian. An etcd that was
-/// given the file has kept our buckets, and gone on without them.
+/// Key for the revision at which the cfgstore buckets were saved. If etcd restores the file, it keeps these
+/// buckets without updating them, and this revision shows that they are stale.
 pub(crate) const RULES_REVISION: &[u8] = b"revision";
 
-/// Buckets that etcd's tools expect to be there, in which nothing of ours goes.
+/// Buckets that etcd's tools require but cfgstore leaves empty.
 pub(crate) const EMPTY_BUCKETS: [&[u8]; 6] = [
     b"alarm",
     b"auth",
@@ -32,35 +34,35 @@ pub(crate) const EMPTY_BUCKETS: [&[u8]; 6] = [
 
 pub(crate) const META_CONSISTENT_INDEX: &[u8] = b"consistent_index";
 pub(crate) const META_TERM: &[u8] = b"term";
-/// Ours: [`SnapshotSource::cluster_id`].
+/// cfgstore's key for [`SnapshotSource::cluster_id`].
 pub(crate) const META_CLUSTER_ID: &[u8] = b"cfgstore_cluster_id";
 pub(crate) const META_CONF_STATE: &[u8] = b"confState";
 pub(crate) const META_STORAGE_VERSION: &[u8] = b"storageVersion";
 pub(crate) const META_SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 pub(crate) const META_FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
 
-/// The version of etcd whose form the files have.
+/// The etcd storage version of the files written.
 pub const STORAGE_VERSION: &str = "3.6.0";
 
-/// A member of the cluster a snapshot was taken from. For people: a restore makes members of its own.
+/// A member of the source cluster. This is only informational, because a restore creates a new membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberEntry {
     /// Its id.
     pub id: u64,
     /// Its name.
     pub name: String,
-    /// Where members reach it.
+    /// Its URLs for other members.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it.
+    /// Its URLs for clients.
     pub client_urls: Vec<String>,
     /// Whether it is a learner.
     pub is_learner: bool,
 }
 
-/// Where a snapshot comes from: what it says besides keys and leases.
+/// Metadata about the cluster from which a snapshot is taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotSource {
-    /// Names the store, so that a store restored from the snapshot can say which one it continues; 0: nothing is said.
+    /// The cluster id, which a restored store records as its ancestor. 0 omits it.
     pub cluster_id: u64,
     /// Index of the last log entry applied.
     pub applied_index: u64,
@@ -70,18 +72,18 @@ pub struct SnapshotSource {
     pub members: Vec<MemberEntry>,
 }
 
-/// A revision in the order of the bucket `key`.
+/// A revision and sub-revision, ordered like the keys of the bucket `key`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision {
     pub main: i64,
     pub sub: u32,
 }
 
-/// Bytes of the key of a put; a tombstone's has a `t` more.
+/// Length of a put's revision key. A tombstone's key has an extra `t`.
 const REVISION_KEY_BYTES: usize = 17;
 const TOMBSTONE_MARK: u8 = b't';
 
-/// Main revision, `_`, sub-revision, both big-endian, and for a tombstone `t`.
+/// Encodes the revision, `_`, the sub-revision and, for a tombstone, `t`.
 pub(crate) fn encode_revision_key(revision: Revision, tombstone: bool, out: &mut Vec<u8>) {
     out.extend_from_slice(&revision.main.to_be_bytes());
     out.push(b'_');
@@ -91,7 +93,7 @@ pub(crate) fn encode_revision_key(revision: Revision, tombstone: bool, out: &mut
     }
 }
 
-/// The revision, and whether it is a tombstone's.
+/// Returns the revision, and whether it is a tombstone's.
 pub(crate) fn decode_revision_key(key: &[u8]) -> Option<(Revision, bool)> {
     let (revision, mark) = key.split_first_chunk::<REVISION_KEY_BYTES>()?;
     let tombstone = match mark {
@@ -141,7 +143,7 @@ impl<'a> KeyValue<'a> {
     }
 }
 
-/// A `leasepb.Lease`: id and time to live; what remains of it is not kept.
+/// Encodes a `leasepb.Lease` with the id and the granted time to live. The remaining time is omitted.
 pub(crate) fn encode_lease(lease: LeaseView, out: &mut Vec<u8>) {
     put_number(1, lease.id, out);
     put_number(2, lease.ttl_secs, out);
@@ -177,7 +179,8 @@ enum Field<'a> {
     Bytes(u32, &'a [u8]),
 }
 
-/// Calls `take` for every field; `None`: it is no message. Neither message has fields of other kinds.
+/// Calls `take` for each field. Returns `None` for malformed input or a wire type that etcd does not use
+/// here.
 fn each_field<'a>(mut bytes: &'a [u8], mut take: impl FnMut(Field<'a>)) -> Option<()> {
     while !bytes.is_empty() {
         match decode_key(&mut bytes).ok()? {

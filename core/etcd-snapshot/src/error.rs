@@ -1,4 +1,4 @@
-//! Why a snapshot file cannot be used.
+//! Errors when reading a snapshot file.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use cfgstore_store::LoadError;
 use thiserror::Error;
 
-/// Why a snapshot file cannot be used. Nothing was changed.
+/// A snapshot file cannot be used. No data was modified.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
@@ -15,25 +15,25 @@ pub enum SnapshotError {
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// Not a snapshot at all, or damaged at its very beginning.
-    #[error("{} is no etcd snapshot: {fault}", .path.display())]
+    /// The file is not a snapshot, or its meta pages are corrupt.
+    #[error("{} is not an etcd snapshot: {fault}", .path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
-        /// What is not as it should be.
+        /// The check that failed.
         fault: &'static str,
     },
-    /// The end is missing.
-    #[error("{} is cut short: it has {found} bytes of {expected}; take another snapshot", .path.display())]
+    /// The file is truncated.
+    #[error("{} is truncated: it has {found} bytes of {expected}; take another snapshot", .path.display())]
     Truncated {
         /// The file.
         path: PathBuf,
         /// Its size in bytes.
         found: u64,
-        /// What it should be at least.
+        /// The minimum expected size.
         expected: u64,
     },
     /// The content does not match the SHA-256 at its end.
@@ -42,39 +42,39 @@ pub enum SnapshotError {
         /// The file.
         path: PathBuf,
     },
-    /// There is no SHA-256 at the end: the file was copied from etcd's data folder.
+    /// There is no SHA-256 at the end: the file was copied from etcd's data directory.
     #[error(
-        "{} has no checksum, as when it was copied from a data folder; --skip-hash-check uses it all the same",
+        "{} has no checksum, as when it was copied from a data directory; --skip-hash-check uses it anyway",
         .path.display()
     )]
     HashMissing {
         /// The file.
         path: PathBuf,
     },
-    /// A page is not as it must be.
+    /// A page is corrupt.
     #[error("{} is damaged at page {page}: {fault}; take another snapshot", .path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
         /// Number of the page.
         page: u64,
-        /// What is wrong with it.
+        /// The check that failed.
         fault: &'static str,
     },
-    /// The pages are whole, but what they hold is not what etcd writes.
-    #[error("{} holds what etcd does not write: {fault}", .path.display())]
+    /// The pages are intact, but their content is not valid etcd data.
+    #[error("{} contains invalid etcd data: {fault}", .path.display())]
     Content {
         /// The file.
         path: PathBuf,
-        /// What it is.
+        /// A description of the invalid content.
         fault: String,
     },
-    /// The records do not form a state.
+    /// The records do not form a consistent state.
     #[error("{} holds no usable state: {source}", .path.display())]
     State {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: LoadError,
     },
 }

@@ -1,12 +1,12 @@
-//! etcd's snapshot files: written from a [`State`](cfgstore_store::State), and read back into a
+//! Writes a [`State`](cfgstore_store::State) as an etcd snapshot file, and loads such a file into a
 //! [`Store`](cfgstore_store::Store).
 //!
-//! Such a file is etcd's database as bbolt lays it out, and after it the SHA-256 of everything before. It holds every
-//! revision that is not compacted, and the leases; [`EtcdSnapshot`] writes it, [`SnapshotFile`] reads it. Files of
-//! etcd 3.4 to 3.6 are read; those written here are read by the tools of all of them.
+//! A snapshot file is a bbolt database followed by its SHA-256. It contains the leases and all revisions that
+//! are not compacted. [`EtcdSnapshot`] writes it, and [`SnapshotFile`] reads it. Both are compatible with
+//! etcd 3.4 to 3.6.
 //!
-//! What is lost on the way: a lease keeps its time to live, not how much of it has passed. Users, roles and alarms are
-//! not kept yet.
+//! A lease keeps its granted time to live but not its remaining time. Users, roles and alarms are not saved
+//! yet.
 
 mod bolt;
 mod content;

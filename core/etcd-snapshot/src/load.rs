@@ -19,43 +19,43 @@ use crate::content::{
 };
 use crate::error::SnapshotError;
 
-/// Every page is smaller than this, and a file whose size is so much more than a multiple of it ends with a checksum.
+/// Every page size is a multiple of this, so the remainder of the file size reveals a trailing checksum.
 const SECTOR_BYTES: u64 = 512;
 
-/// A snapshot file of etcd's, open for reading. Its pages are checked as they are read.
+/// An etcd snapshot file that is open for reading. Pages are validated as they are read.
 pub struct SnapshotFile {
     bolt: BoltFile,
     buckets: Vec<(Vec<u8>, Bucket)>,
     file_bytes: u64,
 }
 
-/// What `snapshot status` says of a file.
+/// The values that `snapshot status` reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotStatus {
     /// CRC-32C of all buckets' names, keys and values, as etcdctl computes it.
     pub hash: u32,
-    /// The newest revision that has a record; 0 if there is none.
+    /// The newest revision that has a record, or 0.
     pub revision: i64,
-    /// Entries of all buckets, as etcdctl counts them: every kept revision of every key, and etcd's own.
+    /// Number of entries in all buckets, including old revisions and metadata, as etcdctl counts them.
     pub total_keys: u64,
     /// Size of the database in bytes, without the checksum.
     pub total_bytes: u64,
 }
 
-/// What was read.
+/// The result of loading a snapshot.
 #[derive(Debug)]
 pub struct Loaded {
     /// The state.
     pub store: Store,
-    /// The store that the snapshot was taken of, and its revision then.
+    /// The source store and its revision at the time of the snapshot.
     pub source: Ancestor,
-    /// Keys that named a lease that is not there; they are kept without one.
+    /// Number of keys whose lease is missing from the file. They are loaded without a lease.
     pub detached_keys: usize,
 }
 
 impl SnapshotFile {
-    /// Opens the file, and compares it with the checksum at its end unless `skip_hash_check`, which also lets a file
-    /// pass that has none (one copied from etcd's data folder).
+    /// Opens a file and verifies its checksum. With `skip_hash_check`, the checksum may be wrong or missing,
+    /// as in a file copied from etcd's data directory.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -72,7 +72,7 @@ impl SnapshotFile {
         } else {
             file_bytes
         };
-        // Before the checksum: a file of another kind, or one cut short, is better told so.
+        // Check the format first, because its errors are more useful than a checksum mismatch.
         let bolt = BoltFile::open(file.try_clone().map_err(io_error)?, path, content_bytes)?;
         if !skip_hash_check {
             if !has_trailer {
@@ -94,7 +94,7 @@ impl SnapshotFile {
         })
     }
 
-    /// Reads everything once.
+    /// Computes the status by reading the whole file once.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -122,8 +122,8 @@ impl SnapshotFile {
         Ok(status)
     }
 
-    /// Reads keys, with every revision that is not compacted, and leases. Needs memory for the state, and while it runs
-    /// for its keys twice more.
+    /// Loads the leases and all revisions that are not compacted. This needs memory for the state and,
+    /// temporarily, for two more copies of its keys.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -146,7 +146,7 @@ impl SnapshotFile {
             survey.header.revision,
         )?;
         let mut numbering = Numbering::new(compact_revision);
-        // The newest record of each key so far: what the next one of it replaces.
+        // Sequence number of each key's newest record so far, which its next record links to.
         let mut newest: HashMap<Box<[u8]>, u64> = HashMap::new();
         self.records(|revision, tombstone, kv| {
             if !survey.keeps(revision, tombstone, kv.key) {
@@ -180,14 +180,15 @@ impl SnapshotFile {
         })?;
         if let Some(changes) = self.bucket(BUCKET_CHANGES).filter(|_| has_history) {
             self.bolt.walk(changes, |entry| {
-                let change = codec::decode_change(entry.value).map_err(|error| self.ours(&entry, &error))?;
+                let change =
+                    codec::decode_change(entry.value).map_err(|error| self.decode_error(&entry, &error))?;
                 loader.change(change).map_err(state_error)
             })?;
         }
         Ok(Loaded {
             store: loader.finish().map_err(state_error)?,
             source: Ancestor {
-                // An etcd that was given the file has kept the id, and gone on as a store of its own.
+                // If etcd has written to this database, it is a different store and the saved id is stale.
                 cluster_id: if has_history { self.cluster_id()? } else { 0 },
                 revision: survey.header.revision,
                 backup: u64::from(self.status()?.hash),
@@ -196,8 +197,8 @@ impl SnapshotFile {
         })
     }
 
-    /// Calls `take` for every rule of ours. Returns whether the history in the file is that of its keys: it is not if an
-    /// etcd has gone on without it.
+    /// Calls `take` for each rule item. Returns whether the saved change log is current, which it is not if
+    /// etcd has written to the database since.
     fn rules(
         &self,
         mut take: impl FnMut(RuleItem) -> Result<(), SnapshotError>,
@@ -221,8 +222,8 @@ impl SnapshotFile {
             if entry.key == RULES_REVISION {
                 return Ok(());
             }
-            let rule = codec::decode_rule(entry.value).map_err(|error| self.ours(&entry, &error))?;
-            // Without its numbers a history counts as lost.
+            let rule = codec::decode_rule(entry.value).map_err(|error| self.decode_error(&entry, &error))?;
+            // Omitting the counters makes the loader mark the history as unknown.
             if !has_history && matches!(rule, RuleItem::Numbers { .. }) {
                 return Ok(());
             }
@@ -231,18 +232,18 @@ impl SnapshotFile {
         Ok(has_history)
     }
 
-    fn ours(&self, entry: &Entry<'_>, error: &codec::DecodeError) -> SnapshotError {
-        self.content(format!("page {}: {error}", entry.page))
+    fn decode_error(&self, entry: &Entry<'_>, error: &codec::DecodeError) -> SnapshotError {
+        self.content_error(format!("page {}: {error}", entry.page))
     }
 
     fn bucket(&self, name: &[u8]) -> Option<&Bucket> {
-        let place = self
+        let index = self
             .buckets
             .binary_search_by(|(found, _)| found.as_slice().cmp(name));
-        place.ok().map(|place| &self.buckets[place].1)
+        index.ok().map(|index| &self.buckets[index].1)
     }
 
-    fn content(&self, fault: impl Into<String>) -> SnapshotError {
+    fn content_error(&self, fault: impl Into<String>) -> SnapshotError {
         SnapshotError::Content {
             path: self.bolt.path().to_owned(),
             fault: fault.into(),
@@ -251,12 +252,16 @@ impl SnapshotFile {
 
     fn revision(&self, entry: &Entry<'_>) -> Result<(Revision, bool), SnapshotError> {
         decode_revision_key(entry.key).ok_or_else(|| {
-            let fault = format!("page {}: {} is no revision", entry.page, entry.key.escape_ascii());
-            self.content(fault)
+            let fault = format!(
+                "page {}: {} is not a revision key",
+                entry.page,
+                entry.key.escape_ascii()
+            );
+            self.content_error(fault)
         })
     }
 
-    /// The revision that is compacted, or was about to be; -1 for none.
+    /// Returns the revision of the last finished or scheduled compaction, or -1.
     fn compact_revision(&self) -> Result<i64, SnapshotError> {
         let mut compact_revision = -1;
         let Some(meta) = self.bucket(BUCKET_META) else {
@@ -264,9 +269,9 @@ impl SnapshotFile {
         };
         self.bolt.walk(meta, |entry| {
             if [META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION].contains(&entry.key) {
-                // etcd writes zeros at first, in some versions.
+                // Some etcd versions initialize the value with zeros.
                 let main = entry.value.first_chunk().map(|main| i64::from_be_bytes(*main));
-                let main = main.ok_or_else(|| self.content("the compacted revision is cut short"))?;
+                let main = main.ok_or_else(|| self.content_error("the compacted revision is truncated"))?;
                 compact_revision = compact_revision.max(if main > 0 { main } else { -1 });
             }
             Ok(())
@@ -274,7 +279,7 @@ impl SnapshotFile {
         Ok(compact_revision)
     }
 
-    /// Which store the snapshot was taken of; 0 if it does not say.
+    /// Returns the source's cluster id, or 0 if the file does not have one.
     fn cluster_id(&self) -> Result<u64, SnapshotError> {
         let mut cluster_id = 0;
         let Some(meta) = self.bucket(BUCKET_META) else {
@@ -283,7 +288,7 @@ impl SnapshotFile {
         self.bolt.walk(meta, |entry| {
             if entry.key == META_CLUSTER_ID {
                 let found = entry.value.first_chunk().map(|id| u64::from_be_bytes(*id));
-                cluster_id = found.ok_or_else(|| self.content("the id of the store is cut short"))?;
+                cluster_id = found.ok_or_else(|| self.content_error("the cluster id is truncated"))?;
             }
             Ok(())
         })?;
@@ -297,37 +302,40 @@ impl SnapshotFile {
         };
         self.bolt.walk(bucket, |entry| {
             let lease = decode_lease(entry.value).filter(|lease| entry.key == lease.id.to_be_bytes());
-            let lease = lease
-                .ok_or_else(|| self.content(format!("page {}: a lease that cannot be read", entry.page)))?;
+            let lease = lease.ok_or_else(|| {
+                self.content_error(format!("page {}: a lease that cannot be read", entry.page))
+            })?;
             leases.insert(lease.id, lease);
             Ok(())
         })?;
         Ok(leases)
     }
 
-    /// Calls `take` for every record in the file, in order, kept or not.
+    /// Calls `take` for every record in order, including those that compaction should have removed.
     fn records(
         &self,
         mut take: impl FnMut(Revision, bool, &KeyValue<'_>) -> Result<(), SnapshotError>,
     ) -> Result<(), SnapshotError> {
-        let bucket = self
-            .bucket(BUCKET_KEY)
-            .ok_or_else(|| self.content("there is no bucket \"key\": it is a database, but not etcd's"))?;
+        let bucket = self.bucket(BUCKET_KEY).ok_or_else(|| {
+            self.content_error("there is no bucket \"key\": it is a database, but not etcd's")
+        })?;
         self.bolt.walk(bucket, |entry| {
             let (revision, tombstone) = self.revision(&entry)?;
             let kv = KeyValue::decode(entry.value).ok_or_else(|| {
                 let fault = format!("the record of revision {} cannot be read", revision.main);
-                self.content(fault)
+                self.content_error(fault)
             })?;
             if !tombstone && kv.mod_revision != revision.main {
                 let (main, found) = (revision.main, kv.mod_revision);
-                return Err(self.content(format!("the record of revision {main} says it is of {found}")));
+                return Err(
+                    self.content_error(format!("the record of revision {main} has mod revision {found}"))
+                );
             }
             take(revision, tombstone, &kv)
         })
     }
 
-    /// What must be known of all records before the first is loaded.
+    /// Scans all records to compute the information that loading needs in advance.
     fn survey(
         &self,
         compact_revision: i64,
@@ -359,7 +367,7 @@ impl SnapshotFile {
             }
             Ok(())
         })?;
-        // Only records of a kind that may be old need their numbers looked at; the later ones are numbered in a row.
+        // Only old records can have gaps in their sequence numbers. The later ones just need counting.
         let mut old: Vec<Revision> = survey
             .newest_at_compaction
             .values()
@@ -373,7 +381,7 @@ impl SnapshotFile {
         }
         survey.header.next_seq = numbering.last_seq + later + 1;
         if survey.header.revision > 1 && survey.header.next_seq == 1 {
-            // Everything was deleted and compacted: what made the revisions had numbers.
+            // All records were deleted and compacted, but they must have used at least one sequence number.
             survey.header.next_seq = 2;
         }
         Ok(survey)
@@ -382,15 +390,15 @@ impl SnapshotFile {
 
 struct Survey {
     header: StateHeader,
-    /// Of each key, the newest record up to the compacted revision, and whether it is a tombstone. A compaction that
-    /// etcd had begun but not finished has left older ones, which are not read.
+    /// Each key's newest record up to the compact revision, and whether it is a tombstone. Older records left
+    /// by an unfinished etcd compaction are skipped.
     newest_at_compaction: HashMap<Box<[u8]>, (Revision, bool)>,
-    /// The keys whose newest record names a lease that is not there, and that record.
+    /// The keys whose newest record refers to a missing lease, with that record's revision.
     detached: HashMap<Box<[u8]>, Revision>,
 }
 
 impl Survey {
-    /// Whether compaction leaves a record that is the newest of its key at the compacted revision.
+    /// Returns whether compaction leaves a record that is the newest of its key at the compacted revision.
     fn is_readable(&self, revision: Revision, tombstone: bool) -> bool {
         !tombstone || revision.main == self.header.compact_revision
     }
@@ -404,8 +412,8 @@ impl Survey {
     }
 }
 
-/// Gives records their numbers, which etcd does not have. Numbers are left out where a record certainly was, below the
-/// compacted revision; from it on they have no gaps.
+/// Assigns sequence numbers, which etcd does not have. Below the compact revision, numbers are skipped for
+/// missing sub-revisions. From the compact revision onwards, they are consecutive.
 struct Numbering {
     compact_revision: i64,
     last: Option<Revision>,

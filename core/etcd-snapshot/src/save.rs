@@ -16,11 +16,11 @@ use crate::content::{
     SnapshotSource, encode_lease, encode_revision_key,
 };
 
-/// A state as etcd's snapshot file, before it is written: its size is known already.
+/// A state prepared for writing as an etcd snapshot file, whose size is known in advance.
 ///
-/// It holds one version of the state, so the store goes on meanwhile. Both making and writing it take one pass over all
-/// records, and memory for a few pages besides a pointer for each record older than the log. Both block: not for a
-/// thread that serves others.
+/// It keeps its own version of the state, so writes to the store can continue. Creating and writing each scan
+/// all records and block, so do not call them on an async runtime's thread. They need memory for a few pages
+/// and a pointer per record older than the log.
 pub struct EtcdSnapshot {
     state: State,
     source: SnapshotSource,
@@ -28,7 +28,7 @@ pub struct EtcdSnapshot {
 }
 
 impl EtcdSnapshot {
-    /// Lays the file out.
+    /// Computes the layout of the file.
     pub fn new(state: State, source: SnapshotSource) -> EtcdSnapshot {
         let layout = write_trees(&state, &source, Pages::counted());
         let layout = layout.expect("counting pages does no I/O");
@@ -49,10 +49,10 @@ impl EtcdSnapshot {
         self.database_bytes() + TRAILER_BYTES
     }
 
-    /// Writes the whole file: the database, then its SHA-256. Writes are of a page at least, in order.
+    /// Writes the whole file: the database, then its SHA-256. The database is written in whole pages.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Returns any error from `out`.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut hashed = Hashed {
             out,
@@ -66,7 +66,7 @@ impl EtcdSnapshot {
     /// Writes the database without its checksum.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Returns any error from `out`.
     pub fn write_database(&self, out: &mut dyn Write) -> io::Result<()> {
         let pages = Pages::written(out, &self.layout)?;
         let written = write_trees(&self.state, &self.source, pages)?;
@@ -96,9 +96,9 @@ fn write_trees(state: &State, source: &SnapshotSource, mut pages: Pages<'_>) -> 
     let mut buckets: Vec<(&[u8], u64)> = vec![
         (BUCKET_KEY, records(state, &mut pages)?),
         (BUCKET_LEASE, leases(state, &mut pages)?),
-        (BUCKET_MEMBERS, small(members(source), &mut pages)?),
-        (BUCKET_META, small(meta(state, source), &mut pages)?),
-        (BUCKET_RULES, small(rules(state), &mut pages)?),
+        (BUCKET_MEMBERS, write_entries(members(source), &mut pages)?),
+        (BUCKET_META, write_entries(meta(state, source), &mut pages)?),
+        (BUCKET_RULES, write_entries(rules(state), &mut pages)?),
         (BUCKET_CHANGES, changes(state, &mut pages)?),
     ];
     for name in EMPTY_BUCKETS {
@@ -111,7 +111,7 @@ fn write_trees(state: &State, source: &SnapshotSource, mut pages: Pages<'_>) -> 
 fn records(state: &State, pages: &mut Pages<'_>) -> io::Result<u64> {
     let mut tree = Tree::new();
     let (mut key, mut value) = (Vec::new(), Vec::new());
-    // Records are numbered in the order of their revisions.
+    // Sequence order is also revision order, so the keys ascend.
     for record in state.records_in_seq_order() {
         key.clear();
         value.clear();
@@ -144,7 +144,7 @@ fn records(state: &State, pages: &mut Pages<'_>) -> io::Result<u64> {
 
 fn leases(state: &State, pages: &mut Pages<'_>) -> io::Result<u64> {
     let mut leases: Vec<LeaseView> = state.leases().map(LeaseView::of).collect();
-    // As their bytes are ordered, in which a negative id comes last.
+    // Sort by the encoded key, in which negative ids come last.
     leases.sort_unstable_by_key(|lease| lease.id as u64);
     let mut tree = Tree::new();
     let mut value = Vec::new();
@@ -181,7 +181,7 @@ fn rules(state: &State) -> Entries {
 
 type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
-fn small(mut entries: Entries, pages: &mut Pages<'_>) -> io::Result<u64> {
+fn write_entries(mut entries: Entries, pages: &mut Pages<'_>) -> io::Result<u64> {
     entries.sort_unstable();
     let mut tree = Tree::new();
     for (key, value) in &entries {
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_says_of_which_version_its_form_is() {
+    fn the_file_records_its_storage_version() {
         let entries = meta(&Store::new().state(), &SnapshotSource::default());
         assert!(entries.contains(&(b"storageVersion".to_vec(), b"3.6.0".to_vec())));
     }

@@ -1,4 +1,4 @@
-//! Against Debian's etcd and etcdctl: they take what is written here, and what they write is read.
+//! Tests that snapshots can be exchanged with Debian's etcd and etcdctl in both directions.
 
 #[path = "support/etcd.rs"]
 mod etcd;
@@ -38,7 +38,7 @@ fn everything_at(revision: i64) -> cfgstore_store::Range {
     }
 }
 
-/// All keys at all the revisions, and the leases with their keys.
+/// Compares all keys at the given revisions, and the leases with their keys.
 async fn assert_same(etcd: &Etcd, state: &State, revisions: impl Iterator<Item = i64>) {
     let client = client(etcd);
     for revision in revisions {
@@ -83,9 +83,9 @@ fn assert_same_status(path: &Path) {
 }
 
 #[tokio::test]
-async fn etcd_restores_what_is_written_here() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("ours.db");
+async fn etcd_restores_our_snapshot() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("ours.db");
     let mut store = varied();
     // etcdctl takes no negative ids.
     let revoke = cfgstore_store::LeaseRevoke { id: -5 };
@@ -102,13 +102,13 @@ async fn etcd_restores_what_is_written_here() {
         .await;
     assert!(compacted.unwrap_err().message.contains("compacted"));
 
-    // And back: what etcd saves is what we gave it.
-    assert!(content(&load(&etcd.save(folder.path())).state()) == content(&state));
+    // A snapshot that etcd saves now must have the original content.
+    assert!(content(&load(&etcd.save(directory.path())).state()) == content(&state));
 }
 
 /// 100,000 keys, large values, leases, deletes, history before and after a compaction.
 #[tokio::test]
-async fn what_etcd_saves_is_read_and_given_back_unchanged() {
+async fn an_etcd_snapshot_survives_a_round_trip() {
     const KEYS: usize = 100_000;
     const PER_TXN: usize = 5_000;
     let etcd = Etcd::start();
@@ -140,13 +140,13 @@ async fn what_etcd_saves_is_read_and_given_back_unchanged() {
         let revision = client.txn(changes).await.unwrap().revision;
         client.delete("large/0", &DeleteOptions::default()).await.unwrap();
         if round == 2 {
-            // At a revision with tombstones in it, which this etcd drops.
+            // This revision contains tombstones, which this etcd version drops.
             etcd.ctl(&["compact", "--physical", &revision.to_string()]);
         }
     }
 
-    let folder = tempfile::tempdir().unwrap();
-    let path = etcd.save(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let path = etcd.save(directory.path());
     assert_same_status(&path);
     let state = load(&path).state();
     assert_eq!(state.leases().map(LeaseView::of).count(), 2);
@@ -157,7 +157,7 @@ async fn what_etcd_saves_is_read_and_given_back_unchanged() {
         Err(CommandError::Compacted { .. })
     ));
 
-    let ours = folder.path().join("ours.db");
+    let ours = directory.path().join("ours.db");
     save(&state, &ours);
     assert_same_status(&ours);
     let restored = Etcd::restored(&ours);
@@ -171,20 +171,20 @@ async fn what_etcd_saves_is_read_and_given_back_unchanged() {
     }
 }
 
-/// Nothing is left of what happened, but its revision.
+/// The file has no records, only a compact revision.
 #[test]
 fn a_compacted_delete_is_read() {
     let etcd = Etcd::start();
     etcd.ctl(&["put", "k", "v"]);
     etcd.ctl(&["del", "k"]);
     etcd.ctl(&["compact", "--physical", "3"]);
-    let folder = tempfile::tempdir().unwrap();
-    let state = load(&etcd.save(folder.path())).state();
+    let directory = tempfile::tempdir().unwrap();
+    let state = load(&etcd.save(directory.path())).state();
     assert_eq!(
         (state.revision(), state.compact_revision(), state.key_count()),
         (3, 3, 0)
     );
 
     let empty = Etcd::start();
-    assert_eq!(load(&empty.save(folder.path())).state().revision(), 1);
+    assert_eq!(load(&empty.save(directory.path())).state().revision(), 1);
 }

@@ -1,4 +1,4 @@
-//! What is written is read back, and what is damaged is refused.
+//! Tests round trips and the rejection of corrupt files.
 
 mod support;
 
@@ -12,8 +12,8 @@ use support::*;
 
 #[track_caller]
 fn assert_kept(store: &Store) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("snapshot.db");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot.db");
     let bytes = save(&store.state(), &path);
     assert_eq!(fs::metadata(&path).unwrap().len(), bytes);
     let loaded = SnapshotFile::open(&path, false).unwrap().load().unwrap();
@@ -24,11 +24,11 @@ fn assert_kept(store: &Store) {
     assert!(content(&loaded.store.state()) == content(&store.state()));
 }
 
-/// Leases have no revision.
+/// Granting a lease changes the backup without changing the revision.
 #[test]
-fn backups_that_differ_at_one_revision_are_told_apart() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("snapshot.db");
+fn backups_that_differ_at_one_revision_are_distinguished() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot.db");
     let source = |store: &Store| {
         save(&store.state(), &path);
         SnapshotFile::open(&path, false).unwrap().load().unwrap().source
@@ -61,7 +61,7 @@ fn everything_is_kept() {
 }
 
 #[test]
-fn a_state_of_which_nothing_is_left_is_kept() {
+fn a_state_without_records_is_kept() {
     let mut store = Store::new();
     apply(&mut store, Command::Put(put("k", "v", 0)));
     apply(&mut store, Command::DeleteRange(delete("k")));
@@ -69,7 +69,7 @@ fn a_state_of_which_nothing_is_left_is_kept() {
     assert_kept(&store);
 }
 
-/// Enough for branches above branches; every size of value around that of a page.
+/// Uses enough keys for several branch levels, and all value sizes near the page size.
 #[test]
 fn trees_of_several_levels_are_kept() {
     let mut store = Store::new();
@@ -98,9 +98,9 @@ fn the_size_is_known_before_anything_is_written() {
 }
 
 #[test]
-fn other_files_are_told_apart() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("file");
+fn foreign_files_and_missing_checksums_are_detected() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("file");
     assert!(matches!(
         SnapshotFile::open(&path, false),
         Err(SnapshotError::Io { .. })
@@ -115,7 +115,7 @@ fn other_files_are_told_apart() {
         );
     }
     assert!(matches!(
-        SnapshotFile::open(folder.path(), true),
+        SnapshotFile::open(directory.path(), true),
         Err(SnapshotError::Io { .. })
     ));
 
@@ -130,7 +130,7 @@ fn other_files_are_told_apart() {
     let loaded = SnapshotFile::open(&path, true).unwrap().load().unwrap();
     assert!(content(&loaded.store.state()) == content(&varied().state()));
 
-    // As copied from a data folder: longer than what is in use, and with the newer meta page only.
+    // Imitate a file from a data directory, with unused pages and only the newer meta page intact.
     let mut longer = good[..database].to_vec();
     longer.resize(database + 65536, 0);
     longer[20] ^= 1;
@@ -145,9 +145,9 @@ fn other_files_are_told_apart() {
 }
 
 #[test]
-fn a_file_cut_short_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("file");
+fn a_truncated_file_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("file");
     save(&varied().state(), &path);
     let good = fs::read(&path).unwrap();
     for len in (0..good.len() - TRAILER_BYTES as usize).step_by(4096 / 3) {
@@ -165,12 +165,12 @@ fn a_file_cut_short_is_refused() {
     }
 }
 
-/// With its checksum, every changed bit is noticed; without, what is wrong is found or is just another value, and
-/// nothing panics or runs away.
+/// The checksum detects every change. Without it, corruption may pass as different data, but must not cause a
+/// panic or unbounded work.
 #[test]
 fn damage_is_refused_and_never_panics() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("file");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("file");
     save(&small().state(), &path);
     let good = fs::read(&path).unwrap();
     let mut random = StdRng::seed_from_u64(1);
@@ -179,16 +179,16 @@ fn damage_is_refused_and_never_panics() {
     for round in 0..ROUNDS {
         let mut bad = good.clone();
         for _ in 0..random.random_range(1..4) {
-            let place = random.random_range(0..bad.len());
+            let offset = random.random_range(0..bad.len());
             // The structure is at the beginning of pages.
-            let place = if round % 2 == 0 {
-                place / 4096 * 4096 + place % 200
+            let offset = if round % 2 == 0 {
+                offset / 4096 * 4096 + offset % 200
             } else {
-                place
+                offset
             };
-            let place = place.min(bad.len() - 1);
-            bad[place] = match round % 3 {
-                0 => bad[place] ^ (1 << (place % 8)),
+            let offset = offset.min(bad.len() - 1);
+            bad[offset] = match round % 3 {
+                0 => bad[offset] ^ (1 << (offset % 8)),
                 1 => 0xff,
                 _ => random.random(),
             };
@@ -214,12 +214,12 @@ fn set(file: &mut [u8], at: usize, bytes: &[u8]) {
     file[at..at + bytes.len()].copy_from_slice(bytes);
 }
 
-/// The numbers in a file are not believed: neither does memory follow them, nor is a circle walked forever.
+/// Untrusted numbers in a file must not cause huge allocations or endless loops.
 #[test]
-fn circles_and_giant_pages_are_refused() {
+fn cycles_and_giant_pages_are_refused() {
     const PAGE: usize = 4096;
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("file");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("file");
     save(&small().state(), &path);
     let good = fs::read(&path).unwrap();
     let load = || SnapshotFile::open(&path, true).unwrap().load().map(drop);
@@ -228,18 +228,14 @@ fn circles_and_giant_pages_are_refused() {
         other => panic!("{other:?}"),
     };
 
-    // The only branch is the root of the keys; its first child is itself.
+    // Make the only branch, the root of the bucket `key`, its own first child.
     let branch = (3..good.len() / PAGE)
         .find(|page| good[page * PAGE..][..10] == [&(*page as u64).to_le_bytes()[..], &[1, 0]].concat())
         .unwrap();
-    let mut circle = good.clone();
-    set(
-        &mut circle,
-        branch * PAGE + 16 + 8,
-        &(branch as u64).to_le_bytes(),
-    );
-    fs::write(&path, &circle).unwrap();
-    damaged_by("several places");
+    let mut cycle = good.clone();
+    set(&mut cycle, branch * PAGE + 16 + 8, &(branch as u64).to_le_bytes());
+    fs::write(&path, &cycle).unwrap();
+    damaged_by("more than once");
 
     // A branch that claims all pages to the end of the file, as its child does, and so on.
     let mut overlapping = good.clone();
@@ -249,16 +245,16 @@ fn circles_and_giant_pages_are_refused() {
     let rest = (good.len() / PAGE - child - 1) as u32;
     set(&mut overlapping, child * PAGE + 12, &rest.to_le_bytes());
     fs::write(&path, &overlapping).unwrap();
-    damaged_by("several places");
+    damaged_by("more than once");
 
-    // A leaf that is there twice.
+    // A leaf that is referenced twice.
     let mut twice = good.clone();
     let first_child = good[branch * PAGE + 16 + 8..][..8].to_vec();
     set(&mut twice, branch * PAGE + 16 + 16 + 8, &first_child);
     fs::write(&path, &twice).unwrap();
     damaged_by("keys");
 
-    // 16 Mi pages, of which a leaf claims 4 GiB: a file full of holes makes it look possible.
+    // A leaf that claims 4 GiB in a sparse file of 16 Mi pages.
     let mut giant = good[..good.len() - TRAILER_BYTES as usize].to_vec();
     for meta in [0, PAGE] {
         set(&mut giant, meta + 56, &(1u64 << 24).to_le_bytes());
@@ -282,7 +278,7 @@ fn circles_and_giant_pages_are_refused() {
     damaged_by("more than 1 GiB");
 }
 
-/// With a second level of pages, and little besides structure.
+/// Returns a store with two levels of pages and mostly tiny values.
 fn small() -> Store {
     let mut store = Store::new();
     apply(

@@ -1,28 +1,28 @@
-//! When what is sent, again, or given up: one rule's way along the history.
+//! The delivery state machine of one rule, which decides when to send, retry or abandon a message.
 //!
-//! Pure: the caller says what time it is, looks into the history, sends, and tells the cluster; and does one of them at a time,
-//! as [`Course::step`] says.
+//! It does no I/O. The caller supplies the time and performs the action that [`Course::step`] returns, one at
+//! a time: scanning the change log, sending a message, or recording progress in the cluster.
 
 use std::time::Duration;
 
 use crate::failure::Failure;
 
-/// How failures are met.
+/// Settings for retries and for recording progress.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// The pause after the first failure; each further one is twice as long.
+    /// The delay after the first failure. It doubles with each further failure.
     pub first_delay: Duration,
-    /// The longest pause.
+    /// The maximum delay.
     pub max_delay: Duration,
-    /// The longest time that a target can ask for.
+    /// The longest `Retry-After` that is honoured.
     pub max_retry_after: Duration,
-    /// A message that has failed for this long is given up at its next failure.
+    /// A message that has been failing for this long is abandoned at its next failure.
     pub give_up_after: Duration,
-    /// A message that the target has refused this often is given up.
+    /// A message is abandoned after this many permanent failures.
     pub max_refusals: u32,
-    /// While one message follows the other, the cluster is told this often how far it has got.
+    /// Interval for recording progress while messages are delivered continuously.
     pub record_every: Duration,
-    /// When no change was the rule's, the cluster is told this often that they have been looked at.
+    /// Interval for recording progress while no change matches the rule.
     pub record_skipped_every: Duration,
 }
 
@@ -40,10 +40,10 @@ impl Default for Policy {
     }
 }
 
-/// What the caller does next. Times are those of the caller's monotonic clock.
+/// The caller's next action. Times refer to the caller's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Look into the history after this revision for changes that are the rule's, and call [`Course::found`].
+    /// Scan the change log after this revision for matching changes, then call [`Course::found`].
     Look {
         /// The revision.
         after: i64,
@@ -53,83 +53,83 @@ pub enum Step {
         /// The revision.
         revision: i64,
     },
-    /// Tell the cluster, then call [`Course::recorded`] or [`Course::not_recorded`].
+    /// Record the progress in the cluster, then call [`Course::recorded`] or [`Course::not_recorded`].
     Record(Progress),
-    /// Do nothing until then.
+    /// Wait before calling [`Course::step`] again.
     Wait {
-        /// When to ask again; `None`: not before there are changes.
+        /// The end of the wait. If `None`, only new changes end it.
         until: Option<Duration>,
-        /// Whether to ask again, after [`Course::changed`], when there are new changes.
+        /// Whether new changes also end the wait. Call [`Course::changed`] when they do.
         or_changes: bool,
     },
 }
 
-/// What is in the history.
+/// The result of scanning the change log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Changes of the rule, made by this revision, and none of it before.
+    /// This is the first revision with matching changes.
     Message {
         /// The revision.
         revision: i64,
     },
-    /// None up to and with this revision.
+    /// No change matches, up to and including this revision.
     Nothing {
         /// The revision.
         through: i64,
-        /// Whether that is all there is at present.
+        /// Whether the scan reached the current revision.
         is_newest: bool,
     },
-    /// Some of what was there is no longer kept. What is still to be found is asked for again.
+    /// Some changes were pruned before delivery. The scan is repeated for the remaining ones.
     Lost {
-        /// The first revision of which that is so.
+        /// The first affected revision.
         from: i64,
-        /// The last.
+        /// The last affected revision.
         to: i64,
     },
 }
 
-/// How far a rule has got.
+/// The delivery progress of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Up to here, everything has been delivered, has become a dead letter, or was not the rule's.
+    /// All matching changes up to this revision are delivered or have become dead letters.
     pub done_through: i64,
-    /// What has become dead letters since the last record.
+    /// New dead letters since progress was last recorded.
     pub dead_letters: Vec<DeadLetter>,
 }
 
-/// What was given up.
+/// An abandoned delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// First revision that it would have told of.
+    /// The first undelivered revision.
     pub from_revision: i64,
-    /// Last revision that it would have told of.
+    /// The last undelivered revision.
     pub to_revision: i64,
-    /// Why it was given up.
+    /// The reason for abandoning the delivery.
     pub reason: String,
 }
 
-/// One rule's way along the history: in order, one message at a time.
+/// The delivery state of one rule. Messages are sent in order, one at a time.
 #[derive(Clone, Debug)]
 pub struct Course {
     policy: Policy,
-    /// Up to here, nothing is left to do.
+    /// See [`Progress::done_through`].
     done_through: i64,
-    /// The same, as the cluster knows.
+    /// The value of `done_through` that is recorded in the cluster.
     recorded_through: i64,
     dead_letters: Vec<DeadLetter>,
-    /// Something was delivered that the cluster does not know of.
+    /// Whether a message was delivered since progress was last recorded.
     is_unrecorded: bool,
-    /// When the cluster was told last.
+    /// The time at which progress was last recorded.
     recorded_at: Duration,
-    /// Telling the cluster failed: not before this time again.
+    /// The earliest time to retry after recording failed.
     record_not_before: Duration,
-    /// Everything there was has been looked at.
+    /// Whether the scan has reached the current revision.
     is_at_newest: bool,
     pending: Option<Pending>,
     last_error: Option<String>,
 }
 
-/// A message that is to be sent.
+/// A message that awaits delivery.
 #[derive(Clone, Debug)]
 struct Pending {
     revision: i64,
@@ -139,14 +139,14 @@ struct Pending {
     not_before: Duration,
 }
 
-/// The reason of dead letters for what could not even be tried.
+/// The dead-letter reason for changes that were pruned before they could be sent.
 pub const LOST: &str = "the history of these revisions is no longer kept";
 
-/// After the cluster could not be told.
+/// The delay after a failure to record progress.
 const RECORD_RETRY: Duration = Duration::from_secs(1);
 
 impl Course {
-    /// Goes on from where the cluster knows the rule to be.
+    /// Resumes from the progress that is recorded in the cluster.
     pub fn new(policy: Policy, done_through: i64, now: Duration) -> Course {
         Course {
             policy,
@@ -162,17 +162,17 @@ impl Course {
         }
     }
 
-    /// Why the last attempt failed; `None` if it did not.
+    /// Returns the error of the last attempt, if it failed.
     pub fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()
     }
 
-    /// Up to here, everything has been delivered, has become a dead letter, or was not the rule's.
+    /// Returns the current [`Progress::done_through`], which may not be recorded yet.
     pub fn done_through(&self) -> i64 {
         self.done_through
     }
 
-    /// What to do at this time.
+    /// Returns the next action.
     pub fn step(&self, now: Duration) -> Step {
         if self.must_record(now) {
             if now < self.record_not_before {
@@ -218,16 +218,16 @@ impl Course {
             || self.done_through > self.recorded_through && since >= self.policy.record_skipped_every
     }
 
-    /// There may be new changes.
+    /// Reports that there may be new changes.
     pub fn changed(&mut self) {
         self.is_at_newest = false;
     }
 
-    /// What [`Step::Look`] found.
+    /// Reports the result of [`Step::Look`].
     pub fn found(&mut self, found: Found, now: Duration) {
         match found {
             Found::Message { revision } => {
-                assert!(revision > self.done_through, "changes are told of in order");
+                assert!(revision > self.done_through, "changes are delivered in order");
                 self.pending = Some(Pending {
                     revision,
                     attempts: 0,
@@ -240,13 +240,13 @@ impl Course {
                 self.done_through = self.done_through.max(through);
                 self.is_at_newest = is_newest;
             }
-            Found::Lost { from, to } => self.bury(from, to, LOST.to_owned()),
+            Found::Lost { from, to } => self.add_dead_letter(from, to, LOST.to_owned()),
         }
     }
 
-    /// What became of [`Step::Send`]. `random` is in [0, 1): it spreads the attempts of many rules.
+    /// Reports the result of [`Step::Send`]. `random` is in [0, 1) and adds jitter to the retry delay.
     pub fn sent(&mut self, outcome: Result<(), Failure>, now: Duration, random: f64) {
-        let pending = self.pending.as_mut().expect("only what is pending is sent");
+        let pending = self.pending.as_mut().expect("a message is pending");
         let failure = match outcome {
             Ok(()) => {
                 self.done_through = pending.revision;
@@ -263,8 +263,8 @@ impl Course {
         self.last_error = Some(failure.reason.clone());
         if pending.refusals >= self.policy.max_refusals || failing_for >= self.policy.give_up_after {
             let (revision, attempts) = (pending.revision, pending.attempts);
-            let reason = format!("given up after {attempts} attempts: {}", failure.reason);
-            self.bury(revision, revision, reason);
+            let reason = format!("abandoned after {attempts} attempts: {}", failure.reason);
+            self.add_dead_letter(revision, revision, reason);
             self.done_through = revision;
             self.pending = None;
             return;
@@ -278,7 +278,7 @@ impl Course {
         pending.not_before = now + delay.mul_f64(0.5 + 0.5 * random.clamp(0.0, 1.0)).max(asked_for);
     }
 
-    /// The cluster has been told this.
+    /// Reports that `progress` was recorded in the cluster.
     pub fn recorded(&mut self, progress: &Progress, now: Duration) {
         self.recorded_through = progress.done_through;
         self.recorded_at = now;
@@ -286,12 +286,12 @@ impl Course {
         self.is_unrecorded = false;
     }
 
-    /// The cluster could not be told.
+    /// Reports that recording the progress failed.
     pub fn not_recorded(&mut self, now: Duration) {
         self.record_not_before = now + RECORD_RETRY;
     }
 
-    fn bury(&mut self, from_revision: i64, to_revision: i64, reason: String) {
+    fn add_dead_letter(&mut self, from_revision: i64, to_revision: i64, reason: String) {
         self.dead_letters.push(DeadLetter {
             from_revision,
             to_revision,

@@ -1,4 +1,4 @@
-//! A message as an e-mail.
+//! Formats a message as an e-mail.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +12,7 @@ use crate::text;
 const MAX_CHANGES: usize = 200;
 const MAX_VALUE_CHARS: usize = 500;
 
-/// The e-mail; `now` is its date. The error says what is wrong with the rule's addresses.
+/// Builds an e-mail dated `now_unix_ms`. Fails if the rule has an invalid address.
 pub(crate) fn email(message: &Message, rule: &Email, now_unix_ms: i64) -> Result<lettre::Message, String> {
     let mut lines = text::lines(message, MAX_CHANGES, MAX_VALUE_CHARS);
     lines.push(String::new());
@@ -20,12 +20,12 @@ pub(crate) fn email(message: &Message, rule: &Email, now_unix_ms: i64) -> Result
     headers(message, rule, now_unix_ms)?
         .header(ContentType::TEXT_PLAIN)
         .body(lines.join("\r\n"))
-        .map_err(|error| format!("the e-mail can't be made: {error}"))
+        .map_err(|error| format!("the e-mail can't be built: {error}"))
 }
 
 fn headers(message: &Message, rule: &Email, now_unix_ms: i64) -> Result<MessageBuilder, String> {
     let now = Duration::from_millis(now_unix_ms.max(0).unsigned_abs());
-    // So that nobody's out-of-office note comes back (RFC 3834).
+    // This header suppresses automatic replies (RFC 3834).
     let automatic = HeaderValue::new(
         HeaderName::new_from_ascii_str("Auto-Submitted"),
         "auto-generated".to_owned(),
@@ -42,7 +42,7 @@ fn headers(message: &Message, rule: &Email, now_unix_ms: i64) -> Result<MessageB
     Ok(builder)
 }
 
-/// An address, with or without a name: `Ops <ops@example.com>`.
+/// Parses an address with an optional name, such as `Ops <ops@example.com>`.
 pub(crate) fn mailbox(text: &str) -> Result<Mailbox, String> {
     text.parse()
         .map_err(|error| format!("{text:?} is not an e-mail address: {error}"))
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_writes_a_header_of_his_own() {
+    fn keys_cannot_inject_headers() {
         let mut message = message();
         message.changes[0].key = "x\r\nBcc: eve@example.com\r\n\r\nhello ü".into();
         let email = written(&message);

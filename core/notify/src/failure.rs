@@ -1,21 +1,21 @@
-//! Why an attempt failed, and what that means for the next one.
+//! Delivery failures.
 
 use std::fmt;
 use std::time::Duration;
 
-/// An attempt that failed. Its text holds no secret, and of an address no more than the host.
+/// A failed delivery attempt. Its text contains no secret and no URL path or query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What went wrong, on one line.
+    /// A one-line description.
     pub reason: String,
-    /// The target has refused the message itself, so that another attempt is hardly of use.
+    /// Whether the target rejected the message itself, so that a retry is unlikely to succeed.
     pub permanent: bool,
-    /// How long the target asked not to be tried again.
+    /// The delay that the target requested before a retry.
     pub retry_after: Option<Duration>,
 }
 
 impl Failure {
-    /// One after which another attempt may succeed.
+    /// Creates a failure after which a retry may succeed.
     pub fn transient(reason: impl Into<String>) -> Failure {
         Failure {
             reason: reason.into(),

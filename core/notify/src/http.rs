@@ -1,4 +1,4 @@
-//! One POST: a connection of its own, no redirect, no more than a look at the answer's head.
+//! Sends one POST per connection. Redirects are not followed, and only the response head is read.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -16,8 +16,8 @@ use url::Url;
 
 use crate::failure::Failure;
 
-/// TLS as a client, with the host's own root certificates (`SSL_CERT_FILE` and `SSL_CERT_DIR` name others), which are read
-/// when they are first needed.
+/// A TLS client configuration that loads the host's root certificates on first use. `SSL_CERT_FILE` and
+/// `SSL_CERT_DIR` override their location.
 #[derive(Default)]
 pub(crate) struct Tls(OnceLock<Arc<ClientConfig>>);
 
@@ -29,7 +29,7 @@ impl Tls {
 
 fn client_config() -> ClientConfig {
     let mut roots = RootCertStore::empty();
-    // A certificate that can't be read is one less; without any, no server is believed.
+    // Unreadable certificates are skipped. Without any roots, no server is trusted.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -38,7 +38,7 @@ fn client_config() -> ClientConfig {
         .with_no_client_auth()
 }
 
-/// Posts JSON. Succeeds with a status of 2xx. The caller bounds the time.
+/// Posts JSON and succeeds on a 2xx status. The caller must apply a timeout.
 pub(crate) async fn post(
     tls: &Tls,
     url: &Url,
@@ -54,9 +54,9 @@ pub(crate) async fn post(
     let tcp = TcpStream::connect((name.as_str(), port))
         .await
         .map_err(|error| fail("can't connect", &error))?;
-    let request = request(url, headers, body).map_err(|error| fail("can't make the request", &error))?;
-    let answered = if url.scheme() == "https" {
-        let server = ServerName::try_from(name).map_err(|error| fail("not a name for TLS", &error))?;
+    let request = request(url, headers, body).map_err(|error| fail("can't build the request", &error))?;
+    let response = if url.scheme() == "https" {
+        let server = ServerName::try_from(name).map_err(|error| fail("invalid TLS server name", &error))?;
         let stream = TlsConnector::from(tls.config())
             .connect(server, tcp)
             .await
@@ -65,8 +65,8 @@ pub(crate) async fn post(
     } else {
         exchange(tcp, request).await
     };
-    let (status, retry_after) = answered.map_err(|error| fail("no answer", &error))?;
-    judge(host, status, retry_after)
+    let (status, retry_after) = response.map_err(|error| fail("no response", &error))?;
+    check_status(host, status, retry_after)
 }
 
 fn request(
@@ -93,7 +93,7 @@ fn request(
     request.body(Full::new(body.into()))
 }
 
-/// The answer's status, and the time that it asks for. Its body is not read: it is of no use, and could be of any length.
+/// Returns the response's status and `Retry-After`. The body is not needed and could be unbounded.
 async fn exchange<S>(
     stream: S,
     request: Request<Full<Bytes>>,
@@ -112,8 +112,8 @@ where
     tokio::pin!(exchange);
     tokio::pin!(connection);
     tokio::select! {
-        answered = &mut exchange => answered,
-        // It ends before the answer only with an error, which the exchange is told too.
+        response = &mut exchange => response,
+        // If the connection fails first, the exchange receives the error too.
         _ = &mut connection => exchange.await,
     }
 }
@@ -127,8 +127,8 @@ fn retry_after<B>(response: &Response<B>) -> Option<Duration> {
     then.duration_since(SystemTime::now()).ok()
 }
 
-/// What a status means for the message.
-fn judge(host: &str, status: StatusCode, retry_after: Option<Duration>) -> Result<(), Failure> {
+/// Classifies a status as success, transient failure or permanent failure.
+fn check_status(host: &str, status: StatusCode, retry_after: Option<Duration>) -> Result<(), Failure> {
     if status.is_success() {
         return Ok(());
     }
@@ -140,7 +140,7 @@ fn judge(host: &str, status: StatusCode, retry_after: Option<Duration>) -> Resul
         _ => (false, ""),
     };
     Err(Failure {
-        reason: format!("{host} answered {code}{hint}"),
+        reason: format!("{host} returned {code}{hint}"),
         permanent,
         retry_after,
     })
@@ -152,22 +152,22 @@ mod tests {
 
     #[test]
     fn statuses() {
-        let judged = |code: u16| judge("h", StatusCode::from_u16(code).unwrap(), None);
+        let classify = |code: u16| check_status("h", StatusCode::from_u16(code).unwrap(), None);
         for code in [200, 202, 204] {
-            judged(code).unwrap();
+            classify(code).unwrap();
         }
         for code in [408, 425, 429, 500, 502, 503] {
-            assert!(!judged(code).unwrap_err().permanent, "{code}");
+            assert!(!classify(code).unwrap_err().permanent, "{code}");
         }
         for code in [301, 400, 401, 404, 410] {
-            let failure = judged(code).unwrap_err();
+            let failure = classify(code).unwrap_err();
             assert!(failure.permanent, "{code}");
             assert!(failure.reason.contains(&code.to_string()));
         }
     }
 
     #[test]
-    fn times_to_wait() {
+    fn retry_after_accepts_seconds_and_dates() {
         let response = |value: &str| Response::builder().header(RETRY_AFTER, value).body(()).unwrap();
         assert_eq!(retry_after(&response("30")), Some(Duration::from_secs(30)));
         assert_eq!(retry_after(&response("soon")), None);

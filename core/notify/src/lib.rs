@@ -1,19 +1,23 @@
-//! Telling of changes: the rules that say who is told, what he is told, and how it gets there.
+//! Change notifications for webhooks, Slack and e-mail.
 //!
-//! [`Rule`] is what an operator sets. [`Message`] is what one revision has to say to one rule, [`Sender`] takes it to the rule's
-//! target, and [`Course`] decides when: in order, again after a failure, and when to give up. Nothing here knows of a
-//! cluster: what is done, and what is still to do, is in the replicated state, and this crate is handed it.
+//! An operator configures a [`Rule`]. A [`Message`] contains the changes of one revision that match it.
+//! [`Sender`] makes one delivery attempt, and [`Course`] orders and retries the attempts.
 //!
-//! **Secrets.** A rule names where a secret is found ([`SecretRef`]), and the member that sends looks there. No error and no
-//! text of this crate holds a secret, or more of a target's address than its host.
+//! There is no queue. The caller reads pending changes from the change log and records each rule's progress
+//! in the replicated state. A leader change therefore loses no notification, and an unreachable target uses
+//! no memory.
+//!
+//! A rule refers to secrets by [`SecretRef`], which the sending member resolves. Errors never contain a
+//! secret or the path of a target's URL. Rules cannot run commands; hooks that do are configured on each
+//! host's own command line.
 
 mod course;
 mod email;
 mod failure;
 mod http;
 mod message;
+mod redact;
 mod rule;
-mod sealed;
 mod secret;
 mod send;
 mod slack;
@@ -26,9 +30,9 @@ mod webhook;
 pub use course::{Course, DeadLetter, Found, LOST, Policy, Progress, Step};
 pub use failure::Failure;
 pub use message::{Author, Change, MAX_CHANGES, Message};
+pub use redact::Told;
 pub use rule::{Email, Kind, Rule, Slack, Target, Webhook};
-pub use sealed::Told;
 pub use secret::{ENV_PREFIX, SecretRef, Secrets};
 pub use send::{SEND_TIMEOUT, Sender};
-pub use validate::{InvalidRule, MAX_NAME_BYTES, MAX_RECIPIENTS, MAX_RULE_BYTES, MAX_RULES};
+pub use validate::{InvalidRule, MAX_NAME_BYTES, MAX_RECIPIENTS, MAX_RULE_BYTES};
 pub use webhook::{DELIVERY_HEADER, MAX_BODY_BYTES, SIGNATURE_HEADER, signature};

@@ -1,54 +1,54 @@
-//! What one revision has to say to one rule.
+//! The content of a notification.
 
 use bytes::Bytes;
 
 use crate::rule::Kind;
 
-/// Most changes that a message holds; of a revision that changed more keys, it says how many more.
+/// Maximum number of changes in a message. Further changes are only counted.
 pub const MAX_CHANGES: usize = 1000;
 
-/// What is told: all changes of one revision that a rule asks for.
+/// The changes of one revision that match a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The rule's name.
     pub rule: String,
-    /// The cluster's id: revisions of two clusters are never the same thing.
+    /// The cluster id, which distinguishes equal revision numbers of different clusters.
     pub cluster_id: u64,
     /// The revision that made the changes.
     pub revision: i64,
-    /// When, in milliseconds since 1970, by the leader's clock.
+    /// The time of the revision by the leader's clock, in milliseconds since 1970.
     pub time_unix_ms: i64,
-    /// Who made them.
+    /// The author of the changes.
     pub author: Author,
-    /// The reason that he gave; may be empty.
+    /// The author's reason, which may be empty.
     pub comment: String,
     /// The changes, at most [`MAX_CHANGES`].
     pub changes: Vec<Change>,
-    /// How many more there were.
+    /// Number of matching changes omitted from `changes`.
     pub more_changes: u64,
 }
 
-/// Who made a change.
+/// The author of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Author {
-    /// The authenticated user; empty: nobody had authenticated.
+    /// The authenticated user, or empty.
     pub user: String,
-    /// What the client called itself. Not verified.
+    /// The name that the client reported. It is not verified.
     pub client: String,
-    /// Where the call came from.
+    /// The client's address.
     pub address: String,
 }
 
 /// One change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// What happened.
+    /// The kind of change.
     pub kind: Kind,
     /// The key.
     pub key: Bytes,
-    /// Number of the key's value: 1 for its creation, 0 for a delete.
+    /// The key's version: 1 for a creation, 0 for a delete.
     pub version: i64,
-    /// Revision of the change before this one of the same key; 0: none.
+    /// The revision of the key's previous change, or 0.
     pub previous_revision: i64,
     /// The value written, if the rule asks for values and there is one.
     pub value: Option<Bytes>,
@@ -57,22 +57,22 @@ pub struct Change {
 }
 
 impl Message {
-    /// Names this message: the same whenever it is sent, whoever sends it, and of no other message.
+    /// Returns a unique id that stays the same across retries and leader changes.
     pub fn id(&self) -> String {
         format!("{}.{}.{:x}", self.rule, self.revision, self.cluster_id)
     }
 
-    /// How many changes the revision made that the rule asks for.
+    /// Returns the number of matching changes, including omitted ones.
     pub fn count(&self) -> u64 {
         self.changes.len() as u64 + self.more_changes
     }
 }
 
 impl Author {
-    /// Who it was, for people.
+    /// Returns a name for display.
     pub(crate) fn name(&self) -> String {
         match (self.user.as_str(), self.client.as_str(), self.address.as_str()) {
-            ("", "", "") => "somebody".to_owned(),
+            ("", "", "") => "an unknown client".to_owned(),
             ("", "", address) => address.to_owned(),
             ("", client, _) => format!("{client} (not verified)"),
             (user, _, _) => user.to_owned(),
@@ -108,7 +108,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn who_it_was() {
+    fn the_display_name_prefers_the_user() {
         let author = |user: &str, client: &str, address: &str| Author {
             user: user.into(),
             client: client.into(),
@@ -117,6 +117,6 @@ pub(crate) mod tests {
         assert_eq!(author("alice", "ci", "10.0.0.1").name(), "alice");
         assert_eq!(author("", "ci", "10.0.0.1").name(), "ci (not verified)");
         assert_eq!(author("", "", "unix:uid=33").name(), "unix:uid=33");
-        assert_eq!(author("", "", "").name(), "somebody");
+        assert_eq!(author("", "", "").name(), "an unknown client");
     }
 }

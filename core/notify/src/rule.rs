@@ -1,38 +1,38 @@
-//! What an operator sets: which changes are told of, and to whom.
+//! Notification rules, which select changes and a target.
 
 use serde::{Deserialize, Serialize};
 
-/// A rule. [`Rule::check`] says whether it may be set.
+/// A notification rule. Use [`Rule::check`] to validate it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// Names it: letters, digits, `-`, `_` and `.`.
+    /// The name, consisting of letters, digits, `-`, `_` and `.`.
     pub name: String,
-    /// With `range_end`, the keys it tells of, as in etcd: an empty `range_end` is this one key, `"\0"` is every key from
-    /// `key` on, else the keys of `[key, range_end)`.
+    /// The start of the key range. As in etcd, an empty `range_end` selects only this key, `"\0"` selects all
+    /// keys from it onwards, and any other value selects `[key, range_end)`.
     #[serde(with = "base64_bytes")]
     pub key: Vec<u8>,
     /// See `key`.
     #[serde(with = "base64_bytes")]
     pub range_end: Vec<u8>,
-    /// The kinds of change it tells of; empty: all.
+    /// The kinds of change to report. An empty list selects all kinds.
     pub kinds: Vec<Kind>,
-    /// Who is told.
+    /// The destination of the notifications.
     pub target: Target,
-    /// Whether the old and the new value go along. Sealed values never do.
+    /// Whether to include the old and new values. Sealed values are always redacted.
     pub values: bool,
 }
 
-/// What happened to a key.
+/// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// It was written.
+    /// The key was written.
     Put,
-    /// It was deleted, or went with its lease.
+    /// The key was deleted, directly or with its lease.
     Delete,
 }
 
-/// Who is told.
+/// The destination of notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Target {
@@ -49,16 +49,16 @@ pub enum Target {
 pub struct Webhook {
     /// `http://…` or `https://…`.
     pub url: String,
-    /// Where the secret of the signature is found; empty: not signed.
+    /// A reference to the signing secret. If empty, requests are not signed.
     pub secret: String,
 }
 
 /// A POST in the format of Slack's incoming webhooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slack {
-    /// Where the URL is found, as it is a secret; or the URL itself.
+    /// The URL or, preferably, a secret reference to it.
     pub url: String,
-    /// Empty: the webhook's own.
+    /// The channel. If empty, the webhook's default is used.
     pub channel: String,
 }
 
@@ -69,16 +69,16 @@ pub struct Email {
     pub server: String,
     /// The sender's address.
     pub from: String,
-    /// The addresses it goes to.
+    /// The recipients' addresses.
     pub to: Vec<String>,
-    /// Name at the server; empty: without.
+    /// The login name. If empty, no authentication is used.
     pub user: String,
-    /// Where the password is found.
+    /// A secret reference to the password.
     pub password: String,
 }
 
 impl Target {
-    /// The target as it may be shown: of a Slack URL that stands in it, and of a webhook's query, nothing.
+    /// Returns a copy for display, without the path of a literal Slack URL or the query of a webhook URL.
     pub fn without_secrets(&self) -> Target {
         let mut shown = self.clone();
         match &mut shown {
@@ -100,7 +100,7 @@ impl Target {
 }
 
 impl Rule {
-    /// Whether the rule tells of a change of this kind of this key.
+    /// Returns whether the rule selects this kind of change to `key`.
     pub fn matches(&self, key: &[u8], kind: Kind) -> bool {
         let within = match self.range_end.as_slice() {
             [] => key == self.key,
@@ -110,18 +110,18 @@ impl Rule {
         within && (self.kinds.is_empty() || self.kinds.contains(&kind))
     }
 
-    /// The rule as the cluster keeps it: JSON. [`Rule::check`] bounds its size.
+    /// Encodes the rule as JSON for storage. [`Rule::check`] limits its size.
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("a rule has no map and no number that JSON can't hold")
     }
 
-    /// Reads what [`Rule::to_bytes`] wrote; the error says what is wrong with it.
+    /// Decodes the output of [`Rule::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Rule, String> {
         serde_json::from_slice(bytes).map_err(|error| format!("the stored rule can't be read: {error}"))
     }
 }
 
-/// Keys are bytes, which JSON has no word for.
+/// Serializes keys as base64, because JSON has no byte strings.
 mod base64_bytes {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
@@ -173,7 +173,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_stored_is_read_again() {
+    fn encoding_round_trips() {
         let mut rule = rule(Target::Email(Email {
             to: vec!["a@example.com".into()],
             ..Email::default()

@@ -1,10 +1,10 @@
-//! Where secrets are found. A rule holds a reference; only the member that sends holds the secret, and only for as long as it does.
+//! Secret references. A rule stores only a reference, which the sending member resolves for each attempt.
 
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
-/// Environment variables that a rule may name begin with this. Whoever may set a rule can have what it names sent to a server
-/// of his choice, as a password; so it must not be any variable of the process.
+/// Required prefix of the environment variables that a rule may refer to. A client that can set rules can
+/// send the referenced value to any server as a password, so other variables must not be accessible.
 pub const ENV_PREFIX: &str = "CFGSTORE_SECRET_";
 
 /// Longest secret, in bytes.
@@ -15,12 +15,12 @@ const MAX_SECRET_BYTES: u64 = 4096;
 pub enum SecretRef {
     /// An environment variable of the member; its name begins with `CFGSTORE_SECRET_`.
     Env(String),
-    /// A file within the member's folder of secrets: a path relative to it. A newline at its end does not count.
+    /// A path relative to the member's secrets directory. Trailing newlines in the file are ignored.
     File(PathBuf),
 }
 
 impl SecretRef {
-    /// Reads a reference. The error does not repeat the text, as it may be a secret that somebody wrote where a reference belongs.
+    /// Parses a reference. The error omits the input, which may be a secret entered by mistake.
     pub fn parse(text: &str) -> Result<SecretRef, String> {
         if let Some(name) = text.strip_prefix("env:") {
             let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -29,7 +29,7 @@ impl SecretRef {
                     Ok(SecretRef::Env(name.to_owned()))
                 }
                 _ => Err(format!(
-                    "the variable's name must begin with {ENV_PREFIX} and go on with letters, digits and '_', as in env:{ENV_PREFIX}HOOK"
+                    "the variable's name must begin with {ENV_PREFIX} and continue with letters, digits and '_', as in env:{ENV_PREFIX}HOOK"
                 )),
             };
         }
@@ -44,15 +44,12 @@ impl SecretRef {
                 Ok(SecretRef::File(path.into()))
             } else {
                 Err(
-                    "the file must be a path inside the members' folder of secrets, as in file:hook"
+                    "the file must be a path inside the members' secrets directory, as in file:hook"
                         .to_owned(),
                 )
             };
         }
-        Err(
-            "a secret is not written into a rule: say where members find it, as env:NAME or file:PATH"
-                .to_owned(),
-        )
+        Err("a rule must not contain a secret: refer to it as env:NAME or file:PATH".to_owned())
     }
 }
 
@@ -65,21 +62,21 @@ impl fmt::Display for SecretRef {
     }
 }
 
-/// Where this member finds secrets.
+/// Resolves secret references on this member.
 #[derive(Clone, Debug)]
 pub struct Secrets {
     dir: PathBuf,
 }
 
 impl Secrets {
-    /// Files are looked for in `dir`, which need not exist until a rule names one.
+    /// Creates a resolver for files in `dir`, which need not exist until a rule refers to a file.
     pub fn new(dir: impl Into<PathBuf>) -> Secrets {
         Secrets { dir: dir.into() }
     }
 
-    /// The secret that `reference` names: text, not empty, at most 4,096 bytes. The error names the reference.
+    /// Returns the secret, which must be 1 to 4,096 bytes of text. The error names the reference.
     pub fn resolve(&self, reference: &SecretRef) -> Result<String, String> {
-        let fail = |what: String| format!("the secret {reference} {what}, on the member that sends");
+        let fail = |what: String| format!("the secret {reference} {what}, on the sending member");
         let secret = match reference {
             SecretRef::Env(name) => std::env::var(name).map_err(|error| match error {
                 std::env::VarError::NotPresent => fail("is not set".to_owned()),
@@ -110,12 +107,12 @@ impl Secrets {
         Ok(secret)
     }
 
-    /// Follows links, which must not lead out of the folder.
+    /// Resolves symbolic links, which must stay inside the secrets directory.
     fn locate(&self, path: &Path) -> Result<PathBuf, String> {
         let dir = self
             .dir
             .canonicalize()
-            .map_err(|error| format!("the folder of secrets {}: {error}", self.dir.display()))?;
+            .map_err(|error| format!("the secrets directory {}: {error}", self.dir.display()))?;
         let found = dir.join(path).canonicalize().map_err(|error| error.to_string())?;
         if !found.starts_with(&dir) {
             return Err(format!("it is a link that leads out of {}", dir.display()));
@@ -124,7 +121,7 @@ impl Secrets {
     }
 }
 
-/// `text` without any of `secrets`, should a server have repeated one; without control characters; and cut to `max_chars`.
+/// Sanitizes a server's reply: removes `secrets` and control characters, and truncates to `max_chars`.
 pub(crate) fn scrub(text: &str, secrets: &[&str], max_chars: usize) -> String {
     let mut text = text.to_owned();
     for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
@@ -165,12 +162,15 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_from_the_folder_only() {
+    fn files_are_read_from_the_directory_only() {
         let dir = tempfile::tempdir().unwrap();
         let secrets = Secrets::new(dir.path().join("secrets"));
         let at = |name: &str| SecretRef::parse(&format!("file:{name}")).unwrap();
         let error = secrets.resolve(&at("hook")).unwrap_err();
-        assert!(error.contains("file:hook") && error.contains("folder"), "{error}");
+        assert!(
+            error.contains("file:hook") && error.contains("directory"),
+            "{error}"
+        );
 
         std::fs::create_dir(dir.path().join("secrets")).unwrap();
         let path = |name: &str| dir.path().join("secrets").join(name);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_a_server_repeats_is_taken_out() {
+    fn a_secret_that_a_server_repeats_is_redacted() {
         assert_eq!(
             scrub("535 bad password hunter2\r\n", &["hunter2", ""], 100),
             "535 bad password …"

@@ -1,4 +1,4 @@
-//! Takes a message to its target: one attempt.
+//! Makes one attempt to deliver a message.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::validate::{http_url, is_reference, slack_url, smtp_server};
 use crate::webhook::{DELIVERY_HEADER, SIGNATURE_HEADER, signature};
 use crate::{slack, smtp, webhook};
 
-/// The longest time that an attempt takes, from the name's look-up to the answer. Mail servers answer slowly on purpose, so they
-/// have three times as long.
+/// Timeout of one attempt, from name resolution to the response. E-mail gets three times as long, because
+/// mail servers delay their replies on purpose.
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends messages, with the secrets of this member.
@@ -30,7 +30,7 @@ impl fmt::Debug for Sender {
 }
 
 impl Sender {
-    /// Sends with these secrets.
+    /// Creates a sender that resolves references with `secrets`.
     pub fn new(secrets: Secrets) -> Sender {
         Sender {
             secrets,
@@ -38,15 +38,17 @@ impl Sender {
         }
     }
 
-    /// Makes one attempt; it has succeeded when the target has said so. Needs a tokio runtime with time and I/O. Dropped midway,
-    /// the message may have arrived or not.
+    /// Makes one attempt, which succeeds if the target acknowledges the message. Requires a tokio runtime
+    /// with time and I/O. If the future is dropped, the message may or may not have arrived.
     pub async fn send(&self, rule: &Rule, message: &Message, now_unix_ms: i64) -> Result<(), Failure> {
         match &rule.target {
             Target::Webhook(webhook) => {
-                bounded(SEND_TIMEOUT, self.webhook(webhook, message, now_unix_ms)).await
+                with_timeout(SEND_TIMEOUT, self.webhook(webhook, message, now_unix_ms)).await
             }
-            Target::Slack(slack) => bounded(SEND_TIMEOUT, self.slack(slack, message)).await,
-            Target::Email(email) => bounded(3 * SEND_TIMEOUT, self.email(email, message, now_unix_ms)).await,
+            Target::Slack(slack) => with_timeout(SEND_TIMEOUT, self.slack(slack, message)).await,
+            Target::Email(email) => {
+                with_timeout(3 * SEND_TIMEOUT, self.email(email, message, now_unix_ms)).await
+            }
         }
     }
 
@@ -68,7 +70,7 @@ impl Sender {
         let url = match is_reference(&target.url) {
             true => {
                 let url = slack_url(&self.secret(&target.url)?);
-                // Not permanent: it is put right where it is found, not in the rule.
+                // The failure is transient because the secret can be fixed without changing the rule.
                 url.map_err(|why| Failure::transient(format!("the URL at {}: {why}", target.url)))?
             }
             false => slack_url(&target.url).map_err(Failure::permanent)?,
@@ -89,21 +91,21 @@ impl Sender {
         smtp::send(&server, login, email, SEND_TIMEOUT).await
     }
 
-    /// A secret that can't be had is the member's trouble, not the message's: it is tried again.
+    /// Resolves a secret. Failures are transient because the member is at fault, not the message.
     fn secret(&self, reference: &str) -> Result<String, Failure> {
         let reference = SecretRef::parse(reference).map_err(Failure::transient)?;
         self.secrets.resolve(&reference).map_err(Failure::transient)
     }
 }
 
-async fn bounded(
+async fn with_timeout(
     timeout: Duration,
     attempt: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
     match tokio::time::timeout(timeout, attempt).await {
         Ok(outcome) => outcome,
         Err(_) => Err(Failure::transient(format!(
-            "no answer within {} s",
+            "no response within {} s",
             timeout.as_secs()
         ))),
     }

@@ -1,20 +1,20 @@
-//! A message in the format of Slack's incoming webhooks, which Mattermost and others take too.
+//! Formats a message for Slack's incoming webhooks. Mattermost and others accept the same format.
 
 use serde_json::json;
 
 use crate::message::Message;
 use crate::text;
 
-/// Changes listed; Slack cuts long texts.
+/// Maximum number of changes listed, because Slack truncates long texts.
 const MAX_CHANGES: usize = 20;
 const MAX_VALUE_CHARS: usize = 100;
 
-/// The body; `channel` may be empty.
+/// Builds the request body. `channel` may be empty.
 pub(crate) fn body(message: &Message, channel: &str) -> Vec<u8> {
     let mut lines = vec![format!("{}: {}", message.rule, text::title(message))];
     lines.extend(text::lines(message, MAX_CHANGES, MAX_VALUE_CHARS));
     let text = escape(&lines.join("\n"));
-    // Without `mrkdwn`, what a key or a comment holds would be set in bold or as a link.
+    // Disable markup so that keys and comments are not rendered as bold text or links.
     let mut body = json!({"text": text, "mrkdwn": false});
     if !channel.is_empty() {
         body["channel"] = channel.into();
@@ -22,7 +22,7 @@ pub(crate) fn body(message: &Message, channel: &str) -> Vec<u8> {
     body.to_string().into_bytes()
 }
 
-/// Slack reads `<…>` as links and mentions; its documentation has these three escaped, and nothing else.
+/// Escapes the three characters that Slack requires, so that `<…>` is not read as a link or mention.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_called_by_a_comment() {
+    fn comments_cannot_inject_mentions() {
         let mut message = message();
         message.comment = "<!channel> a & b".into();
         let body = parsed(&message, "");

@@ -1,4 +1,4 @@
-//! One e-mail over SMTP.
+//! Sends e-mail over SMTP.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::secret::scrub;
 use crate::validate::{Encryption, SmtpServer};
 
-/// Sends an e-mail, as `user` with a password if there is one. A server that refuses one recipient refuses all.
+/// Sends an e-mail, with an optional `(user, password)`. It fails if the server rejects any recipient.
 pub(crate) async fn send(
     server: &SmtpServer,
     login: Option<(&str, &str)>,
@@ -44,9 +44,9 @@ fn tls(server: &SmtpServer) -> Result<Tls, Failure> {
 }
 
 fn failure(host: &str, error: &lettre::transport::smtp::Error, secrets: &[&str]) -> Failure {
-    // What doesn't speak SMTP is not quoted: a rule is no means to read what other services say.
+    // Do not quote a non-SMTP reply, or rules could be used to read the output of other services.
     let reason = match error.is_response() {
-        true => format!("{host} did not answer as an SMTP server does"),
+        true => format!("{host} did not send a valid SMTP response"),
         false => format!("{host}: {}", scrub(&error.to_string(), secrets, 300)),
     };
     match error.is_permanent() {

@@ -1,18 +1,18 @@
-//! Messages in words, for people.
+//! Formats messages as human-readable text.
 
 use crate::message::{Change, Message};
+use crate::redact::Told;
 use crate::rule::Kind;
-use crate::sealed::Told;
 use crate::time::rfc3339;
 
-/// `text` on one line: without control characters, nor those that turn the direction of writing; and cut to `max_chars`.
+/// Replaces control and text-direction characters with spaces, and truncates to `max_chars`.
 pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
-    let tame = |c: char| match c {
+    let sanitize = |c: char| match c {
         c if c.is_control() => ' ',
         '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
         c => c,
     };
-    let mut characters = text.trim_end().chars().map(tame);
+    let mut characters = text.trim_end().chars().map(sanitize);
     let mut line: String = characters.by_ref().take(max_chars).collect();
     if characters.next().is_some() {
         line.push('…');
@@ -20,7 +20,7 @@ pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
     line
 }
 
-/// What happened, in a few words: `put app/database`, or `5 changes`.
+/// Returns a summary such as `put app/database` or `5 changes`.
 pub(crate) fn title(message: &Message) -> String {
     match (message.changes.as_slice(), message.count()) {
         ([change], 1) => format!("{} {}", verb(change), key(change, 200)),
@@ -28,8 +28,8 @@ pub(crate) fn title(message: &Message) -> String {
     }
 }
 
-/// The message: who, when and why, and a line for each change, of at most `max_changes` of them, with values cut to
-/// `max_value_chars`.
+/// Returns the author, time and reason, then a line for each of the first `max_changes` changes. Values are
+/// truncated to `max_value_chars`.
 pub(crate) fn lines(message: &Message, max_changes: usize, max_value_chars: usize) -> Vec<String> {
     let mut lines = vec![format!(
         "revision {} by {} at {}",
@@ -40,9 +40,9 @@ pub(crate) fn lines(message: &Message, max_changes: usize, max_value_chars: usiz
     if !message.comment.is_empty() {
         lines.push(format!("reason: {}", one_line(&message.comment, 500)));
     }
-    let told = message.changes.iter().take(max_changes);
-    let more = message.count() - told.len() as u64;
-    lines.extend(told.map(|change| change_line(change, max_value_chars)));
+    let listed = message.changes.iter().take(max_changes);
+    let more = message.count() - listed.len() as u64;
+    lines.extend(listed.map(|change| change_line(change, max_value_chars)));
     if more > 0 {
         lines.push(format!("and {more} more"));
     }
@@ -82,7 +82,7 @@ mod tests {
     use crate::message::tests::message;
 
     #[test]
-    fn a_message_in_words() {
+    fn a_message_is_formatted_as_text() {
         let mut message = message();
         assert_eq!(title(&message), "put app/database");
         assert_eq!(
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_writes_a_line_of_his_own() {
+    fn client_input_cannot_inject_lines() {
         let mut message = message();
         message.changes[0].key = "x\r\nSubject: y".into();
         message.comment = "a\nb\u{202e}c".into();

@@ -1,4 +1,4 @@
-//! Which rules may be set. What a rule says is checked before it is replicated, and again by nobody.
+//! Validates rules. This happens once, before a rule is replicated.
 
 use lettre::message::Mailbox;
 use thiserror::Error;
@@ -8,20 +8,18 @@ use crate::email::mailbox;
 use crate::rule::{Email, Rule, Slack, Target, Webhook};
 use crate::secret::SecretRef;
 
-/// Most rules of a cluster.
-pub const MAX_RULES: usize = 100;
 /// Longest name of a rule, in bytes.
 pub const MAX_NAME_BYTES: usize = 64;
-/// Most recipients of an e-mail.
+/// Maximum number of recipients of an e-mail.
 pub const MAX_RECIPIENTS: usize = 50;
-/// Longest rule as [`Rule::to_bytes`] writes it.
+/// Maximum size of a rule encoded by [`Rule::to_bytes`].
 pub const MAX_RULE_BYTES: usize = 64 * 1024;
 
 const MAX_KEY_BYTES: usize = 4096;
 const MAX_URL_BYTES: usize = 2048;
 const MAX_TEXT_BYTES: usize = 320;
 
-/// Why a rule may not be set. The text names the part of the rule, and repeats nothing that could be a secret.
+/// A rule is invalid. The message names the invalid part and quotes nothing that could be a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the {part} of the notification: {why}")]
 pub struct InvalidRule {
@@ -37,7 +35,7 @@ fn invalid(part: &'static str, why: impl Into<String>) -> InvalidRule {
 }
 
 impl Rule {
-    /// Whether it may be set. The target is not asked.
+    /// Validates the rule without contacting the target.
     pub fn check(&self) -> Result<(), InvalidRule> {
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if self.name.is_empty() || self.name.len() > MAX_NAME_BYTES || !self.name.chars().all(plain) {
@@ -57,7 +55,7 @@ impl Rule {
             ));
         }
         if self.key.is_empty() {
-            let why = "no key is empty; all keys are those from \"\\0\" on, with the end \"\\0\"";
+            let why = "the key is empty; to select all keys, use \"\\0\" as both key and range end";
             return Err(invalid("range", why));
         }
         match &self.target {
@@ -98,21 +96,21 @@ fn check_slack(slack: &Slack) -> Result<(), InvalidRule> {
     slack_url(&slack.url).map(drop).map_err(|why| invalid("URL", why))
 }
 
-/// Whether this says where something is found, instead of being it.
+/// Returns whether `text` is a secret reference and not a literal value.
 pub(crate) fn is_reference(text: &str) -> bool {
     text.starts_with("env:") || text.starts_with("file:")
 }
 
-/// Slack's URL is a secret, so it goes over TLS, or doesn't leave the host.
+/// Parses a Slack URL. The URL is a secret, so it must use TLS or a loopback address.
 pub(crate) fn slack_url(text: &str) -> Result<Url, String> {
     let url = http_url(text)?;
     match url.scheme() == "https" || is_loopback(&url) {
         true => Ok(url),
-        false => Err("it is a secret, and http would send it in clear: write https://".to_owned()),
+        false => Err("it is a secret, and http would send it in plaintext: write https://".to_owned()),
     }
 }
 
-/// Reads a URL to post to. The error repeats none of it.
+/// Parses an HTTP URL. The error does not quote it.
 pub(crate) fn http_url(text: &str) -> Result<Url, String> {
     let url = parse_url(text)?;
     if !matches!(url.scheme(), "http" | "https") {
@@ -130,7 +128,7 @@ fn parse_url(text: &str) -> Result<Url, String> {
     }
     let url = Url::parse(text).map_err(|error| format!("it can't be read: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("a name or password in a URL would be kept in clear: leave it out".to_owned());
+        return Err("a name or password in a URL would be kept in plaintext: leave it out".to_owned());
     }
     if url.fragment().is_some() {
         return Err("a fragment (#…) is not sent: leave it out".to_owned());
@@ -147,7 +145,7 @@ fn is_loopback(url: &Url) -> bool {
     }
 }
 
-/// How an SMTP server is spoken to.
+/// The encryption of an SMTP connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encryption {
     None,
@@ -173,7 +171,7 @@ pub(crate) fn smtp_server(text: &str) -> Result<SmtpServer, String> {
         "smtps" => (Encryption::Tls, 465),
         _ => return Err("it must begin with smtp://, smtp+starttls:// or smtps://".to_owned()),
     };
-    // Of the schemes that `url` knows, one whose hosts it reads with care.
+    // Substitute `https`, because `url` validates hosts only for schemes that it knows.
     let url = parse_url(&format!("https://{rest}"))?;
     if url.path() != "/" || url.query().is_some() {
         return Err("write only the host and the port, as in smtps://mail.example.com:465".to_owned());
@@ -181,7 +179,7 @@ pub(crate) fn smtp_server(text: &str) -> Result<SmtpServer, String> {
     let host = url.host_str().ok_or("it names no host")?;
     let port = match url.port() {
         Some(port) => port,
-        // 443 is what `url` leaves out, as it is https' own.
+        // `url` omits port 443, the default for `https`.
         None if rest.trim_end_matches('/').ends_with(":443") => 443,
         None => port,
     };
@@ -213,7 +211,10 @@ fn check_email(email: &Email) -> Result<(), InvalidRule> {
         address("recipients", to)?;
     }
     if email.user.is_empty() != email.password.is_empty() {
-        return Err(invalid("password", "a name and a password belong together"));
+        return Err(invalid(
+            "password",
+            "a user name and a password must be given together",
+        ));
     }
     if email.user.is_empty() {
         return Ok(());
@@ -222,7 +223,7 @@ fn check_email(email: &Email) -> Result<(), InvalidRule> {
         return Err(invalid("user", "it is too long, or has control characters"));
     }
     if server.encryption == Encryption::None && !server.is_loopback {
-        let why = "smtp:// would send the password in clear: write smtp+starttls:// or smtps://";
+        let why = "smtp:// would send the password in plaintext: write smtp+starttls:// or smtps://";
         return Err(invalid("server", why));
     }
     SecretRef::parse(&email.password)

@@ -1,4 +1,4 @@
-//! A webhook's body, and its signature. docs/notifications.md is the receiver's side of it.
+//! Builds and signs webhook requests. docs/notifications.md describes them for receivers.
 
 use hmac::{Hmac, Mac};
 use serde::Serialize;
@@ -6,8 +6,8 @@ use serde_json::value::RawValue;
 use sha2::Sha256;
 
 use crate::message::{Change, Message};
+use crate::redact::Told;
 use crate::rule::Kind;
-use crate::sealed::Told;
 use crate::time::rfc3339;
 
 /// The header that holds the signature.
@@ -16,7 +16,7 @@ pub const SIGNATURE_HEADER: &str = "Cfgstore-Signature";
 /// The header that holds [`Message::id`].
 pub const DELIVERY_HEADER: &str = "Cfgstore-Delivery";
 
-/// Longest body. One that would be longer goes without values, and says so; then with fewer changes.
+/// Maximum body size. A larger message loses its values (and sets `values_too_large`), then some changes.
 pub const MAX_BODY_BYTES: usize = 1024 * 1024;
 
 #[derive(Serialize)]
@@ -62,29 +62,28 @@ struct ChangeBody<'a> {
     previous_value_base64: Option<String>,
 }
 
-/// The body for a message. One that would be longer than [`MAX_BODY_BYTES`] goes without values, and if need be without some of the
-/// changes; but one is always there.
+/// Builds the body within [`MAX_BODY_BYTES`], listing at least one change.
 pub(crate) fn body(message: &Message) -> Vec<u8> {
-    let mut told = message.changes.as_slice();
-    // Nothing gets shorter by being written: what is too long as it is need not be tried.
+    let mut listed = message.changes.as_slice();
+    // Avoid serializing keys and values whose raw size already exceeds the limit.
     let bytes = |value: &Option<bytes::Bytes>| value.as_ref().map_or(0, bytes::Bytes::len);
     let values_bytes = |change: &Change| bytes(&change.value) + bytes(&change.previous_value);
-    let values = told.iter().map(values_bytes).sum::<usize>() <= MAX_BODY_BYTES;
-    while told.iter().map(|change| change.key.len()).sum::<usize>() > MAX_BODY_BYTES {
-        told = &told[..told.len() / 2];
+    let values = listed.iter().map(values_bytes).sum::<usize>() <= MAX_BODY_BYTES;
+    while listed.iter().map(|change| change.key.len()).sum::<usize>() > MAX_BODY_BYTES {
+        listed = &listed[..listed.len() / 2];
     }
-    let mut body = write(message, told, values);
+    let mut body = write(message, listed, values);
     if values && body.len() > MAX_BODY_BYTES {
-        body = write(message, told, false);
+        body = write(message, listed, false);
     }
-    while body.len() > MAX_BODY_BYTES && told.len() > 1 {
-        told = &told[..told.len() / 2];
-        body = write(message, told, false);
+    while body.len() > MAX_BODY_BYTES && listed.len() > 1 {
+        listed = &listed[..listed.len() / 2];
+        body = write(message, listed, false);
     }
     body
 }
 
-fn write(message: &Message, told: &[Change], values: bool) -> Vec<u8> {
+fn write(message: &Message, listed: &[Change], values: bool) -> Vec<u8> {
     let body = Body {
         format: 1,
         delivery: message.id(),
@@ -99,8 +98,8 @@ fn write(message: &Message, told: &[Change], values: bool) -> Vec<u8> {
             address: &message.author.address,
         },
         comment: &message.comment,
-        changes: told.iter().map(|change| change_body(change, values)).collect(),
-        more_changes: message.count() - told.len() as u64,
+        changes: listed.iter().map(|change| change_body(change, values)).collect(),
+        more_changes: message.count() - listed.len() as u64,
         values_too_large: !values,
     };
     serde_json::to_vec(&body).expect("strings, numbers and JSON that was parsed can be written")
@@ -111,13 +110,13 @@ fn change_body(change: &Change, values: bool) -> ChangeBody<'_> {
         Ok(key) => (Some(key), None),
         Err(_) => (None, Some(Told::base64(&change.key))),
     };
-    let told = |value: &Option<bytes::Bytes>| match value.as_ref().filter(|_| values).map(|v| Told::of(v)) {
+    let encode = |value: &Option<bytes::Bytes>| match value.as_ref().filter(|_| values).map(|v| Told::of(v)) {
         None => (None, None),
         Some(Told::Json(raw)) => (Some(raw), None),
         Some(Told::Base64(text)) => (None, Some(text)),
     };
-    let (value, value_base64) = told(&change.value);
-    let (previous_value, previous_value_base64) = told(&change.previous_value);
+    let (value, value_base64) = encode(&change.value);
+    let (previous_value, previous_value_base64) = encode(&change.previous_value);
     ChangeBody {
         kind: change.kind,
         key,
@@ -131,8 +130,8 @@ fn change_body(change: &Change, values: bool) -> ChangeBody<'_> {
     }
 }
 
-/// The value of [`SIGNATURE_HEADER`]: `t=SECONDS,v1=HEX`, where HEX is the HMAC-SHA256, under `secret`, of the seconds since 1970
-/// in decimal, a dot, and the body. So a receiver can tell both that the body is ours and that it is fresh.
+/// Returns the value of [`SIGNATURE_HEADER`]: `t=SECONDS,v1=HEX`, where `HEX` is the HMAC-SHA256 of
+/// `SECONDS.BODY` and `SECONDS` is the decimal Unix time. It proves that the body is authentic and recent.
 pub fn signature(secret: &str, unix_secs: i64, body: &[u8]) -> String {
     let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("HMAC takes keys of any length");
     mac.update(unix_secs.to_string().as_bytes());
@@ -195,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_go_as_base64() {
+    fn binary_data_is_sent_as_base64() {
         let mut message = message();
         message.changes[0].key = vec![0xff].into();
         message.changes[0].value = Some(vec![0xfe].into());
@@ -209,21 +208,21 @@ mod tests {
     }
 
     #[test]
-    fn values_that_are_too_large_stay_behind() {
+    fn values_that_are_too_large_are_omitted() {
         let mut message = message();
         message.changes[0].value = Some("x".repeat(MAX_BODY_BYTES).into());
         assert!(body(&message).len() < 1000);
-        let told = parsed(&message);
-        assert_eq!(told["values_too_large"], true);
-        assert!(told["changes"][0].get("value").is_none());
-        // Nor do keys make it longer.
+        let json = parsed(&message);
+        assert_eq!(json["values_too_large"], true);
+        assert!(json["changes"][0].get("value").is_none());
+        // Long keys do not exceed the limit either.
         message.changes[0].key = "k".repeat(60_000).into();
         message.changes = vec![message.changes[0].clone(); 1000];
         message.more_changes = 5;
         assert!(body(&message).len() <= MAX_BODY_BYTES);
-        let told = parsed(&message);
-        let listed = told["changes"].as_array().unwrap().len() as u64;
+        let json = parsed(&message);
+        let listed = json["changes"].as_array().unwrap().len() as u64;
         assert!(listed > 1, "{listed}");
-        assert_eq!(told["more_changes"].as_u64().unwrap() + listed, 1005);
+        assert_eq!(json["more_changes"].as_u64().unwrap() + listed, 1005);
     }
 }

@@ -1,4 +1,4 @@
-//! One rule's way along the history: what is sent, in which order, and what becomes of failures.
+//! Tests the delivery order, retries and dead letters of one rule.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ const SEC: Duration = Duration::from_secs(1);
 
 fn failure(permanent: bool, retry_after: Option<Duration>) -> Result<(), Failure> {
     Err(Failure {
-        reason: "target answered 500".into(),
+        reason: "target returned 500".into(),
         permanent,
         retry_after,
     })
 }
 
-/// A course whose first message is about to be sent.
+/// Returns a state in which the first message is about to be sent.
 fn at_first_message(policy: Policy) -> Course {
     let mut course = Course::new(policy, 10, Duration::ZERO);
     assert_eq!(course.step(Duration::ZERO), Step::Look { after: 10 });
@@ -35,12 +35,12 @@ fn record(course: &Course, now: Duration) -> Progress {
 }
 
 #[test]
-fn what_was_delivered_is_recorded_once_nothing_follows() {
+fn progress_is_recorded_when_idle() {
     let mut course = at_first_message(Policy::default());
     assert_eq!(course.step(SEC), Step::Send { revision: 12 });
     let now = Duration::from_millis(10);
     course.sent(Ok(()), now, 0.0);
-    // Soon after the last record, and there may be more: that is looked at first.
+    // Progress was recorded recently, so scanning for more changes comes first.
     assert_eq!(course.step(now), Step::Look { after: 12 });
     let (through, is_newest) = (15, true);
     course.found(Found::Nothing { through, is_newest }, now);
@@ -53,14 +53,14 @@ fn what_was_delivered_is_recorded_once_nothing_follows() {
 }
 
 #[test]
-fn under_load_it_is_recorded_from_time_to_time() {
+fn progress_is_recorded_periodically_under_load() {
     let mut course = at_first_message(Policy::default());
     let now = Duration::from_millis(100);
     course.sent(Ok(()), now, 0.0);
     let progress = record(&course, now);
     assert_eq!(progress.done_through, 12);
     course.not_recorded(now);
-    // The cluster can't be told: nothing is sent meanwhile that would be sent again.
+    // Sending pauses while recording fails, to limit duplicates after a leader change.
     assert_eq!(course.step(now), wait(Some(now + SEC), false));
     let progress = record(&course, now + SEC);
     course.recorded(&progress, now + SEC);
@@ -68,7 +68,7 @@ fn under_load_it_is_recorded_from_time_to_time() {
 }
 
 #[test]
-fn what_is_not_the_rules_is_recorded_seldom() {
+fn skipped_revisions_are_recorded_rarely() {
     let mut course = Course::new(Policy::default(), 10, Duration::ZERO);
     let (through, is_newest) = (1000, true);
     course.found(Found::Nothing { through, is_newest }, SEC);
@@ -77,13 +77,13 @@ fn what_is_not_the_rules_is_recorded_seldom() {
 }
 
 #[test]
-fn pauses_double_up_to_a_bound_and_spread() {
+fn backoff_doubles_up_to_a_limit_with_jitter() {
     let mut course = at_first_message(Policy::default());
     let mut now = Duration::ZERO;
     let mut pauses = Vec::new();
     for _ in 0..12 {
         course.sent(failure(false, None), now, 1.0);
-        assert_eq!(course.last_error(), Some("target answered 500"));
+        assert_eq!(course.last_error(), Some("target returned 500"));
         let Step::Wait {
             until: Some(until), ..
         } = course.step(now)
@@ -104,7 +104,7 @@ fn pauses_double_up_to_a_bound_and_spread() {
 }
 
 #[test]
-fn a_target_may_ask_for_time_but_not_for_ever() {
+fn retry_after_is_honoured_up_to_a_limit() {
     for (asked, given) in [(0, 1), (60, 60), (1_000_000, 3600)] {
         let mut course = at_first_message(Policy::default());
         course.sent(failure(false, Some(asked * SEC)), SEC, 1.0);
@@ -113,7 +113,7 @@ fn a_target_may_ask_for_time_but_not_for_ever() {
 }
 
 #[test]
-fn what_is_refused_is_given_up_soon_and_what_fails_late() {
+fn permanent_failures_are_abandoned_sooner_than_transient_ones() {
     for (permanent, attempts) in [(true, 5), (false, 300)] {
         let mut course = at_first_message(Policy::default());
         let mut now = Duration::ZERO;
@@ -139,12 +139,12 @@ fn what_is_refused_is_given_up_soon_and_what_fails_late() {
         assert!(
             letter
                 .reason
-                .contains(&format!("{made} attempts: target answered 500"))
+                .contains(&format!("{made} attempts: target returned 500"))
         );
         if !permanent {
             assert!(now >= Policy::default().give_up_after);
         }
-        // On with what comes after.
+        // Delivery continues with the next revision.
         assert_eq!(course.step(now), Step::Look { after: 12 });
     }
 }
@@ -162,7 +162,7 @@ fn history_that_is_gone_is_a_dead_letter_and_the_rest_is_sent() {
     assert_eq!(course.step(SEC), Step::Look { after: 10 });
 }
 
-/// What the cluster knows, and what the target has got.
+/// The progress recorded in the cluster, and the messages that the target received.
 #[derive(Default)]
 struct World {
     done_through: i64,
@@ -171,41 +171,41 @@ struct World {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum Outcome {
     Delivered,
-    /// It arrived, and nobody was told.
-    DeliveredUnheard,
+    /// The message arrives, but the response is lost.
+    ResponseLost,
     Failed,
     Refused,
-    /// The leader ends before it sends.
+    /// The leader crashes before the action.
     Crash,
-    /// The leader ends after it has sent, or after it has told the cluster.
+    /// The leader crashes after sending or recording.
     CrashAfter,
-    /// The cluster can't be told.
+    /// Recording the progress fails.
     NotRecorded,
 }
 
-fn fates() -> impl Strategy<Value = Vec<Fate>> {
-    let fate = prop_oneof![
-        6 => Just(Fate::Delivered),
-        1 => Just(Fate::DeliveredUnheard),
-        2 => Just(Fate::Failed),
-        1 => Just(Fate::Refused),
-        1 => Just(Fate::Crash),
-        1 => Just(Fate::CrashAfter),
-        1 => Just(Fate::NotRecorded),
+fn outcomes() -> impl Strategy<Value = Vec<Outcome>> {
+    let outcome = prop_oneof![
+        6 => Just(Outcome::Delivered),
+        1 => Just(Outcome::ResponseLost),
+        2 => Just(Outcome::Failed),
+        1 => Just(Outcome::Refused),
+        1 => Just(Outcome::Crash),
+        1 => Just(Outcome::CrashAfter),
+        1 => Just(Outcome::NotRecorded),
     ];
-    proptest::collection::vec(fate, 0..200)
+    proptest::collection::vec(outcome, 0..200)
 }
 
-/// Runs a rule over a history in which the revisions of `mine` are its own and the first `lost` are no longer kept, with these
-/// fates, and then none but good ones, until nothing is left to do.
-fn run(newest: i64, mine: &[i64], lost: i64, fates: Vec<Fate>, world: &mut World) {
+/// Runs a rule to completion. The revisions in `matching` match it, and those up to `lost` are pruned.
+/// Actions have the given outcomes, and succeed once these run out.
+fn run(newest: i64, matching: &[i64], lost: i64, outcomes: Vec<Outcome>, world: &mut World) {
     let policy = Policy {
         max_refusals: 2,
         ..Policy::default()
     };
-    let mut fates = fates.into_iter();
+    let mut outcomes = outcomes.into_iter();
     let mut now = Duration::ZERO;
     let mut course = Course::new(policy.clone(), world.done_through, now);
     loop {
@@ -220,7 +220,7 @@ fn run(newest: i64, mine: &[i64], lost: i64, fates: Vec<Fate>, world: &mut World
                 let found = if after < lost && !world.dead_letters.iter().any(known) {
                     Found::Lost { from: 1, to: lost }
                 } else {
-                    match mine.iter().find(|&&revision| revision > after.max(lost)) {
+                    match matching.iter().find(|&&revision| revision > after.max(lost)) {
                         Some(&revision) => Found::Message { revision },
                         None => Found::Nothing {
                             through: newest,
@@ -230,32 +230,32 @@ fn run(newest: i64, mine: &[i64], lost: i64, fates: Vec<Fate>, world: &mut World
                 };
                 course.found(found, now);
             }
-            Step::Send { revision } => match fates.next().unwrap_or(Fate::Delivered) {
-                Fate::Delivered | Fate::NotRecorded => {
+            Step::Send { revision } => match outcomes.next().unwrap_or(Outcome::Delivered) {
+                Outcome::Delivered | Outcome::NotRecorded => {
                     world.arrived.push(revision);
                     course.sent(Ok(()), now, 0.5);
                 }
-                Fate::DeliveredUnheard => {
+                Outcome::ResponseLost => {
                     world.arrived.push(revision);
                     course.sent(failure(false, None), now, 0.5);
                 }
-                Fate::Failed => course.sent(failure(false, None), now, 0.5),
-                Fate::Refused => course.sent(failure(true, None), now, 0.5),
-                Fate::Crash => course = Course::new(policy.clone(), world.done_through, now),
-                Fate::CrashAfter => {
+                Outcome::Failed => course.sent(failure(false, None), now, 0.5),
+                Outcome::Refused => course.sent(failure(true, None), now, 0.5),
+                Outcome::Crash => course = Course::new(policy.clone(), world.done_through, now),
+                Outcome::CrashAfter => {
                     world.arrived.push(revision);
                     course = Course::new(policy.clone(), world.done_through, now);
                 }
             },
-            Step::Record(progress) => match fates.next().unwrap_or(Fate::Delivered) {
-                Fate::NotRecorded => course.not_recorded(now),
-                Fate::Crash => course = Course::new(policy.clone(), world.done_through, now),
-                fate => {
+            Step::Record(progress) => match outcomes.next().unwrap_or(Outcome::Delivered) {
+                Outcome::NotRecorded => course.not_recorded(now),
+                Outcome::Crash => course = Course::new(policy.clone(), world.done_through, now),
+                outcome => {
                     assert!(progress.done_through >= world.done_through);
                     world.done_through = progress.done_through;
                     world.dead_letters.extend(progress.dead_letters.iter().cloned());
                     course.recorded(&progress, now);
-                    if matches!(fate, Fate::CrashAfter) {
+                    if matches!(outcome, Outcome::CrashAfter) {
                         course = Course::new(policy.clone(), world.done_through, now);
                     }
                 }
@@ -267,13 +267,13 @@ fn run(newest: i64, mine: &[i64], lost: i64, fates: Vec<Fate>, world: &mut World
 proptest! {
     #[test]
     fn each_revision_arrives_in_order_or_is_a_dead_letter(
-        mine in proptest::collection::btree_set(1_i64..60, 0..40),
+        matching in proptest::collection::btree_set(1_i64..60, 0..40),
         lost in 0_i64..20,
-        fates in fates(),
+        outcomes in outcomes(),
     ) {
-        let mine: Vec<i64> = mine.into_iter().collect();
+        let matching: Vec<i64> = matching.into_iter().collect();
         let mut world = World::default();
-        run(60, &mine, lost, fates, &mut world);
+        run(60, &matching, lost, outcomes, &mut world);
         prop_assert_eq!(world.done_through, 60);
 
         let is_dead = |revision: i64| {
@@ -287,10 +287,10 @@ proptest! {
             }
         }
         prop_assert!(firsts.is_sorted(), "out of order: {:?}", firsts);
-        for &revision in &mine {
+        for &revision in &matching {
             prop_assert!(firsts.contains(&revision) || is_dead(revision), "{} is missing", revision);
         }
-        prop_assert!(firsts.iter().all(|revision| mine.contains(revision)));
+        prop_assert!(firsts.iter().all(|revision| matching.contains(revision)));
     }
 }
 
@@ -300,7 +300,7 @@ fn an_hour_of_outage_loses_nothing_and_ends_with_the_next_attempt() {
     let made: Vec<i64> = (12..32).collect();
     let mut course = Course::new(Policy::default(), 10, Duration::ZERO);
     let mut now = Duration::ZERO;
-    let mut told = Vec::new();
+    let mut delivered = Vec::new();
     let mut attempts = 0;
     loop {
         match course.step(now) {
@@ -313,12 +313,12 @@ fn an_hour_of_outage_loses_nothing_and_ends_with_the_next_attempt() {
                 course.found(next.map_or(newest, |&revision| Found::Message { revision }), now);
             }
             Step::Send { revision } if now < end => {
-                assert_eq!(revision, 12, "the next waits");
+                assert_eq!(revision, 12, "later messages must wait");
                 attempts += 1;
                 course.sent(failure(false, None), now, 1.0);
             }
             Step::Send { revision } => {
-                told.push(revision);
+                delivered.push(revision);
                 course.sent(Ok(()), now, 1.0);
             }
             Step::Record(progress) => {
@@ -329,7 +329,7 @@ fn an_hour_of_outage_loses_nothing_and_ends_with_the_next_attempt() {
             Step::Wait { until, .. } => now = until.unwrap(),
         }
     }
-    assert_eq!(told, made);
-    assert!(attempts < 30, "{attempts} attempts in vain");
-    assert!(now <= end + 300 * SEC, "told {:?} late", now - end);
+    assert_eq!(delivered, made);
+    assert!(attempts < 30, "{attempts} failed attempts");
+    assert!(now <= end + 300 * SEC, "delivered {:?} late", now - end);
 }

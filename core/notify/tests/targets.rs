@@ -1,4 +1,4 @@
-//! What arrives at the targets, and what failures are made of their answers.
+//! Tests the requests that targets receive and the handling of their responses.
 
 #[allow(dead_code, reason = "a part is used here")]
 #[path = "../../../tests/src/sink.rs"]
@@ -64,7 +64,7 @@ fn message() -> Message {
     }
 }
 
-/// Sends the message by `rule`, which is a good one, with a folder in which `file:secret` is [`SECRET`].
+/// Sends the sample message with a valid `rule`. The reference `file:secret` resolves to [`SECRET`].
 fn send(rule: &Rule) -> Result<(), Failure> {
     rule.check().unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -103,7 +103,7 @@ fn a_webhook_is_signed_and_names_its_delivery() {
 }
 
 #[test]
-fn slack_is_told_at_a_url_that_only_the_member_knows() {
+fn a_slack_url_is_resolved_and_kept_secret() {
     let sink = HttpSink::start();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("url"), sink.url("/services/SECRET")).unwrap();
@@ -121,7 +121,7 @@ fn slack_is_told_at_a_url_that_only_the_member_knows() {
     assert_eq!(posted.path, "/services/SECRET");
     let body: serde_json::Value = serde_json::from_slice(&posted.body).unwrap();
     assert_eq!(body["channel"], "#ops");
-    // Nobody listens there any more.
+    // Stop the server so that the next attempt fails.
     drop(sink);
     let failure = runtime
         .block_on(sender.send(&rule, &message(), NOW_MS))
@@ -134,8 +134,8 @@ fn slack_is_told_at_a_url_that_only_the_member_knows() {
 }
 
 #[test]
-fn answers_make_failures() {
-    for (answer, permanent, retry_after) in [
+fn error_responses_are_classified() {
+    for (response, permanent, retry_after) in [
         ("500 Oops", false, None),
         ("503 Busy\r\nRetry-After: 7", false, Some(Duration::from_secs(7))),
         (
@@ -146,10 +146,10 @@ fn answers_make_failures() {
         ("404 Gone", true, None),
         ("302 Elsewhere\r\nLocation: http://127.0.0.1:1/", true, None),
     ] {
-        let sink = HttpSink::answering(0, |_| answer.to_owned());
+        let sink = HttpSink::answering(0, |_| response.to_owned());
         let failure = send(&webhook(sink.url("/SECRET-PATH"), "")).unwrap_err();
         assert_eq!((failure.permanent, failure.retry_after), (permanent, retry_after));
-        assert!(failure.reason.contains(&answer[..3]), "{failure}");
+        assert!(failure.reason.contains(&response[..3]), "{failure}");
         assert!(!failure.reason.contains("SECRET-PATH"), "{failure}");
         // One request: no redirect was followed.
         sink.next();
@@ -158,7 +158,7 @@ fn answers_make_failures() {
 }
 
 #[test]
-fn what_is_no_http_server_is_not_quoted() {
+fn a_non_http_response_is_not_quoted() {
     let sink = SmtpSink::start();
     let url = sink.url().replace("smtp://", "http://");
     let failure = send(&webhook(url, "")).unwrap_err();
@@ -169,7 +169,7 @@ fn what_is_no_http_server_is_not_quoted() {
 }
 
 #[test]
-fn a_server_that_speaks_no_tls_is_told_nothing() {
+fn https_fails_if_the_server_has_no_tls() {
     let sink = SmtpSink::start();
     let url = sink.url().replace("smtp://", "https://");
     let failure = send(&webhook(url, "")).unwrap_err();
@@ -180,7 +180,7 @@ fn a_server_that_speaks_no_tls_is_told_nothing() {
 }
 
 #[test]
-fn a_secret_that_is_not_there_is_told_by_its_name() {
+fn a_missing_secret_is_reported_by_name() {
     let sink = HttpSink::start();
     let failure = send(&webhook(sink.url("/"), "file:absent")).unwrap_err();
     assert!(
@@ -216,23 +216,23 @@ fn an_email_goes_to_all_its_recipients() {
 }
 
 #[test]
-fn a_mail_server_refuses_for_now_or_for_good() {
-    for (verb, answer, permanent) in [
+fn smtp_errors_are_transient_or_permanent() {
+    for (verb, response, permanent) in [
         ("RCPT", "550 no such user", true),
         ("RCPT", "451 come back later", false),
         ("AUTH", "535 bad password correct-horse-battery-staple", true),
         ("MAIL", "421 busy", false),
     ] {
-        let refuse = move |line: &str| line.starts_with(verb).then(|| answer.to_owned());
+        let refuse = move |line: &str| line.starts_with(verb).then(|| response.to_owned());
         let sink = SmtpSink::refusing(refuse);
         let failure = send(&email(sink.url(), "me")).unwrap_err();
         assert_eq!(failure.permanent, permanent, "{failure}");
-        assert!(failure.reason.contains(&answer[..3]), "{failure}");
+        assert!(failure.reason.contains(&response[..3]), "{failure}");
     }
 }
 
 #[test]
-fn starttls_is_demanded_where_the_rule_does() {
+fn starttls_is_required_if_configured() {
     let sink = SmtpSink::start();
     let server = sink.url().replace("smtp://", "smtp+starttls://");
     let failure = send(&email(server, "me")).unwrap_err();

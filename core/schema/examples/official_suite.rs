@@ -1,7 +1,6 @@
-//! Judges the official JSON-Schema-Test-Suite: give it the files of its `tests/draft2020-12`.
+//! Runs the official JSON-Schema-Test-Suite. Pass the files in its `tests/draft2020-12` as arguments.
 //!
-//! The groups that refer to schemas elsewhere, or to dialects of their own, are refused when they are compiled, as they must
-//! be; all others must come out as the suite says.
+//! Groups with external references or custom dialects are expected to fail compilation. All others must pass.
 
 use std::process::ExitCode;
 
@@ -27,7 +26,7 @@ fn main() -> ExitCode {
                 }
             };
             for test in group["tests"].as_array().into_iter().flatten() {
-                let violations = schema.judge(&test["data"], &mut Steps::new(Steps::PER_WRITE));
+                let violations = schema.validate(&test["data"], &mut Steps::new(Steps::PER_WRITE));
                 if violations.is_empty() == (test["valid"] == Value::Bool(true)) {
                     right += 1;
                 } else {

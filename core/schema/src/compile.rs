@@ -1,4 +1,4 @@
-//! From a schema's JSON to its nodes.
+//! Compiles a JSON schema into a graph of nodes.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -12,10 +12,10 @@ use crate::node::{Keyword, Node, NodeId, ResourceId};
 use crate::regex::{MAX_REGEX_KIB, Regex, RegexError};
 use crate::schema::{MAX_CHAIN, MAX_UNROLLED};
 
-/// A schema as it is judged by. Node 0 is its root.
+/// A compiled schema. Node 0 is the root.
 pub(crate) struct Compiled {
     pub nodes: Vec<Node>,
-    /// The nodes that dynamic references may lead to, by resource and anchor.
+    /// The targets of dynamic references, by resource and anchor.
     pub dynamic: HashMap<(ResourceId, String), NodeId>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn compile(root: &Value) -> Result<Compiled, SchemaError> {
             dynamic.insert((resource, name), compiler.node_at(pointer, value));
         }
     }
-    // What a keyword names for the first time goes to the end of the queue, in the order of the numbers.
+    // Subschemas are queued in the order of their ids, so each node's index equals its id.
     let mut nodes = Vec::new();
     while let Some((pointer, value)) = compiler.pending.pop_front() {
         nodes.push(keywords::compile(&mut compiler, pointer, value)?);
@@ -50,7 +50,7 @@ pub(crate) fn compile(root: &Value) -> Result<Compiled, SchemaError> {
     Ok(compiled)
 }
 
-/// What compiling a keyword needs.
+/// The state shared while compiling keywords.
 pub(crate) struct Compiler<'s> {
     pub index: Index<'s>,
     ids: HashMap<String, NodeId>,
@@ -59,7 +59,7 @@ pub(crate) struct Compiler<'s> {
 }
 
 impl<'s> Compiler<'s> {
-    /// The node of the subschema `value`, which stands at `pointer`.
+    /// Returns the node id of the subschema at `pointer`, and queues it for compilation if it is new.
     pub fn node_at(&mut self, pointer: String, value: &'s Value) -> NodeId {
         let next = self.ids.len();
         if let Some(id) = self.ids.get(&pointer) {
@@ -70,7 +70,7 @@ impl<'s> Compiler<'s> {
         next
     }
 
-    /// The nodes of a list of subschemas, which stands at `pointer` and must not be empty.
+    /// Returns the node ids for the list of subschemas at `pointer`, which must not be empty.
     pub fn nodes_in_list(&mut self, pointer: &str, value: &'s Value) -> Result<Vec<NodeId>, SchemaError> {
         let list = value.as_array().filter(|list| !list.is_empty());
         let list = list.ok_or_else(|| SchemaError::Keyword {
@@ -83,7 +83,7 @@ impl<'s> Compiler<'s> {
             .collect())
     }
 
-    /// The nodes of an object whose members are subschemas, and which stands at `pointer`.
+    /// Returns the names and node ids for the object of subschemas at `pointer`.
     pub fn nodes_in_map(
         &mut self,
         pointer: &str,
@@ -102,7 +102,7 @@ impl<'s> Compiler<'s> {
             .collect())
     }
 
-    /// The node that a reference which stands at `pointer` in `resource` leads to, and the dynamic anchor it names.
+    /// Resolves the reference at `pointer` in `resource`. Returns its node and its dynamic anchor, if any.
     pub fn target(
         &mut self,
         pointer: &str,
@@ -121,7 +121,7 @@ impl<'s> Compiler<'s> {
         Ok((self.node_at(target.pointer, target.value), target.dynamic))
     }
 
-    /// Compiles a regular expression, which stands at `pointer`.
+    /// Compiles the regular expression at `pointer`.
     pub fn regex(&mut self, pointer: &str, source: &str) -> Result<Regex, SchemaError> {
         let at = || pointer.to_owned();
         let regex = Regex::compile(source, self.regex_kib_left).map_err(|error| match error {
@@ -133,9 +133,8 @@ impl<'s> Compiler<'s> {
     }
 }
 
-/// Refuses what would never end, and what grows out of bounds by being referred to again and again: both among the
-/// subschemas that are applied to one and the same value. That the parts of a value are bounded is left to
-/// [`Steps`](crate::Steps).
+/// Rejects cycles, exponential growth and long chains among subschemas that apply to the same value.
+/// Recursion into a value's children is bounded by [`Steps`](crate::Steps) instead.
 fn check_cost(compiled: &Compiled) -> Result<(), SchemaError> {
     let named = |anchor: &str| -> Vec<NodeId> {
         let named = compiled.dynamic.iter().filter(|((_, name), _)| name == anchor);
@@ -175,34 +174,35 @@ fn check_cost(compiled: &Compiled) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// The nodes in an order in which every edge leads forward, or a node on a circle.
+/// Sorts the nodes topologically, or fails with a node on a cycle.
 fn topological(edges: &[Vec<NodeId>]) -> Result<Vec<NodeId>, NodeId> {
-    let mut entering = vec![0_usize; edges.len()];
+    let mut in_degree = vec![0_usize; edges.len()];
     for &to in edges.iter().flatten() {
-        entering[to] += 1;
+        in_degree[to] += 1;
     }
-    let mut order: Vec<NodeId> = (0..edges.len()).filter(|node| entering[*node] == 0).collect();
+    let mut order: Vec<NodeId> = (0..edges.len()).filter(|node| in_degree[*node] == 0).collect();
     let mut at = 0;
     while let Some(&node) = order.get(at) {
         at += 1;
         for &to in &edges[node] {
-            entering[to] -= 1;
-            if entering[to] == 0 {
+            in_degree[to] -= 1;
+            if in_degree[to] == 0 {
                 order.push(to);
             }
         }
     }
-    match (0..edges.len()).find(|node| entering[*node] > 0) {
+    match (0..edges.len()).find(|node| in_degree[*node] > 0) {
         None => Ok(order),
-        Some(node) => Err(on_circle(edges, &entering, node)),
+        Some(node) => Err(on_cycle(edges, &in_degree, node)),
     }
 }
 
-/// Each node that is left has one that is left before it: going back so often leads onto a circle.
-fn on_circle(edges: &[Vec<NodeId>], entering: &[usize], mut node: NodeId) -> NodeId {
+/// Finds a node on a cycle. Every unsorted node has an unsorted predecessor, so following predecessors once
+/// per node must reach a cycle.
+fn on_cycle(edges: &[Vec<NodeId>], in_degree: &[usize], mut node: NodeId) -> NodeId {
     let mut before = vec![None; edges.len()];
     for (from, to) in edges.iter().enumerate() {
-        if entering[from] > 0 {
+        if in_degree[from] > 0 {
             for &to in to {
                 before[to] = Some(from);
             }
@@ -214,7 +214,7 @@ fn on_circle(edges: &[Vec<NodeId>], entering: &[usize], mut node: NodeId) -> Nod
     node
 }
 
-/// A dynamic reference leads to its anchor only if it names one.
+/// Compiles a `$dynamicRef`, which acts as a plain `$ref` unless it names a dynamic anchor.
 pub(crate) fn dynamic_ref((node, anchor): (NodeId, Option<String>)) -> Keyword {
     match anchor {
         Some(anchor) => Keyword::DynamicRef {

@@ -1,39 +1,15 @@
-//! Why a pattern or a schema is none.
+//! Schema compilation errors.
 
 use thiserror::Error;
 
-use crate::pattern::MAX_PATTERN_BYTES;
 use crate::regex::MAX_REGEX_KIB;
 use crate::schema::{MAX_CHAIN, MAX_SCHEMA_BYTES, MAX_UNROLLED};
 
-/// Why a text is no [`Pattern`](crate::Pattern).
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum PatternError {
-    /// It is empty.
-    #[error("the pattern is empty; give a key, or a prefix followed by \"*\"")]
-    Empty,
-    /// It is too long.
-    #[error("the pattern has {size_bytes} bytes; the limit is {MAX_PATTERN_BYTES}")]
-    TooLong {
-        /// Its length in bytes.
-        size_bytes: usize,
-    },
-    /// A `*` stands before its end.
-    #[error(
-        "the pattern {pattern:?} has a \"*\" that is not its last character; give a key, or a prefix followed by \"*\""
-    )]
-    Star {
-        /// The text.
-        pattern: String,
-    },
-}
-
-/// Why a text is no [`Schema`](crate::Schema). `at` is where: a JSON Pointer into the schema.
+/// A [`Schema`](crate::Schema) cannot be compiled. Locations are JSON Pointers into the schema.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SchemaError {
-    /// It is too large.
+    /// The schema is too large.
     #[error(
         "the schema has {size_bytes} bytes; the limit is {MAX_SCHEMA_BYTES}: bind smaller schemas to narrower patterns"
     )]
@@ -41,34 +17,34 @@ pub enum SchemaError {
         /// Its length in bytes.
         size_bytes: usize,
     },
-    /// It is no JSON, or nested too deeply.
+    /// The schema is not valid JSON, or is nested too deeply.
     #[error("the schema can't be read: {fault}")]
     NotJson {
-        /// What is wrong, and in which line.
+        /// The problem and its line.
         fault: String,
     },
-    /// It is written for another draft.
+    /// The schema uses another draft.
     #[error(
         "at {at:?}: the dialect is not known; write \"https://json-schema.org/draft/2020-12/schema\", or leave \"$schema\" out"
     )]
     Dialect {
-        /// Where.
+        /// The location.
         at: String,
     },
-    /// A keyword has a value it can't have.
+    /// A keyword has an invalid value.
     #[error("at {at:?}: this must be {expected}")]
     Keyword {
-        /// Where.
+        /// The location.
         at: String,
-        /// What the keyword takes.
+        /// A description of the valid values.
         expected: &'static str,
     },
     /// A regular expression can't be used.
     #[error("at {at:?}: the regular expression can't be used: {fault}")]
     Regex {
-        /// Where.
+        /// The location.
         at: String,
-        /// Why.
+        /// The cause.
         fault: String,
     },
     /// The regular expressions are too large when compiled.
@@ -77,49 +53,49 @@ pub enum SchemaError {
          ones, and \"maxLength\" in place of large repetitions"
     )]
     RegexTooLarge {
-        /// The one with which it is too much.
+        /// The location of the expression that exceeds the limit.
         at: String,
     },
-    /// A reference leads out of the schema, or nowhere.
+    /// A reference is external or has no target.
     #[error(
-        "at {at:?}: the schema has nothing that is called {reference:?}, and nothing is fetched; put what is referred to \
+        "at {at:?}: the schema has no subschema named {reference:?}, and nothing is fetched; put the target \
          under \"$defs\""
     )]
     Reference {
-        /// Where.
+        /// The location.
         at: String,
         /// The reference.
         reference: String,
     },
-    /// Two parts of the schema have one name.
+    /// Two subschemas have the same id or anchor.
     #[error("at {at:?}: {name:?} names another part of the schema already; choose another name")]
     Name {
-        /// Where.
+        /// The location.
         at: String,
         /// The name.
         name: String,
     },
-    /// Judging a value would never end.
+    /// Validation would never terminate.
     #[error(
-        "at {at:?}: this applies itself to the same value again, without end; put the reference under \"properties\" or \
+        "at {at:?}: this applies itself to the same value in an endless cycle; put the reference under \"properties\" or \
          \"items\", where it applies to a part of the value"
     )]
     Endless {
-        /// A subschema on the circle.
+        /// A subschema on the cycle.
         at: String,
     },
-    /// One value would be judged too often.
+    /// Too many subschemas apply to one value.
     #[error(
         "at {at:?}: this applies {count} subschemas to one value, counting each as often as it is referred to; the limit \
-         is {MAX_UNROLLED}: refer to less"
+         is {MAX_UNROLLED}: use fewer references"
     )]
     TooComplex {
         /// The subschema.
         at: String,
-        /// How many.
+        /// Number of subschemas applied.
         count: u64,
     },
-    /// References or applicators follow one on another for too long.
+    /// A chain of references or applicators is too long.
     #[error(
         "at {at:?}: {length} subschemas apply one another to the same value in a row; the limit is {MAX_CHAIN}: refer \
          directly"
@@ -127,7 +103,7 @@ pub enum SchemaError {
     LongChain {
         /// The subschema.
         at: String,
-        /// How many.
+        /// Length of the chain.
         length: u64,
     },
 }

@@ -1,4 +1,4 @@
-//! The names in a schema: which part of it a reference means.
+//! Indexes the ids and anchors of a schema, and resolves references.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,15 +11,15 @@ use crate::uri;
 
 const DIALECT: &str = "https://json-schema.org/draft/2020-12/schema";
 
-/// What a keyword holds.
-enum Holds {
+/// The shape in which a keyword contains subschemas.
+enum Shape {
     One,
     List,
     Map,
 }
 
-/// The keywords that hold subschemas.
-fn subschemas_in(keyword: &str) -> Option<Holds> {
+/// Returns the shape of a keyword's subschemas, if it has any.
+fn subschemas_in(keyword: &str) -> Option<Shape> {
     match keyword {
         "additionalProperties"
         | "propertyNames"
@@ -31,24 +31,24 @@ fn subschemas_in(keyword: &str) -> Option<Holds> {
         | "else"
         | "unevaluatedItems"
         | "unevaluatedProperties"
-        | "contentSchema" => Some(Holds::One),
-        "allOf" | "anyOf" | "oneOf" | "prefixItems" => Some(Holds::List),
-        "properties" | "patternProperties" | "dependentSchemas" | "$defs" | "definitions" => Some(Holds::Map),
+        | "contentSchema" => Some(Shape::One),
+        "allOf" | "anyOf" | "oneOf" | "prefixItems" => Some(Shape::List),
+        "properties" | "patternProperties" | "dependentSchemas" | "$defs" | "definitions" => Some(Shape::Map),
         _ => None,
     }
 }
 
-/// All names of one schema.
+/// The resources and anchors of one schema.
 pub(crate) struct Index<'s> {
     root: &'s Value,
-    /// By URI; the root is 0.
+    /// Resource ids by URI. The root has id 0.
     resources: HashMap<String, ResourceId>,
     uris: Vec<String>,
     pointers: Vec<String>,
-    /// Where the anchors are.
+    /// Anchors by resource and name.
     anchors: HashMap<(ResourceId, String), Anchor>,
-    /// Which resource a subschema is in, by its pointer.
-    places: BTreeMap<String, ResourceId>,
+    /// The enclosing resource of each subschema, by pointer.
+    locations: BTreeMap<String, ResourceId>,
 }
 
 struct Anchor {
@@ -56,16 +56,16 @@ struct Anchor {
     dynamic: bool,
 }
 
-/// What a reference means.
+/// A resolved reference.
 pub(crate) struct Target<'s> {
     pub pointer: String,
     pub value: &'s Value,
-    /// The dynamic anchor by which it was named.
+    /// The name of the dynamic anchor, if the reference used one.
     pub dynamic: Option<String>,
 }
 
 impl<'s> Index<'s> {
-    /// Reads all names in `root`.
+    /// Indexes the schema `root`.
     pub fn new(root: &'s Value) -> Result<Index<'s>, SchemaError> {
         let mut index = Index {
             root,
@@ -73,7 +73,7 @@ impl<'s> Index<'s> {
             uris: vec![String::new()],
             pointers: vec![String::new()],
             anchors: HashMap::new(),
-            places: BTreeMap::new(),
+            locations: BTreeMap::new(),
         };
         index.walk(root, String::new(), 0)?;
         Ok(index)
@@ -82,7 +82,7 @@ impl<'s> Index<'s> {
     fn walk(&mut self, schema: &'s Value, pointer: String, outer: ResourceId) -> Result<(), SchemaError> {
         let mut resource = outer;
         let Some(keywords) = schema.as_object() else {
-            self.places.insert(pointer, resource);
+            self.locations.insert(pointer, resource);
             return Ok(());
         };
         if let Some(id) = keywords.get("$id") {
@@ -133,13 +133,13 @@ impl<'s> Index<'s> {
         for (keyword, value) in keywords {
             let pointer = || format!("{pointer}/{}", escape_token(keyword));
             match (subschemas_in(keyword), value) {
-                (Some(Holds::One), value) => self.walk(value, pointer(), resource)?,
-                (Some(Holds::List), Value::Array(list)) => {
+                (Some(Shape::One), value) => self.walk(value, pointer(), resource)?,
+                (Some(Shape::List), Value::Array(list)) => {
                     for (at, value) in list.iter().enumerate() {
                         self.walk(value, format!("{}/{at}", pointer()), resource)?;
                     }
                 }
-                (Some(Holds::Map), Value::Object(map)) => {
+                (Some(Shape::Map), Value::Object(map)) => {
                     for (name, value) in map {
                         self.walk(value, format!("{}/{}", pointer(), escape_token(name)), resource)?;
                     }
@@ -147,7 +147,7 @@ impl<'s> Index<'s> {
                 _ => {}
             }
         }
-        self.places.insert(pointer, resource);
+        self.locations.insert(pointer, resource);
         Ok(())
     }
 
@@ -158,7 +158,7 @@ impl<'s> Index<'s> {
         at: impl Fn() -> String,
     ) -> Result<ResourceId, SchemaError> {
         if pointer.is_empty() {
-            // The root is named by its place already.
+            // The root is already resource 0, so only its URI is added.
             self.uris[0].clone_from(&uri);
             self.resources.insert(uri, 0);
             return Ok(0);
@@ -172,22 +172,22 @@ impl<'s> Index<'s> {
         Ok(id)
     }
 
-    /// The resource that the part of the schema at `pointer` is in.
+    /// Returns the resource that the part of the schema at `pointer` is in.
     pub fn resource_at(&self, pointer: &str) -> ResourceId {
-        let mut place = pointer;
+        let mut location = pointer;
         loop {
-            if let Some(resource) = self.places.get(place) {
+            if let Some(resource) = self.locations.get(location) {
                 return *resource;
             }
-            // Not where subschemas are: what encloses it decides.
-            match place.rfind('/') {
-                Some(end) => place = &place[..end],
+            // This pointer is not a known subschema, so try its parent.
+            match location.rfind('/') {
+                Some(end) => location = &location[..end],
                 None => return 0,
             }
         }
     }
 
-    /// What `reference` means in `resource`.
+    /// Resolves `reference` relative to `resource`.
     pub fn target(&self, resource: ResourceId, reference: &str) -> Option<Target<'s>> {
         let absolute = uri::resolve(&self.uris[resource], reference);
         let (uri, fragment) = uri::split_fragment(&absolute);
@@ -209,7 +209,7 @@ impl<'s> Index<'s> {
         })
     }
 
-    /// Where the dynamic anchors are.
+    /// Returns the resource, name and pointer of each dynamic anchor.
     pub fn dynamic_anchors(&self) -> impl Iterator<Item = (ResourceId, &str, &str)> {
         self.anchors
             .iter()
@@ -217,13 +217,13 @@ impl<'s> Index<'s> {
             .map(|((resource, name), anchor)| (*resource, name.as_str(), anchor.pointer.as_str()))
     }
 
-    /// The part of the schema at `pointer`.
+    /// Returns the part of the schema at `pointer`.
     pub fn value_at(&self, pointer: &str) -> Option<&'s Value> {
         self.root.pointer(pointer)
     }
 }
 
-/// `value`, which must be a string.
+/// Returns `value` as a string, or a keyword error.
 fn text<'v>(
     value: &'v Value,
     at: impl Fn() -> String,

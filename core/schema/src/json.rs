@@ -1,4 +1,4 @@
-//! JSON, read strictly, and compared as JSON Schema does.
+//! Strict JSON parsing, and equality as JSON Schema defines it.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use serde_json::{Map, Number, Value};
 use crate::message::clip;
 use crate::number;
 
-/// Reads one JSON value; `Err` says what is wrong without quoting any string or number of the value.
+/// Parses one JSON value. Errors never quote a string value or a number from the input.
 ///
-/// Two members of one name are refused, as programs differ in which of them they take; so are numbers that no double holds,
-/// and, by serde_json, what is nested deeper than 128 levels.
+/// Duplicate member names are rejected, because parsers disagree on which one wins. So are numbers that
+/// overflow a double, and nesting of 128 levels or more (serde_json's limit).
 pub(crate) fn parse(bytes: &[u8]) -> Result<Value, String> {
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let parsed = Strict::deserialize(&mut deserializer).and_then(|value| {
@@ -24,7 +24,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, String> {
         .map_err(|error| error.to_string())
 }
 
-/// How many arrays and objects enclose the innermost value, itself included.
+/// Returns the nesting depth of arrays and objects.
 pub(crate) fn depth(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
@@ -33,7 +33,7 @@ pub(crate) fn depth(value: &Value) -> usize {
     }
 }
 
-/// A text that two values share exactly if JSON Schema takes them for equal: `1` and `1.0` do, objects in whatever order.
+/// Returns a string that is the same exactly for equal values. `1` equals `1.0`, and member order is ignored.
 pub(crate) fn canonical(value: &Value) -> String {
     let mut text = String::new();
     write_canonical(value, &mut text);
@@ -67,7 +67,7 @@ fn write_canonical(value: &Value, text: &mut String) {
     }
 }
 
-/// A JSON Pointer's token for a member's name.
+/// Escapes a member name for use in a JSON Pointer.
 pub(crate) fn escape_token(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_ambiguous_or_no_json_is_refused() {
+    fn ambiguous_or_invalid_json_is_refused() {
         let fault = |text: &str| parse(text.as_bytes()).unwrap_err();
         assert_eq!(
             fault(r#"{"a": 1, "a": 2}"#),

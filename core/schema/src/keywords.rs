@@ -1,4 +1,4 @@
-//! The keywords of one subschema, each checked for what it may hold.
+//! Checks and compiles the keywords of one subschema.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use crate::message::clip;
 use crate::node::{Keyword, Node, NodeId, OneOf, Types};
 use crate::number::{self, Decimal};
 
-/// Compiles the subschema `value`, which stands at `pointer`.
+/// Compiles the subschema at `pointer`.
 pub(crate) fn compile<'s>(
     compiler: &mut Compiler<'s>,
     pointer: String,
@@ -71,7 +71,7 @@ impl<'s> Subschema<'s, '_> {
         }
     }
 
-    /// The keyword `name`, if it is one that looks at the value itself. What is unknown asserts nothing.
+    /// Compiles `name` if it is an assertion keyword. Unknown keywords are ignored.
     fn assertion(&self, compiler: &mut Compiler<'s>, name: &str) -> Result<Option<Keyword>, SchemaError> {
         let value = &self.object[name];
         let keyword = match name {
@@ -79,7 +79,7 @@ impl<'s> Subschema<'s, '_> {
             "enum" => Keyword::Enum(self.one_of(value)?),
             "const" => Keyword::Const(OneOf {
                 allowed: [canonical(value)].into(),
-                told: clip(&value.to_string()),
+                description: clip(&value.to_string()),
             }),
             "multipleOf" => {
                 let number = self.number(name)?;
@@ -143,7 +143,7 @@ impl<'s> Subschema<'s, '_> {
             let target = compiler.target(&self.at("$dynamicRef"), resource, value)?;
             keywords.push(dynamic_ref(target));
         }
-        // Definitions are compiled although nothing may refer to them, so that a mistake is found when it is made.
+        // Compile unused definitions too, so that their errors are reported early.
         for keyword in ["$defs", "definitions"] {
             if let Some(value) = self.object.get(keyword) {
                 compiler.nodes_in_map(&self.at(keyword), value)?;
@@ -168,7 +168,7 @@ impl<'s> Subschema<'s, '_> {
             }
         }
         keywords.extend(self.one(compiler, "not").map(Keyword::Not));
-        // Without "if", the others are compiled, for their mistakes, and ignored.
+        // Without "if", "then" and "else" are checked for errors but have no effect.
         let (condition, then, otherwise) = (
             self.one(compiler, "if"),
             self.one(compiler, "then"),
@@ -238,13 +238,13 @@ impl<'s> Subschema<'s, '_> {
         Ok(())
     }
 
-    /// The node of a keyword that holds one subschema.
+    /// Returns the node of a keyword that holds one subschema.
     fn one(&self, compiler: &mut Compiler<'s>, keyword: &str) -> Option<NodeId> {
         let value = self.object.get(keyword)?;
         Some(compiler.node_at(self.at(keyword), value))
     }
 
-    /// The nodes of a keyword that holds subschemas by name.
+    /// Returns the nodes of a keyword that holds subschemas by name.
     fn map(&self, compiler: &mut Compiler<'s>, keyword: &str) -> Result<Vec<(&'s str, NodeId)>, SchemaError> {
         match self.object.get(keyword) {
             Some(value) => compiler.nodes_in_map(&self.at(keyword), value),
@@ -284,10 +284,10 @@ impl<'s> Subschema<'s, '_> {
     fn one_of(&self, value: &Value) -> Result<OneOf, SchemaError> {
         let list = value.as_array();
         let list = list.ok_or_else(|| self.fault("enum", "a list of values"))?;
-        let told: Vec<String> = list.iter().map(Value::to_string).collect();
+        let texts: Vec<String> = list.iter().map(Value::to_string).collect();
         Ok(OneOf {
             allowed: list.iter().map(canonical).collect(),
-            told: clip(&told.join(", ")),
+            description: clip(&texts.join(", ")),
         })
     }
 

@@ -1,39 +1,40 @@
 //! JSON Schema (2020-12) for configuration values.
 //!
-//! A [`Schema`] is compiled from its text once and then judges values; [`Schemas`] is what a store has bound to
-//! [`Pattern`]s of keys. All of it is for servers that judge anybody's values by anybody's schemas, and so differs from a
-//! validator for trusted input in three ways:
+//! A [`Schema`] is compiled once and then validates values. [`Schemas`] contains the schemas that a store has
+//! bound to key [`Pattern`]s. A server runs untrusted schemas on untrusted values, which requires three
+//! guarantees:
 //!
-//! * **It ends.** Judging takes [`Steps`], and when they are used up the value is refused for that reason. What would never
-//!   end, or double with every level, is refused when it is compiled. Regular expressions are matched in linear time.
-//! * **It keeps secrets.** No message quotes a value; a [`Violation`] says where, and what the schema wants there.
-//! * **It fetches nothing.** A reference leads into the same schema, or is an error.
+//! - **Bounded cost.** Validation consumes [`Steps`] and rejects the value when they run out. Cyclic and
+//!   exponentially growing schemas do not compile, and regular expressions run in linear time.
+//! - **No leaked secrets.** A [`Violation`] gives the location and the requirement but never quotes a value.
+//! - **No fetching.** References must point into the same schema.
 //!
-//! `format`, `contentEncoding` and `contentMediaType` are annotations, as the specification has it by default: they
-//! refuse nothing. Use `pattern`.
+//! Existing JSON Schema libraries are not used because they cannot be interrupted and add about 80 crates.
 //!
-//! The crate depends on nothing of ours, does no I/O and starts no thread.
+//! `format`, `contentEncoding` and `contentMediaType` are only annotations, which is the specification's
+//! default. Use `pattern` to constrain strings.
+//!
+//! This crate does no I/O and starts no threads.
 
 mod compile;
 mod error;
 mod index;
 mod json;
-mod judge;
 mod keywords;
 mod message;
 mod node;
 mod number;
-mod pattern;
 mod regex;
 mod schema;
 mod schemas;
 mod seen;
 mod steps;
 mod uri;
+mod validator;
 mod violation;
 
-pub use error::{PatternError, SchemaError};
-pub use pattern::{MAX_PATTERN_BYTES, Pattern};
+pub use cfgstore_common::Pattern;
+pub use error::SchemaError;
 pub use schema::{MAX_SCHEMA_BYTES, MAX_SCHEMA_DEPTH, MAX_UNROLLED, MAX_VALUE_DEPTH, Schema};
 pub use schemas::{Refusal, Rule, Schemas};
 pub use steps::Steps;

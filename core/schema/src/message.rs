@@ -1,4 +1,4 @@
-//! What is said of values and schemas, cut to a length that fits on a line.
+//! Helpers for building short violation messages.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use crate::node::Types;
 
 const MAX_QUOTED_BYTES: usize = 200;
 
-/// `text`, cut if it is long.
+/// Truncates `text` for quoting in a message.
 pub(crate) fn clip(text: &str) -> String {
     clip_to(text, MAX_QUOTED_BYTES)
 }
@@ -22,7 +22,7 @@ pub(crate) fn clip_to(text: &str, limit: usize) -> String {
     format!("{}…", &text[..end])
 }
 
-/// The type, with its article.
+/// Returns the type, with its article.
 pub(crate) fn with_article(name: &str) -> String {
     match name {
         "null" => "null".to_owned(),
@@ -51,7 +51,7 @@ pub(crate) fn types(types: Types, value: &Value) -> String {
     format!("must be {}, but {is}", names.join(" or "))
 }
 
-/// "1 item", "2 items".
+/// Formats a count with its unit, such as "1 item" or "2 items".
 pub(crate) fn count(number: u64, unit: &str, units: &str) -> String {
     format!("{number} {}", if number == 1 { unit } else { units })
 }

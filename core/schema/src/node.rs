@@ -1,4 +1,4 @@
-//! A compiled schema: nodes that name each other by number.
+//! The nodes of a compiled schema, which refer to each other by index.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,23 +7,23 @@ use serde_json::Number;
 use crate::number::Decimal;
 use crate::regex::Regex;
 
-/// The number of a node.
+/// The index of a node.
 pub(crate) type NodeId = usize;
-/// The number of a schema resource: what an `$id` begins.
+/// The index of a schema resource, which is the root or a subschema with an `$id`.
 pub(crate) type ResourceId = usize;
 
 /// One subschema.
 pub(crate) struct Node {
-    /// Where it stands in the schema: a JSON Pointer.
+    /// The location in the schema, as a JSON Pointer.
     pub pointer: Box<str>,
     pub resource: ResourceId,
-    /// What it demands; those that need to know what the others have looked at come last.
+    /// The constraints. The `unevaluated*` keywords come last because they depend on the others.
     pub keywords: Vec<Keyword>,
-    /// Whether one of them does.
+    /// Whether there is an `unevaluated*` keyword.
     pub has_unevaluated: bool,
 }
 
-/// One demand of a subschema, or several keywords that work together.
+/// One keyword, or a group of keywords that are evaluated together.
 pub(crate) enum Keyword {
     /// The schema `false`.
     Never,
@@ -57,7 +57,7 @@ pub(crate) enum Keyword {
     DependentSchemas(Vec<(String, NodeId)>),
     Ref(NodeId),
     DynamicRef {
-        /// Where it leads if no resource on the way has the anchor.
+        /// The target if no resource in the dynamic scope has the anchor.
         fallback: NodeId,
         anchor: String,
     },
@@ -86,8 +86,8 @@ pub(crate) enum Keyword {
 pub(crate) struct OneOf {
     /// Canonical texts (`json::canonical`).
     pub allowed: HashSet<String>,
-    /// The list as it is told.
-    pub told: String,
+    /// The allowed values, formatted for messages.
+    pub description: String,
 }
 
 /// A set of JSON's types.
@@ -99,7 +99,7 @@ impl Types {
         "null", "boolean", "integer", "number", "string", "array", "object",
     ];
 
-    /// The one of that name.
+    /// Returns the set containing only the type `name`.
     pub fn named(name: &str) -> Option<Types> {
         let at = Types::NAMES.iter().position(|known| *known == name)?;
         Some(Types(1 << at))
@@ -109,7 +109,7 @@ impl Types {
         Types(self.0 | other.0)
     }
 
-    pub fn meets(self, other: Types) -> bool {
+    pub fn intersects(self, other: Types) -> bool {
         self.0 & other.0 != 0
     }
 
@@ -121,8 +121,8 @@ impl Types {
 }
 
 impl Keyword {
-    /// The subschemas it applies to the same value, which a cycle of would never end. A dynamic reference may lead to
-    /// any of `dynamic`, the nodes that have its anchor.
+    /// Returns the subschemas that this keyword applies to the same value. They must not form a cycle.
+    /// `dynamic` returns the possible targets of a dynamic anchor.
     pub fn in_place(&self, dynamic: &dyn Fn(&str) -> Vec<NodeId>) -> Vec<NodeId> {
         match self {
             Keyword::AllOf(nodes) | Keyword::AnyOf(nodes) | Keyword::OneOf(nodes) => nodes.clone(),

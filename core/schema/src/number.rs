@@ -1,11 +1,10 @@
-//! JSON's numbers, compared and divided by value: `1` and `1.0` are one number.
+//! Compares and divides JSON numbers by value, so that `1` equals `1.0`.
 
 use std::cmp::Ordering;
 
 use serde_json::Number;
 
-/// The number as an integer, if it is one, however it is written. Beyond 2^127 no double counts as one: it is as far from an
-/// exact number as from an integer.
+/// Returns the value of a whole number in any notation, if it is below about 2^127 in magnitude.
 pub(crate) fn integer(number: &Number) -> Option<i128> {
     if let Some(value) = number.as_i64() {
         return Some(value.into());
@@ -17,12 +16,12 @@ pub(crate) fn integer(number: &Number) -> Option<i128> {
     (value.fract() == 0.0 && value.abs() < 1.7e38).then_some(value as i128)
 }
 
-/// Whether JSON Schema takes it for an integer.
+/// Returns whether the number has JSON Schema's type `integer`.
 pub(crate) fn is_integer(number: &Number) -> bool {
     number.is_i64() || number.is_u64() || number.as_f64().is_some_and(|value| value.fract() == 0.0)
 }
 
-/// A text that equal numbers share.
+/// Returns a string that is the same for equal numbers.
 pub(crate) fn canonical(number: &Number) -> String {
     match integer(number) {
         Some(value) => value.to_string(),
@@ -43,16 +42,16 @@ fn double(number: &Number) -> f64 {
     number.as_f64().unwrap_or(f64::MAX)
 }
 
-/// A number as digits and a power of ten: the decimal that was written, not the double nearest to it.
+/// A number as digits and a power of ten, which avoids binary rounding errors in `multipleOf`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Decimal {
-    /// Not divisible by ten, or zero.
+    /// Either zero or not divisible by ten.
     digits: u128,
     exponent: i32,
 }
 
 impl Decimal {
-    /// The absolute value.
+    /// Returns the absolute value.
     pub(crate) fn of(number: &Number) -> Decimal {
         let text = if number.is_f64() {
             format!("{:e}", double(number))
@@ -84,13 +83,13 @@ impl Decimal {
         self.digits == 0
     }
 
-    /// Whether it is a whole number of times `divisor`, which is not zero.
+    /// Returns whether this is a multiple of `divisor`, which must not be zero.
     pub(crate) fn is_multiple_of(self, divisor: Decimal) -> bool {
         if self.digits == 0 {
             return true;
         }
         if self.exponent < divisor.exponent {
-            // Its digits would have to be divisible by ten.
+            // This would require `digits` to be divisible by ten.
             return false;
         }
         // digits * 10^n modulo the divisor's digits, with products that stay within 128 bits.
@@ -109,7 +108,7 @@ impl Decimal {
     }
 }
 
-/// `left + right` modulo `modulus`, both below it.
+/// Returns `(left + right) % modulus` without overflow. Both operands must be below `modulus`.
 fn add_modulo(left: u128, right: u128, modulus: u128) -> u128 {
     if left >= modulus - right {
         left - (modulus - right)

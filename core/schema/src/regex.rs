@@ -1,20 +1,20 @@
-//! Regular expressions: ECMA-262's, as far as they can be matched in linear time.
+//! The subset of ECMA-262 regular expressions that can be matched in linear time.
 
 use std::fmt::Write;
 
-/// The most memory that the regular expressions of one schema take when compiled, in KiB.
+/// Maximum total size of a schema's compiled regular expressions, in KiB.
 pub(crate) const MAX_REGEX_KIB: u64 = 1024;
 
 /// A compiled regular expression.
 pub(crate) struct Regex {
     regex: regex::Regex,
-    /// About how many KiB its program has; a character takes at most time in proportion.
+    /// Approximate compiled size in KiB. The worst-case time per character is proportional to it.
     pub kib: u64,
-    /// As it was written.
+    /// The original expression.
     pub source: Box<str>,
 }
 
-/// Why one can't be used.
+/// The reason an expression cannot be compiled.
 pub(crate) enum RegexError {
     TooLarge,
     Fault(String),
@@ -24,7 +24,7 @@ impl Regex {
     /// Compiles `source` if its program takes at most `limit_kib`.
     pub fn compile(source: &str, limit_kib: u64) -> Result<Regex, RegexError> {
         let translated = translate(source).map_err(|fault| RegexError::Fault(fault.to_owned()))?;
-        // The library tells no sizes: the smallest power of two that it gets by with is close enough.
+        // The library does not report sizes, so find the smallest power-of-two limit that succeeds.
         let mut kib = 1;
         while kib < 2 * limit_kib {
             let compiled = regex::RegexBuilder::new(&translated)
@@ -47,18 +47,18 @@ impl Regex {
         Err(RegexError::TooLarge)
     }
 
-    /// Whether it matches anywhere in `text`.
+    /// Returns whether it matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
         self.regex.is_match(text)
     }
 
-    /// The steps that takes at most.
+    /// Returns the worst-case cost of matching `text`.
     pub fn steps(&self, text: &str) -> u64 {
         1 + text.len() as u64 * self.kib
     }
 }
 
-/// The library draws a picture of the fault over several lines; the last one says what it is.
+/// Extracts the description from the last line of the library's multi-line error.
 fn one_line(error: &regex::Error) -> String {
     let text = error.to_string();
     let last = text.lines().last().unwrap_or_default();
@@ -73,7 +73,7 @@ fn one_line(error: &regex::Error) -> String {
 const SPACE: &str = r"\t\n\x0B\x0C\r\x20\u00A0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000\uFEFF";
 const DOT: &str = r"[^\n\r\u2028\u2029]";
 
-/// Writes what ECMA-262 means in the syntax of the library, where the two differ.
+/// Translates ECMA-262 syntax to that of the `regex` crate.
 fn translate(source: &str) -> Result<String, &'static str> {
     let mut out = String::with_capacity(source.len() + 16);
     let mut chars = source.chars().peekable();
@@ -101,11 +101,11 @@ fn translate(source: &str) -> Result<String, &'static str> {
                         // Writing to a string can't fail.
                         let _ = write!(out, r"\x{:02x}", letter as u32 % 32);
                     }
-                    // The library's own; ECMA-262 has them for the letters, or for nothing.
+                    // The library gives these escapes a meaning that they do not have in ECMA-262.
                     ('A' | 'z' | 'Z' | 'a' | 'x' | 'U' | '<' | '>', _)
                         if escaped != 'x' || !hex_follows(&chars) =>
                     {
-                        return Err("it has an escape that ECMA-262 doesn't know");
+                        return Err("it has an escape that ECMA-262 does not define");
                     }
                     _ => out.extend(['\\', escaped]),
                 }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn it_matches_what_ecma_262_does() {
+    fn matching_follows_ecma_262() {
         for (source, text, expected) in [
             ("^a", "ba", false),
             ("a", "bab", true),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_does_not_match_is_refused() {
+    fn unsupported_syntax_is_refused() {
         for source in [
             "(", "a{2,1}", "(?=a)", "(?<!a)b", r"(a)\1", r"\Z", "[]", "[^]", "[!--]", "a\\", r"\x4", r"\c1",
         ] {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn its_size_is_bounded_and_known() {
+    fn compiled_size_is_bounded_and_known() {
         assert!(matches!(
             Regex::compile("((a{100}){100}){100}", MAX_REGEX_KIB),
             Err(RegexError::TooLarge)

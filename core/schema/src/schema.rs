@@ -1,24 +1,24 @@
-//! One schema.
+//! A compiled schema and its limits.
 
 use serde_json::Value;
 
 use crate::compile::{Compiled, compile};
 use crate::error::SchemaError;
 use crate::json;
-use crate::judge;
 use crate::steps::Steps;
+use crate::validator;
 use crate::violation::Violations;
 
-/// The longest text of a schema, in bytes.
+/// Maximum size of a schema, in bytes.
 pub const MAX_SCHEMA_BYTES: usize = 64 * 1024;
-/// How deep a schema may be nested, in arrays and objects.
+/// Maximum nesting depth of a schema.
 pub const MAX_SCHEMA_DEPTH: usize = 64;
-/// How deep a value under a schema may be nested, in arrays and objects; serde_json's limit.
+/// Maximum nesting depth of a validated value, which is serde_json's limit.
 pub const MAX_VALUE_DEPTH: usize = 127;
-/// How many subschemas may be applied to one value, counting each as often as it is referred to, and not counting those
-/// that are applied to its parts.
+/// Maximum number of subschemas applied to one value, with references expanded. Subschemas applied to the
+/// value's children do not count.
 pub const MAX_UNROLLED: u64 = 10_000;
-/// How many of these may apply one another in a row.
+/// Maximum length of a chain of subschemas applied to one value.
 pub(crate) const MAX_CHAIN: u64 = 64;
 
 /// A JSON Schema, compiled.
@@ -29,11 +29,11 @@ pub struct Schema {
 impl Schema {
     /// Compiles a schema from its text.
     ///
-    /// Takes some milliseconds at most for each of its kilobytes.
+    /// This takes at most a few milliseconds per kilobyte.
     ///
     /// # Errors
     ///
-    /// It is no schema, it is beyond a limit, or judging by it might never end; the error says where and what to do.
+    /// Fails if the schema is invalid, exceeds a limit, or could make validation loop forever.
     pub fn compile(text: &[u8]) -> Result<Schema, SchemaError> {
         if text.len() > MAX_SCHEMA_BYTES {
             return Err(SchemaError::TooLarge {
@@ -51,16 +51,16 @@ impl Schema {
         })
     }
 
-    /// What of the schema `value` violates, for which it takes `steps`. If these don't suffice, that is the only violation.
-    pub fn judge(&self, value: &Value, steps: &mut Steps) -> Violations {
-        judge::judge(&self.compiled, value, steps)
+    /// Returns the violations of `value`. If `steps` run out, that is reported as the only violation.
+    pub fn validate(&self, value: &Value, steps: &mut Steps) -> Violations {
+        validator::validate(&self.compiled, value, steps)
     }
 
-    /// As [`judge`](Schema::judge), of a value as it is stored. What is no JSON, has two members of one name, or is nested
-    /// deeper than [`MAX_VALUE_DEPTH`], violates every schema.
-    pub fn judge_bytes(&self, value: &[u8], steps: &mut Steps) -> Violations {
+    /// Like [`validate`](Schema::validate), for a stored value. Invalid JSON, duplicate member names and
+    /// nesting beyond [`MAX_VALUE_DEPTH`] violate every schema.
+    pub fn validate_bytes(&self, value: &[u8], steps: &mut Steps) -> Violations {
         match json::parse(value) {
-            Ok(value) => self.judge(&value, steps),
+            Ok(value) => self.validate(&value, steps),
             Err(fault) => Violations::of_whole(format!("can't be read as JSON: {fault}")),
         }
     }

@@ -1,4 +1,4 @@
-//! What a store has bound to its keys.
+//! The schema rules of a store, indexed by key.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -9,71 +9,71 @@ use crate::schema::Schema;
 use crate::steps::Steps;
 use crate::violation::Violations;
 
-/// What is bound to a pattern.
+/// A constraint that is bound to a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule<'r> {
     /// The pattern's text.
     pub pattern: &'r [u8],
-    /// The schema's text; empty: any value.
+    /// The schema's text. An empty schema allows any value.
     pub schema: &'r [u8],
-    /// Only sealed values may be put: objects whose only member is `"$sealed"`, a string that begins with `v1.`. The schema
-    /// is not looked at then.
+    /// Whether values must be sealed: objects whose only member is `"$sealed"`, with a string that starts
+    /// with `v1.`. If set, the schema is ignored.
     pub sealed: bool,
 }
 
-/// Why a put is refused: what of the rule bound to `pattern` its value violates.
+/// The violations of one rule that rejects a put.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// The pattern.
     pub pattern: String,
-    /// What is wrong.
+    /// The violations.
     pub violations: Violations,
 }
 
-/// The rules of a store, made to be looked up by key. All rules whose pattern matches a key hold for it.
+/// The rules of a store. A value must satisfy every rule whose pattern matches its key.
 ///
-/// A schema is compiled when it is first needed, and a text that several rules share only once.
+/// Schemas are compiled on first use, and rules with the same schema text share the result.
 #[derive(Debug, Default)]
 pub struct Schemas {
-    keys: HashMap<Box<[u8]>, Arc<Bound>>,
-    prefixes: HashMap<Box<[u8]>, Arc<Bound>>,
-    /// The lengths that prefixes have, ascending.
+    keys: HashMap<Box<[u8]>, Arc<Binding>>,
+    prefixes: HashMap<Box<[u8]>, Arc<Binding>>,
+    /// The distinct prefix lengths, ascending.
     prefix_lengths: Vec<usize>,
 }
 
 #[derive(Debug)]
-struct Bound {
+struct Binding {
     pattern: String,
-    demand: Demand,
+    constraint: Constraint,
 }
 
 #[derive(Debug)]
-enum Demand {
+enum Constraint {
     Sealed,
-    Schema(Arc<Text>),
+    Schema(Arc<LazySchema>),
 }
 
 #[derive(Debug)]
-struct Text {
+struct LazySchema {
     text: Box<[u8]>,
     compiled: OnceLock<Result<Schema, SchemaError>>,
 }
 
-impl Text {
+impl LazySchema {
     fn schema(&self) -> &Result<Schema, SchemaError> {
         self.compiled.get_or_init(|| Schema::compile(&self.text))
     }
 }
 
 impl Schemas {
-    /// The set of `rules`. What of it is in `known` too, compiled perhaps, is taken from there.
+    /// Indexes `rules`, reusing the compiled schemas in `known`.
     ///
-    /// A pattern or a schema that is none, as could only come from another version of this program, refuses every put that
-    /// it might be meant for.
+    /// A schema that fails to compile, which only another version of cfgstore could have stored, rejects
+    /// every put that matches its pattern.
     pub fn new<'r>(rules: impl Iterator<Item = Rule<'r>>, known: &Schemas) -> Schemas {
-        let mut texts: HashMap<&[u8], Arc<Text>> = HashMap::new();
+        let mut texts: HashMap<&[u8], Arc<LazySchema>> = HashMap::new();
         for bound in known.keys.values().chain(known.prefixes.values()) {
-            if let Demand::Schema(text) = &bound.demand {
+            if let Constraint::Schema(text) = &bound.constraint {
                 texts.insert(&text.text, Arc::clone(text));
             }
         }
@@ -82,21 +82,21 @@ impl Schemas {
             if rule.schema.is_empty() && !rule.sealed {
                 continue;
             }
-            let demand = match rule.sealed {
-                true => Demand::Sealed,
+            let constraint = match rule.sealed {
+                true => Constraint::Sealed,
                 false => {
                     let new = || {
-                        Arc::new(Text {
+                        Arc::new(LazySchema {
                             text: rule.schema.into(),
                             compiled: OnceLock::new(),
                         })
                     };
-                    Demand::Schema(Arc::clone(texts.entry(rule.schema).or_insert_with(new)))
+                    Constraint::Schema(Arc::clone(texts.entry(rule.schema).or_insert_with(new)))
                 }
             };
-            let bound = Arc::new(Bound {
+            let bound = Arc::new(Binding {
                 pattern: String::from_utf8_lossy(rule.pattern).into_owned(),
-                demand,
+                constraint,
             });
             match rule.pattern.strip_suffix(b"*") {
                 Some(prefix) => schemas.prefixes.insert(prefix.into(), bound),
@@ -109,26 +109,26 @@ impl Schemas {
         schemas
     }
 
-    /// Whether a rule holds for `key`.
+    /// Returns whether any rule applies to `key`.
     pub fn apply_to(&self, key: &[u8]) -> bool {
         self.of(key).next().is_some()
     }
 
-    /// Whether the rules that hold for `key` are compiled; else judging does that too, and takes its time.
+    /// Returns whether all schemas for `key` are compiled. If not, validation is slower, as it compiles them.
     pub fn are_compiled_for(&self, key: &[u8]) -> bool {
-        self.of(key).all(|bound| match &bound.demand {
-            Demand::Sealed => true,
-            Demand::Schema(text) => text.compiled.get().is_some(),
+        self.of(key).all(|bound| match &bound.constraint {
+            Constraint::Sealed => true,
+            Constraint::Schema(text) => text.compiled.get().is_some(),
         })
     }
 
-    /// Why a put of `value` is refused, by each rule that refuses it; empty: it is not.
+    /// Validates a put. Returns one entry per violated rule, so an empty result means success.
     pub fn judge(&self, key: &[u8], value: &[u8], steps: &mut Steps) -> Vec<Refusal> {
         let mut parsed = None;
         self.of(key)
             .filter_map(|bound| {
                 let value = parsed.get_or_insert_with(|| json::parse(value));
-                let violations = bound.judge(value, steps);
+                let violations = bound.validate(value, steps);
                 (!violations.is_empty()).then(|| Refusal {
                     pattern: bound.pattern.clone(),
                     violations,
@@ -137,8 +137,8 @@ impl Schemas {
             .collect()
     }
 
-    /// The rules that hold for `key`: shorter prefixes first, its own last.
-    fn of<'k>(&'k self, key: &'k [u8]) -> impl Iterator<Item = &'k Bound> {
+    /// Returns the rules for `key`: shorter prefixes first, and an exact match last.
+    fn of<'k>(&'k self, key: &'k [u8]) -> impl Iterator<Item = &'k Binding> {
         let lengths = self
             .prefix_lengths
             .iter()
@@ -148,21 +148,21 @@ impl Schemas {
     }
 }
 
-impl Bound {
-    fn judge(&self, value: &Result<serde_json::Value, String>, steps: &mut Steps) -> Violations {
-        match &self.demand {
-            Demand::Sealed => match value {
+impl Binding {
+    fn validate(&self, value: &Result<serde_json::Value, String>, steps: &mut Steps) -> Violations {
+        match &self.constraint {
+            Constraint::Sealed => match value {
                 Ok(value) if is_sealed(value) => Violations::default(),
                 _ => Violations::of_whole(
-                    "must be sealed: give the client the key it is to seal with".to_owned(),
+                    "must be sealed: configure the client with a keyring that covers this key".to_owned(),
                 ),
             },
-            Demand::Schema(text) => match (text.schema(), value) {
-                (Ok(schema), Ok(value)) => schema.judge(value, steps),
+            Constraint::Schema(text) => match (text.schema(), value) {
+                (Ok(schema), Ok(value)) => schema.validate(value, steps),
                 (Ok(_), Err(fault)) => Violations::of_whole(format!("can't be read as JSON: {fault}")),
-                (Err(error), _) => {
-                    Violations::of_whole(format!("can't be judged, as its schema can't be used: {error}"))
-                }
+                (Err(error), _) => Violations::of_whole(format!(
+                    "can't be validated, as its schema can't be used: {error}"
+                )),
             },
         }
     }

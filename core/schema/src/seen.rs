@@ -1,5 +1,5 @@
-//! Which members and items of a value the subschemas have looked at: what `unevaluatedProperties` and `unevaluatedItems`
-//! leave to themselves.
+//! Tracks the evaluated members and items of a value, which `unevaluatedProperties` and `unevaluatedItems`
+//! skip.
 
 use std::collections::HashSet;
 
@@ -8,9 +8,9 @@ pub(crate) struct Seen<'v> {
     all_members: bool,
     members: HashSet<&'v str>,
     all_items: bool,
-    /// So many from the first one on.
+    /// Number of leading items that were evaluated.
     items: usize,
-    /// Others, which `contains` has matched.
+    /// Indexes of the items that `contains` matched.
     matched: HashSet<usize>,
 }
 
@@ -45,7 +45,7 @@ impl<'v> Seen<'v> {
         self.all_items || at < self.items || self.matched.contains(&at)
     }
 
-    /// How much there is to merge.
+    /// Returns the number of entries that a merge copies.
     pub fn len(&self) -> usize {
         self.members.len() + self.matched.len()
     }

@@ -1,35 +1,35 @@
-//! What judging a value may cost.
+//! The cost budget of validation.
 
-/// How many steps judging may take yet. A step is about one keyword looked at, a few characters compared, or one character
-/// matched by a small regular expression: some ten nanoseconds.
+/// The remaining validation budget. A step takes tens of nanoseconds: checking one keyword, comparing a few
+/// characters, or matching one character against a small regular expression.
 ///
-/// The number that judging takes follows from the schema and the value alone.
+/// The number of steps is deterministic. It depends only on the schema and the value.
 #[derive(Clone, Debug)]
 pub struct Steps {
     left: u64,
 }
 
-/// The steps are used up.
+/// The budget is exhausted.
 #[derive(Debug)]
-pub(crate) struct UsedUp;
+pub(crate) struct OutOfSteps;
 
 impl Steps {
-    /// For what one call writes, be it one value or many: some tenths of a second at most.
+    /// The budget for all values in one request, equal to a few tenths of a second.
     pub const PER_WRITE: u64 = 20_000_000;
-    /// For all values that are there when a schema is bound: some ten seconds at most.
+    /// The budget for all existing values when a schema is bound, equal to tens of seconds at most.
     pub const PER_BIND: u64 = 1_000_000_000;
 
-    /// That many.
+    /// Creates a budget of `count` steps.
     pub fn new(count: u64) -> Steps {
         Steps { left: count }
     }
 
-    /// How many are left.
+    /// Returns the number of remaining steps.
     pub fn left(&self) -> u64 {
         self.left
     }
 
-    pub(crate) fn take(&mut self, count: u64) -> Result<(), UsedUp> {
+    pub(crate) fn take(&mut self, count: u64) -> Result<(), OutOfSteps> {
         match self.left.checked_sub(count) {
             Some(left) => {
                 self.left = left;
@@ -37,7 +37,7 @@ impl Steps {
             }
             None => {
                 self.left = 0;
-                Err(UsedUp)
+                Err(OutOfSteps)
             }
         }
     }

@@ -1,6 +1,6 @@
-//! References as RFC 3986 resolves them: as much of it as names need that are never fetched.
+//! The part of RFC 3986 reference resolution that is needed for identifiers that are never fetched.
 
-/// `reference` against `base`, which has no fragment (section 5.2.2).
+/// Resolves `reference` against `base`, which must not have a fragment (section 5.2.2).
 pub(crate) fn resolve(base: &str, reference: &str) -> String {
     let (without_fragment, fragment) = split_fragment(reference);
     let resolved = resolve_without_fragment(base, without_fragment);
@@ -10,7 +10,7 @@ pub(crate) fn resolve(base: &str, reference: &str) -> String {
     }
 }
 
-/// The part before the first `#`, and the part after it.
+/// Returns the part before the first `#`, and the part after it.
 pub(crate) fn split_fragment(uri: &str) -> (&str, Option<&str>) {
     match uri.split_once('#') {
         Some((uri, fragment)) => (uri, Some(fragment)),
@@ -46,27 +46,27 @@ fn resolve_without_fragment(base: &str, reference: &str) -> String {
     let merged = if reference_path.starts_with('/') {
         reference_path.to_owned()
     } else {
-        let folder = path.rfind('/').map_or("", |at| &path[..=at]);
-        let root = if folder.is_empty() && !authority.is_empty() {
+        let directory = path.rfind('/').map_or("", |at| &path[..=at]);
+        let root = if directory.is_empty() && !authority.is_empty() {
             "/"
         } else {
-            folder
+            directory
         };
         format!("{root}{reference_path}")
     };
     format!("{scheme}{authority}{}{query}", remove_dots(&merged))
 }
 
-/// Where the scheme ends, its colon included.
+/// Returns the length of the scheme including its colon, if there is a scheme.
 fn scheme_end(uri: &str) -> Option<usize> {
     let colon = uri.find(':')?;
     let mut scheme = uri[..colon].bytes();
     let starts = scheme.next().is_some_and(|byte| byte.is_ascii_alphabetic());
-    let goes_on = scheme.all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
-    (starts && goes_on).then_some(colon + 1)
+    let rest_is_valid = scheme.all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
+    (starts && rest_is_valid).then_some(colon + 1)
 }
 
-/// Section 5.2.4.
+/// Removes dot segments (section 5.2.4).
 fn remove_dots(path: &str) -> String {
     let absolute = path.starts_with('/');
     let mut kept: Vec<&str> = Vec::new();
@@ -88,7 +88,7 @@ fn remove_dots(path: &str) -> String {
     format!("{}{}", if absolute { "/" } else { "" }, kept.join("/"))
 }
 
-/// Undoes percent-encoding; `None` if what comes out is no text.
+/// Decodes percent-encoding. Returns `None` if the result is not UTF-8.
 pub(crate) fn percent_decode(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

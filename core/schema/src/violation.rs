@@ -1,36 +1,36 @@
-//! What is wrong with a value.
+//! Validation results.
 
-/// The most violations of one value that are listed.
+/// Maximum number of violations listed per value.
 pub const MAX_VIOLATIONS: usize = 100;
 
-/// One thing that is wrong with a value.
+/// One violated constraint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Where in the value: a JSON Pointer (RFC 6901), cut after about a kilobyte; empty: the value as a whole. Of a member that
-    /// is missing, where it should be.
+    /// A JSON Pointer (RFC 6901) to the offending or missing part of the value, truncated to about 1 KB. It
+    /// is empty for the root.
     pub path: String,
-    /// What it violates there, in a sentence without its subject. Never quotes the value.
+    /// The problem as a sentence without a subject, such as "is required". It never quotes the value.
     pub message: String,
-    /// Where in the schema: a JSON Pointer to the keyword; empty if no keyword is violated (the value is no JSON, say).
+    /// A JSON Pointer to the violated keyword. It is empty if there is no such keyword, as for invalid JSON.
     pub schema_path: String,
 }
 
-/// All that is wrong with a value; nothing, if it is valid.
+/// All violations of a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Violations {
     /// The first [`MAX_VIOLATIONS`].
     pub list: Vec<Violation>,
-    /// How many there are.
+    /// The total number, including unlisted violations.
     pub count: u64,
 }
 
 impl Violations {
-    /// Whether the value is valid.
+    /// Returns whether the value is valid.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The only one, of the value as a whole.
+    /// Creates a single violation of the value as a whole.
     pub(crate) fn of_whole(message: String) -> Violations {
         let whole = Violation {
             path: String::new(),
@@ -43,7 +43,7 @@ impl Violations {
         }
     }
 
-    /// Counts one, and lists what `make` makes unless the list is full.
+    /// Counts a violation, and calls `make` to list it unless the list is full.
     pub(crate) fn add(&mut self, make: impl FnOnce() -> Violation) {
         self.count += 1;
         if self.list.len() < MAX_VIOLATIONS {

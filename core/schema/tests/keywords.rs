@@ -1,10 +1,10 @@
-//! Every keyword of JSON Schema 2020-12 that refuses something, on values it refuses and values it does not.
+//! Tests every constraining keyword of JSON Schema 2020-12 with valid and invalid values.
 
 use cfgstore_schema::{Schema, Steps, Violations};
 
-fn judge(schema: &str, value: &str) -> Violations {
+fn validate(schema: &str, value: &str) -> Violations {
     let schema = Schema::compile(schema.as_bytes()).unwrap_or_else(|error| panic!("{schema}: {error}"));
-    schema.judge_bytes(value.as_bytes(), &mut Steps::new(Steps::PER_WRITE))
+    schema.validate_bytes(value.as_bytes(), &mut Steps::new(Steps::PER_WRITE))
 }
 
 /// A schema, values that are valid, and values that are not.
@@ -13,11 +13,11 @@ type Row<'a> = (&'a str, &'a [&'a str], &'a [&'a str]);
 fn check(table: &[Row<'_>]) {
     for (schema, valid, invalid) in table {
         for value in *valid {
-            let violations = judge(schema, value);
+            let violations = validate(schema, value);
             assert!(violations.is_empty(), "{schema} refuses {value}: {violations:?}");
         }
         for value in *invalid {
-            assert!(!judge(schema, value).is_empty(), "{schema} accepts {value}");
+            assert!(!validate(schema, value).is_empty(), "{schema} accepts {value}");
         }
     }
 }
@@ -177,7 +177,7 @@ fn objects() {
             &[r#"{"kind": "tcp", "port": 1}"#, r#"{"path": 1}"#],
             &[r#"{"kind": "tcp", "path": 1}"#, r#"{"port": 1}"#],
         ),
-        // What "not" has looked at does not count.
+        // Members evaluated inside "not" do not count as evaluated.
         (
             r#"{"not": {"required": ["a"], "properties": {"a": true}}, "unevaluatedProperties": false}"#,
             &["{}"],
@@ -233,7 +233,7 @@ fn references() {
             &["null"],
             &["1"],
         ),
-        // A list whose items whoever extends it decides.
+        // A generic list whose item type is chosen by the extending schema.
         (
             r##"{"$id": "strings", "$ref": "list", "$defs": {
                 "of": {"$dynamicAnchor": "item", "type": "string"},
@@ -242,7 +242,7 @@ fn references() {
             &["[\"a\"]"],
             &["[1]"],
         ),
-        // Without an extension, its own anchor.
+        // Without an extending schema, the list's own anchor applies.
         (
             r##"{"$id": "list", "items": {"$dynamicRef": "#item"},
                 "$defs": {"any": {"$dynamicAnchor": "item", "type": "integer"}}}"##,
@@ -261,7 +261,7 @@ fn references() {
 }
 
 #[test]
-fn a_violation_says_where_and_what_and_never_quotes_the_value() {
+fn a_violation_has_a_path_and_a_reason_and_never_quotes_the_value() {
     let schema = r##"{
         "type": "object", "required": ["host", "password"], "additionalProperties": false,
         "properties": {
@@ -276,8 +276,8 @@ fn a_violation_says_where_and_what_and_never_quotes_the_value() {
     let value = r#"{"host": "SECRET", "port": 0.5, "mode": "SECRET", "a/b": [1, "SECRET"], "pool": 987654321,
         "tags": ["SECRET", "SECRET"], "any": "SECRET", "one": "SECRET", "not": "SECRET", "names": {"ab": 1},
         "has": ["SECRET"], "other": "SECRET"}"#;
-    let violations = judge(schema, value);
-    let told: Vec<String> = violations
+    let violations = validate(schema, value);
+    let messages: Vec<String> = violations
         .list
         .iter()
         .map(|violation| {
@@ -288,7 +288,7 @@ fn a_violation_says_where_and_what_and_never_quotes_the_value() {
         })
         .collect();
     assert_eq!(
-        told,
+        messages,
         [
             "/password is required [/required]",
             "/host must match the regular expression ^[a-z.]+$ [/properties/host/pattern]",
@@ -299,7 +299,7 @@ fn a_violation_says_where_and_what_and_never_quotes_the_value() {
             "/a~1b/1 must be 1 [/properties/a~1b/items/const]",
             "/pool must be a multiple of 5 [/$defs/pool/multipleOf]",
             "/pool must be less than 100 [/$defs/pool/exclusiveMaximum]",
-            "/tags must have no two equal items, but 0 and 1 are [/properties/tags/uniqueItems]",
+            "/tags must have unique items, but items 0 and 1 are equal [/properties/tags/uniqueItems]",
             "/any matches none of the 2 alternatives [/properties/any/anyOf]",
             "/one must match exactly one alternative, but matches 0 and 1 [/properties/one/oneOf]",
             "/not must not match this schema [/properties/not/not]",
@@ -315,7 +315,7 @@ fn a_violation_says_where_and_what_and_never_quotes_the_value() {
 }
 
 #[test]
-fn what_is_no_json_violates_every_schema() {
+fn invalid_json_violates_every_schema() {
     for value in [
         "SECRET",
         "{\"a\": \"SECRET",
@@ -323,7 +323,7 @@ fn what_is_no_json_violates_every_schema() {
         "\u{feff}1",
         "",
     ] {
-        let violations = judge("true", value);
+        let violations = validate("true", value);
         assert_eq!(violations.count, 1, "{value:?}");
         assert_eq!(violations.list[0].path, "");
         assert!(!violations.list[0].message.contains("SECRET"), "{violations:?}");
@@ -331,7 +331,7 @@ fn what_is_no_json_violates_every_schema() {
 }
 
 #[test]
-fn a_mistake_in_a_schema_is_found_when_it_is_compiled_and_says_where() {
+fn compile_errors_report_their_location() {
     for (schema, at, what) in [
         ("[]", "at \"\"", "an object, true or false"),
         (r#"{"type": "strng"}"#, "at \"/type\"", "\"string\""),
@@ -367,11 +367,7 @@ fn a_mistake_in_a_schema_is_found_when_it_is_compiled_and_says_where() {
             "must be",
         ),
         (r#"{"$ref": "https://x/y"}"#, "at \"/$ref\"", "nothing is fetched"),
-        (
-            r##"{"$ref": "#/$defs/a"}"##,
-            "at \"/$ref\"",
-            "nothing that is called",
-        ),
+        (r##"{"$ref": "#/$defs/a"}"##, "at \"/$ref\"", "no subschema named"),
         (
             r#"{"$schema": "http://json-schema.org/draft-07/schema#"}"#,
             "at \"/$schema\"",

@@ -1,4 +1,4 @@
-//! Random schemas on random values: whatever they are, there is a judgement, twice the same, and no panic.
+//! Tests with random schemas and values that validation terminates, is deterministic and never panics.
 
 use cfgstore_schema::{Schema, Steps};
 use proptest::prelude::*;
@@ -71,11 +71,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn there_is_a_judgement(schema in schemas(), value in values()) {
+    fn validation_is_deterministic(schema in schemas(), value in values()) {
         if let Ok(schema) = Schema::compile(schema.to_string().as_bytes()) {
             let mut steps = Steps::new(100_000);
-            let violations = schema.judge(&value, &mut steps);
-            let again = schema.judge_bytes(value.to_string().as_bytes(), &mut Steps::new(100_000));
+            let violations = schema.validate(&value, &mut steps);
+            let again = schema.validate_bytes(value.to_string().as_bytes(), &mut Steps::new(100_000));
             prop_assert_eq!(violations, again);
         }
     }

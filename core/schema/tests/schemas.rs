@@ -1,4 +1,4 @@
-//! Rules by key.
+//! Tests the lookup of rules by key.
 
 use cfgstore_schema::{Refusal, Rule, Schemas, Steps};
 
@@ -14,7 +14,7 @@ fn schemas(rules: &[Rule<'_>]) -> Schemas {
     Schemas::new(rules.iter().copied(), &Schemas::default())
 }
 
-fn judge(schemas: &Schemas, key: &str, value: &str) -> Vec<Refusal> {
+fn validate(schemas: &Schemas, key: &str, value: &str) -> Vec<Refusal> {
     schemas.judge(
         key.as_bytes(),
         value.as_bytes(),
@@ -23,7 +23,7 @@ fn judge(schemas: &Schemas, key: &str, value: &str) -> Vec<Refusal> {
 }
 
 fn refused_by(schemas: &Schemas, key: &str, value: &str) -> Vec<String> {
-    let refusals = judge(schemas, key, value);
+    let refusals = validate(schemas, key, value);
     refusals.into_iter().map(|refusal| refusal.pattern).collect()
 }
 
@@ -54,7 +54,7 @@ fn all_rules_that_match_a_key_hold_for_it() {
 fn without_a_rule_anything_may_be_put() {
     let schemas = schemas(&[rule("/a/*", ""), rule("/b", "false")]);
     assert!(!schemas.apply_to(b"/a/x") && !schemas.apply_to(b"/b/") && schemas.apply_to(b"/b"));
-    assert!(judge(&schemas, "/a/x", "\u{0}").is_empty());
+    assert!(validate(&schemas, "/a/x", "\u{0}").is_empty());
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn under_a_sealed_rule_only_sealed_values_may_be_put() {
         schema: b"",
         sealed: true,
     }]);
-    assert!(judge(&schemas, "/secret/a", r#"{"$sealed": "v1.k.abc"}"#).is_empty());
+    assert!(validate(&schemas, "/secret/a", r#"{"$sealed": "v1.k.abc"}"#).is_empty());
     for value in [
         "1",
         "\"v1.k.abc\"",
@@ -80,9 +80,9 @@ fn under_a_sealed_rule_only_sealed_values_may_be_put() {
 }
 
 #[test]
-fn a_schema_that_can_not_be_used_lets_nothing_in() {
+fn an_unusable_schema_rejects_every_value() {
     let schemas = schemas(&[rule("/a", r#"{"type": "new-in-some-later-version"}"#)]);
-    let refusals = judge(&schemas, "/a", "1");
+    let refusals = validate(&schemas, "/a", "1");
     assert!(
         refusals[0].violations.list[0].message.contains("can't be used"),
         "{refusals:?}"
@@ -90,10 +90,10 @@ fn a_schema_that_can_not_be_used_lets_nothing_in() {
 }
 
 #[test]
-fn a_new_set_keeps_what_the_old_one_has_compiled_and_drops_what_is_gone() {
+fn a_new_set_reuses_schemas_and_drops_removed_rules() {
     let old = schemas(&[rule("/a", "false"), rule("/b", "false")]);
     let new = Schemas::new([rule("/a", "true"), rule("/c*", "false")].into_iter(), &old);
-    assert!(judge(&new, "/a", "1").is_empty() && judge(&new, "/b", "1").is_empty());
+    assert!(validate(&new, "/a", "1").is_empty() && validate(&new, "/b", "1").is_empty());
     assert_eq!(refused_by(&new, "/c1", "1"), ["/c*"]);
 }
 
@@ -122,7 +122,7 @@ fn ten_thousand_rules_are_as_quick_as_one() {
         );
         assert_eq!(schemas.judge(key.as_bytes(), b"-1", &mut steps).len(), 1);
     }
-    // What a judgement takes doesn't depend on how many rules there are.
+    // The cost of validation does not depend on the number of rules.
     let of_one = Schemas::new([rules[0]].into_iter(), &Schemas::default());
     let spent = |schemas: &Schemas| {
         let mut steps = Steps::new(1000);

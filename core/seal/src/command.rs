@@ -1,4 +1,4 @@
-//! A keyring that a program prints.
+//! Reads a keyring from the output of a command.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -13,27 +13,27 @@ use zeroize::Zeroizing;
 use crate::error::KeyringError;
 use crate::keyring::MAX_KEYRING_BYTES;
 
-/// How long it may take.
+/// The timeout for the command.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-/// What the program prints. Its complaints go where this process's go.
-pub(crate) fn output(words: &[OsString], place: &str) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
-    output_within(words, place, TIME_LIMIT)
+/// Runs the command and returns its stdout. It inherits this process's stderr.
+pub(crate) fn output(words: &[OsString], location: &str) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
+    output_within(words, location, TIME_LIMIT)
 }
 
 fn output_within(
     words: &[OsString],
-    place: &str,
+    location: &str,
     limit: Duration,
 ) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
     let unreadable = |problem: String| KeyringError::Unreadable {
-        place: place.to_owned(),
+        location: location.to_owned(),
         problem,
     };
     let [program, arguments @ ..] = words else {
         return Err(unreadable("it names no program".to_owned()));
     };
-    // A group of its own, so that it ends with all that it has started.
+    // A separate process group allows killing the command together with its children.
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
@@ -43,41 +43,41 @@ fn output_within(
         .map_err(|error| unreadable(error.to_string()))?;
     let deadline = Instant::now() + limit;
     let printed = read_until(&mut child, deadline);
-    if !matches!(printed, Ok(Some(_))) {
-        end(&mut child);
+    if printed.is_err() {
+        kill_and_reap(&mut child);
     }
     let printed = printed.map_err(|error| unreadable(error.to_string()))?;
     if printed
         .as_ref()
         .is_some_and(|printed| printed.len() > MAX_KEYRING_BYTES)
     {
-        end(&mut child);
+        kill_and_reap(&mut child);
         return Err(unreadable(format!(
             "it prints more than {MAX_KEYRING_BYTES} bytes"
         )));
     }
-    let Some(printed) = printed.filter(|_| has_ended(&mut child, deadline)) else {
-        end(&mut child);
+    let Some(printed) = printed.filter(|_| wait_for_exit(&mut child, deadline)) else {
+        kill_and_reap(&mut child);
         return Err(KeyringError::CommandTimeout {
-            place: place.to_owned(),
+            location: location.to_owned(),
             seconds: limit.as_secs(),
         });
     };
     match child.wait() {
         Ok(status) if !status.success() => Err(unreadable(format!(
-            "it failed ({status}), see what it says on stderr"
+            "it failed ({status}), see its output on stderr"
         ))),
-        // A process that ignores SIGCHLD is not told how its children end; then what was printed has to do.
+        // A process that ignores SIGCHLD cannot get the exit status, so it has to rely on the output.
         Ok(_) | Err(_) => Ok(printed),
     }
 }
 
-/// All that it prints; `None`: it is not done by the deadline.
+/// Reads the child's output. Returns `None` if the deadline passes first.
 fn read_until(child: &mut Child, deadline: Instant) -> std::io::Result<Option<Zeroizing<Vec<u8>>>> {
     let Some(stdout) = &mut child.stdout else {
         return Ok(Some(Zeroizing::default()));
     };
-    // With room for all, so that no shorter copy is left behind when it grows.
+    // Allocate the maximum size, because reallocating would leave a copy of the secrets in freed memory.
     let mut printed = Zeroizing::new(Vec::with_capacity(MAX_KEYRING_BYTES + 4096));
     let mut chunk = Zeroizing::new([0; 4096]);
     while printed.len() <= MAX_KEYRING_BYTES {
@@ -100,8 +100,8 @@ fn read_until(child: &mut Child, deadline: Instant) -> std::io::Result<Option<Ze
     Ok(Some(printed))
 }
 
-/// It has closed its output, so its end is near.
-fn has_ended(child: &mut Child, deadline: Instant) -> bool {
+/// Polls until the child exits or the deadline passes. It has closed its output, so it should exit soon.
+fn wait_for_exit(child: &mut Child, deadline: Instant) -> bool {
     let mut pause = Duration::from_micros(200);
     while matches!(child.try_wait(), Ok(None)) {
         if Instant::now() >= deadline {
@@ -113,8 +113,8 @@ fn has_ended(child: &mut Child, deadline: Instant) -> bool {
     true
 }
 
-fn end(child: &mut Child) {
-    // Not yet waited for, so the number is still its own.
+fn kill_and_reap(child: &mut Child) {
+    // The child must not have been reaped yet, or its id could belong to another process.
     if let Some(group) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
         let _ = kill_process_group(group, Signal::KILL);
     }
@@ -130,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn what_a_program_prints_is_read_whole() {
+    fn long_output_is_read_completely() {
         let printed = output(&words(&["seq", "1", "20000"]), "x").unwrap();
         assert!(printed.len() > 64 * 1024 && printed.ends_with(b"20000\n"));
     }
 
     #[test]
-    fn a_program_that_fails_or_is_not_there_is_told() {
+    fn a_program_that_fails_or_is_missing_is_reported() {
         let failed = output(&words(&["false"]), "command false")
             .unwrap_err()
             .to_string();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_hangs_is_ended_with_what_it_started() {
+    fn a_program_that_hangs_is_killed_with_its_children() {
         let marker = format!("{}", 100_000 + std::process::id());
         let script = format!("sleep {marker} & sleep {marker}");
         let error =
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_prints_without_end_is_cut() {
+    fn endless_output_is_refused() {
         let error = output(&words(&["yes"]), "x").unwrap_err().to_string();
         assert!(error.contains("more than 1048576 bytes"), "{error}");
     }

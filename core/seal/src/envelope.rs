@@ -1,7 +1,7 @@
 //! The stored form of a sealed value: `{"$sealed":"v1.<key id>.<nonce>.<ciphertext and tag>"}`.
 //!
-//! It is JSON, since that is what clients take values for. White space between its parts is allowed, so that it survives a
-//! program which prints JSON in its own way.
+//! The envelope is JSON because clients expect values to be JSON. Whitespace between tokens is allowed, so it
+//! survives reformatting.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,7 +11,7 @@ use crate::printable;
 
 /// Bytes of a nonce.
 pub(crate) const NONCE_BYTES: usize = 24;
-/// Bytes by which a ciphertext is longer than what was sealed.
+/// Length of the authentication tag at the end of a ciphertext.
 pub(crate) const TAG_BYTES: usize = 16;
 
 const VERSION: &str = "v1";
@@ -25,9 +25,9 @@ pub(crate) struct Envelope<'a> {
     pub ciphertext: Vec<u8>,
 }
 
-/// What is authenticated with a value besides itself.
+/// Returns the additional data that is authenticated with a value.
 pub(crate) fn associated_data(id: &str, key: &[u8]) -> Vec<u8> {
-    // No dot is in an id, so this can be read in one way only.
+    // Ids cannot contain a dot, so the concatenation is unambiguous.
     [VERSION.as_bytes(), b".", id.as_bytes(), b".", key].concat()
 }
 
@@ -40,29 +40,30 @@ pub(crate) fn write(id: &str, nonce: &[u8; NONCE_BYTES], ciphertext: &[u8]) -> V
     text.into_bytes()
 }
 
-/// Whether a value says of itself that it is sealed. It may still be damaged.
+/// Returns whether a value starts like a sealed value. It may still be corrupt.
 pub fn is_envelope(value: &[u8]) -> bool {
     content(value).is_some()
 }
 
-/// The id of the key that a value is sealed with; `None` if it is not sealed, or too damaged to tell.
+/// Returns the id of the key that sealed a value, or `None` if the value is not sealed or the id is
+/// unreadable.
 pub fn key_id_of(value: &[u8]) -> Option<&str> {
     let mut parts = std::str::from_utf8(content(value)?).ok()?.split('.');
     let id = parts.nth(1)?;
     parts.next().map(|_| id)
 }
 
-/// What follows the quote that opens the string; `None` if this is no envelope.
+/// Returns the input after the opening quote of the sealed string, or `None` if this is not an envelope.
 fn content(value: &[u8]) -> Option<&[u8]> {
     let rest = value.trim_ascii_start().strip_prefix(b"{")?;
     let rest = rest.trim_ascii_start().strip_prefix(MEMBER)?;
     let rest = rest.trim_ascii_start().strip_prefix(b":")?;
     let rest = rest.trim_ascii_start().strip_prefix(b"\"")?;
-    // A program's own document may well have a member of this name.
+    // Require a version, because an application's own document may also have a `$sealed` member.
     (rest.first() == Some(&b'v') && rest.get(1).is_none_or(u8::is_ascii_digit)).then_some(rest)
 }
 
-/// Takes a value apart; `None` if it is no envelope.
+/// Parses a value. Returns `None` if it is not an envelope.
 pub(crate) fn read<'a>(key: &[u8], value: &'a [u8]) -> Option<Result<Envelope<'a>, SealError>> {
     content(value).map(|content| parse(key, content))
 }
@@ -75,7 +76,7 @@ fn parse<'a>(key: &[u8], content: &'a [u8]) -> Result<Envelope<'a>, SealError> {
     };
     let end = content.iter().position(|&byte| byte == b'"');
     let text = std::str::from_utf8(&content[..end.unwrap_or(content.len())])
-        .map_err(|_| malformed("it holds bytes that are no text"))?;
+        .map_err(|_| malformed("it is not valid UTF-8"))?;
     let mut parts = text.splitn(4, '.');
     let version = parts.next().unwrap_or_default();
     if version != VERSION && (end.is_some() || parts.clone().next().is_some()) {
@@ -88,7 +89,7 @@ fn parse<'a>(key: &[u8], content: &'a [u8]) -> Result<Envelope<'a>, SealError> {
     match content[end + 1..].trim_ascii() {
         b"}" => {}
         b"" => return Err(truncated()),
-        _ => return Err(malformed("something follows the sealed text")),
+        _ => return Err(malformed("unexpected data follows the sealed text")),
     }
     let (Some(id), Some(nonce), Some(ciphertext)) = (parts.next(), parts.next(), parts.next()) else {
         return Err(truncated());
@@ -100,7 +101,7 @@ fn parse<'a>(key: &[u8], content: &'a [u8]) -> Result<Envelope<'a>, SealError> {
     };
     let nonce = decode(nonce)?
         .try_into()
-        .map_err(|_| malformed("its nonce has not 24 bytes"))?;
+        .map_err(|_| malformed("its nonce is not 24 bytes long"))?;
     let ciphertext = decode(ciphertext)?;
     if ciphertext.len() < TAG_BYTES {
         return Err(truncated());
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read() {
+    fn an_envelope_round_trips() {
         let written = write("2026-11", &[7; NONCE_BYTES], &[9; TAG_BYTES]);
         let text = std::str::from_utf8(&written).unwrap();
         assert_eq!(
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_between_the_parts_is_no_matter() {
+    fn white_space_between_the_parts_is_ignored() {
         let written = String::from_utf8(write("a", &[7; NONCE_BYTES], &[9; TAG_BYTES])).unwrap();
         let spread = format!(
             " {}\n",
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn other_documents_are_no_envelopes() {
+    fn other_documents_are_not_envelopes() {
         for value in [
             "",
             "{",
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_apart() {
+    fn kinds_of_damage_are_distinguished() {
         let good = String::from_utf8(write("a", &[7; NONCE_BYTES], &[9; TAG_BYTES])).unwrap();
         let of = |text: &str| read(b"k", text.as_bytes()).unwrap().unwrap_err();
         assert!(

@@ -1,4 +1,4 @@
-//! The keys, and what is done with them.
+//! The keyring, which seals and opens values.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,25 +9,26 @@ use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
 use zeroize::Zeroizing;
 
+use crate::Pattern;
 use crate::envelope::{self, NONCE_BYTES, TAG_BYTES, associated_data};
 use crate::error::{KeyringError, SealError};
-use crate::pattern::Pattern;
 use crate::printable;
 
 mod json;
 
 /// Bytes of a key.
 pub const KEY_BYTES: usize = 32;
-/// Most keys in a keyring.
+/// Maximum number of keys in a keyring.
 pub const MAX_KEYS: usize = 64;
-/// Most patterns in a keyring.
+/// Maximum number of patterns in a keyring.
 pub const MAX_PATTERNS: usize = 1000;
 /// Longest id of a key, in bytes.
 pub const MAX_ID_BYTES: usize = 64;
 /// Longest keyring, as JSON, in bytes.
 pub const MAX_KEYRING_BYTES: usize = 1 << 20;
 
-/// Keys by their ids, the one that seals, and which stored keys are sealed.
+/// A set of encryption keys, and the patterns of the stored keys whose values are sealed. The primary key
+/// seals values, and any key can open them.
 #[derive(Clone)]
 pub struct Keyring {
     primary: String,
@@ -36,7 +37,7 @@ pub struct Keyring {
     require_sealed: bool,
 }
 
-/// A key; wiped when dropped.
+/// An encryption key that is zeroed on drop.
 #[derive(Clone)]
 struct Secret(Zeroizing<Vec<u8>>);
 
@@ -47,34 +48,34 @@ impl Secret {
         Ok(Secret(bytes))
     }
 
-    /// `None` unless it is base64 of 32 bytes.
+    /// Decodes 32 bytes from base64.
     fn decode(text: &str) -> Option<Secret> {
         let bytes = Zeroizing::new(STANDARD.decode(text).ok()?);
         (bytes.len() == KEY_BYTES).then_some(Secret(bytes))
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {
-        // Checked where it was made; `new_from_slice` is the form that copies the key into no array of ours.
+        // The length was checked on creation. `new_from_slice` avoids a temporary copy of the key.
         XChaCha20Poly1305::new_from_slice(&self.0).expect("a key has 32 bytes")
     }
 }
 
 impl Keyring {
-    /// Reads a keyring; `place` is what messages call it.
+    /// Parses a keyring. `location` names its source in error messages.
     ///
     /// # Errors
-    /// [`KeyringError::Invalid`]: it is no JSON of the documented form, over a limit, or without its primary key.
-    pub fn parse(json: &[u8], place: &str) -> Result<Keyring, KeyringError> {
+    /// [`KeyringError::Invalid`] if the JSON is malformed, exceeds a limit or lacks the primary key.
+    pub fn parse(json: &[u8], location: &str) -> Result<Keyring, KeyringError> {
         json::read(json).map_err(|problem| KeyringError::Invalid {
-            place: place.to_owned(),
+            location: location.to_owned(),
             problem,
         })
     }
 
-    /// A keyring with one new key.
+    /// Creates a keyring with one random key.
     ///
     /// # Errors
-    /// What is wrong with the id or the patterns.
+    /// Fails if the id is invalid or there are too many patterns.
     pub fn generate(id: &str, patterns: Vec<Pattern>) -> Result<Keyring, String> {
         if patterns.len() > MAX_PATTERNS {
             return Err(format!(
@@ -92,13 +93,13 @@ impl Keyring {
         Ok(keyring)
     }
 
-    /// Adds a new key, which opens values from now on and seals none before [`Keyring::set_primary`].
+    /// Adds a random key. It is used only for opening until [`Keyring::set_primary`] selects it.
     ///
     /// # Errors
-    /// What is wrong: the id is none, or is there already, or the keyring is full.
+    /// Fails if the id is invalid or already used, or if the keyring is full.
     pub fn add(&mut self, id: &str) -> Result<(), String> {
         if !is_id(id) {
-            return Err(format!("{id:?} can be no key's id: {ID_FORM}"));
+            return Err(format!("{id:?} is not a valid key id: {ID_FORM}"));
         }
         if self.keys.contains_key(id) {
             return Err(format!("it has a key {id:?} already; choose another id"));
@@ -108,16 +109,16 @@ impl Keyring {
                 "it holds {MAX_KEYS} keys, which is the limit; drop one that seals no value (cfgctl keys drop)"
             ));
         }
-        let secret =
-            Secret::generate().map_err(|error| format!("the system gives no random bytes: {error}"))?;
+        let secret = Secret::generate()
+            .map_err(|error| format!("the system's random number generator failed: {error}"))?;
         self.keys.insert(id.to_owned(), secret);
         Ok(())
     }
 
-    /// Has a key seal from now on.
+    /// Selects the key that seals new values.
     ///
     /// # Errors
-    /// What is wrong: there is no such key.
+    /// Fails if the key does not exist.
     pub fn set_primary(&mut self, id: &str) -> Result<(), String> {
         if !self.keys.contains_key(id) {
             return Err(format!("it has no key {id:?}"));
@@ -126,10 +127,10 @@ impl Keyring {
         Ok(())
     }
 
-    /// Removes a key: what is sealed with it can't be read any more.
+    /// Removes a key. Values sealed with it can no longer be opened.
     ///
     /// # Errors
-    /// What is wrong: there is no such key, or it is the primary one.
+    /// Fails if the key does not exist or is the primary key.
     pub fn drop_key(&mut self, id: &str) -> Result<(), String> {
         if id == self.primary {
             return Err(format!("{id:?} is its primary key, which seals; rotate first"));
@@ -140,52 +141,52 @@ impl Keyring {
         }
     }
 
-    /// The id of the key that seals.
+    /// Returns the id of the key that seals.
     pub fn primary(&self) -> &str {
         &self.primary
     }
 
-    /// The ids of all keys, in order.
+    /// Returns the ids of all keys, in order.
     pub fn ids(&self) -> impl ExactSizeIterator<Item = &str> {
         self.keys.keys().map(String::as_str)
     }
 
-    /// Whether it has a key of this id.
+    /// Returns whether the keyring has a key with this id.
     pub fn has(&self, id: &str) -> bool {
         self.keys.contains_key(id)
     }
 
-    /// Which stored keys are sealed.
+    /// Returns the patterns of the stored keys whose values are sealed.
     pub fn patterns(&self) -> &[Pattern] {
         &self.patterns
     }
 
-    /// Whether the values of a stored key, its prefix included, are to be sealed.
+    /// Returns whether values of `key` must be sealed. `key` includes the client's prefix.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(key))
     }
 
-    /// Whether a value under the patterns that is not sealed is refused by a reader.
+    /// Returns whether readers reject plaintext values of covered keys.
     pub fn requires_sealed(&self) -> bool {
         self.require_sealed
     }
 
-    /// As JSON, secrets included: for the file of its owner, and nowhere else.
+    /// Returns the keyring as JSON, including the secrets. Write it only to the keyring file.
     pub fn to_json(&self) -> Zeroizing<String> {
         json::write(self)
     }
 
-    /// Seals a value for a stored key, its prefix included, with the primary key.
+    /// Seals a value with the primary key. `key` is the stored key, including the client's prefix.
     ///
     /// # Errors
     /// [`SealError::NoRandomness`].
     pub fn seal(&self, key: &[u8], plain: &[u8]) -> Result<Vec<u8>, SealError> {
         let mut nonce = [0; NONCE_BYTES];
-        // From the system each time: a generator of this process would draw the same again in a child that it forks.
+        // Ask the system each time, because an in-process generator would repeat nonces after a fork.
         getrandom::fill(&mut nonce).map_err(|_| SealError::NoRandomness { key: printable(key) })?;
         let mut buffer = Vec::with_capacity(plain.len() + TAG_BYTES);
         buffer.extend_from_slice(plain);
-        let secret = self.keys.get(&self.primary).expect("the primary key is there");
+        let secret = self.keys.get(&self.primary).expect("the primary key exists");
         secret
             .cipher()
             .encrypt_in_place(&nonce.into(), &associated_data(&self.primary, key), &mut buffer)
@@ -193,10 +194,10 @@ impl Keyring {
         Ok(envelope::write(&self.primary, &nonce, &buffer))
     }
 
-    /// Opens a sealed value of a stored key, its prefix included.
+    /// Opens a sealed value. `key` is the stored key, including the client's prefix.
     ///
     /// # Errors
-    /// [`SealError`]; of a value that is not sealed, [`SealError::NotSealed`].
+    /// [`SealError::NotSealed`] for a plaintext value, or another [`SealError`] if opening fails.
     pub fn open(&self, key: &[u8], value: &[u8]) -> Result<Vec<u8>, SealError> {
         let Some(envelope) = envelope::read(key, value) else {
             return Err(SealError::NotSealed { key: printable(key) });
@@ -221,7 +222,7 @@ impl Keyring {
     }
 }
 
-/// Without the secrets.
+/// Omits the secrets.
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keyring")

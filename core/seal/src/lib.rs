@@ -1,16 +1,18 @@
-//! Sealed values: what a client puts under chosen patterns is encrypted before it leaves the process, and opened again where it is
-//! read. Servers, copies, history and logs see the sealed form only.
+//! Client-side encryption of values whose keys match chosen patterns.
 //!
-//! - [`Keyring`] holds the keys and the patterns; it seals and opens.
-//! - [`Source`] says where a keyring comes from: a file, an environment variable, a command.
-//! - [`LiveKeyring`] is a keyring that is read when it is first needed, and again when it has changed, so that keys can be rotated
-//!   under running programs. It is what a client holds.
+//! A sealed value exists in plaintext only in processes that have the keyring. Clients seal it before
+//! building a request and open it after reading, so members, agents, mirrors and files see only envelopes. If
+//! the keyring cannot be loaded, writes fail.
 //!
-//! The cipher is XChaCha20-Poly1305: its nonces are long enough to be drawn at random, however many values one key seals. The name
-//! of the stored key is authenticated with each value, so one that was moved to another key does not open. `docs/sealed-values.md`
-//! has the format byte by byte, and says what it protects against and what not.
+//! - [`Keyring`] contains the keys and patterns, and seals and opens values.
+//! - [`Source`] loads a keyring from a file, an environment variable or a command.
+//! - [`LiveKeyring`], which clients use, loads a keyring on first use and reloads it for key rotation.
 //!
-//! Nothing here does network I/O. No secret is in a message or in what `Debug` prints, and secrets are wiped when they are dropped.
+//! The cipher is XChaCha20-Poly1305, whose nonces are long enough to be random for any number of values. The
+//! stored key is authenticated with the value, so a value copied to another key does not open.
+//! `docs/sealed-values.md` describes the format and the threat model.
+//!
+//! This crate does no network I/O. Secrets never appear in messages or `Debug` output and are zeroed on drop.
 
 #![forbid(unsafe_code)]
 
@@ -19,17 +21,16 @@ mod envelope;
 mod error;
 mod keyring;
 mod live;
-mod pattern;
 mod source;
 
+pub use cfgstore_common::Pattern;
 pub use envelope::{is_envelope, key_id_of};
 pub use error::{KeyringError, SealError};
 pub use keyring::{KEY_BYTES, Keyring, MAX_ID_BYTES, MAX_KEYRING_BYTES, MAX_KEYS, MAX_PATTERNS};
 pub use live::LiveKeyring;
-pub use pattern::{MAX_PATTERN_BYTES, Pattern};
 pub use source::Source;
 
-/// A name of a key as a message shows it: text as it is, quoted, anything else escaped; long ones cut.
+/// Formats a stored key for messages: quoted, escaped and truncated.
 fn printable(key: &[u8]) -> String {
     const SHOWN: usize = 120;
     let shown = &key[..key.len().min(SHOWN)];

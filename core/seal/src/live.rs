@@ -1,4 +1,4 @@
-//! A keyring that follows its source.
+//! A keyring that is reloaded from its source.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,23 +12,23 @@ use crate::keyring::Keyring;
 use crate::printable;
 use crate::source::{Source, Stamp};
 
-/// A command is not run again before this, however often an unknown key is met.
+/// Minimum interval between runs of a keyring command.
 const COMMAND_PAUSE: Duration = Duration::from_secs(10);
 
-/// For values that are not sealed, the pause after a failed run doubles up to this.
+/// Maximum backoff after a failed command, when only plaintext values are being read.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// A keyring and where it comes from.
+/// A keyring that is loaded on first use and reloaded as needed, so keys can be rotated without a restart.
 ///
-/// Nothing is read before the first value is stored or opened. From then on a file is looked at before each value is stored, and when
-/// a value is met that is sealed with an unknown key; if the file has changed, it is read again. A command is run again for an
-/// unknown key, and one that has failed before a value is stored too, at most every 10 s. So keys can be rotated under running programs.
+/// A file is checked for changes before each write, and when a value is sealed with an unknown key. A command
+/// is run again for an unknown key or, if it failed, before a write, but at most every 10 s.
 ///
-/// While a keyring can't be read, nothing is stored, since nobody knows what has to be sealed. Sealed values whose keys were known before
-/// are read as ever, and so are values that are not sealed, though a keyring may refuse them: for these, a command that has failed is run
-/// again after 10 s, 20 s and so on, up to 5 min.
+/// While the source is unreadable, all writes fail, because it is unknown which values must be sealed. Reads
+/// use the last keyring that was loaded. If no keyring has been loaded yet, plaintext values are returned
+/// without the `require_sealed` check, and these reads retry a failed command after 10 s, 20 s and so on, up
+/// to 5 min.
 ///
-/// May be shared between threads. Calls block for as long as reading the source takes.
+/// This type is thread-safe. Calls block while the source is being read.
 pub struct LiveKeyring {
     fixed: Option<Arc<Keyring>>,
     source: Option<Source>,
@@ -38,27 +38,27 @@ pub struct LiveKeyring {
 #[derive(Default)]
 struct State {
     ring: Option<Arc<Keyring>>,
-    /// Of the file when it was read, whatever came of that.
+    /// The file's metadata at the last attempt to read it, successful or not.
     stamp: Option<Stamp>,
     last_read: Option<Instant>,
     failure: Option<KeyringError>,
-    /// How many times in a row reading has failed.
+    /// Number of consecutive failures.
     failures: u32,
 }
 
-/// What a keyring is needed for.
+/// The operation that needs the keyring.
 #[derive(Clone, Copy)]
 enum Need<'a> {
-    /// To store a value, by the patterns and the primary key of now.
+    /// Storing a value, which requires the current patterns and primary key.
     Store,
-    /// To open a value that is sealed with the key of this id.
+    /// Opening a value that is sealed with this key id.
     Open(&'a str),
-    /// To say whether a value may be in clear.
+    /// Checking whether a plaintext value is allowed.
     Check,
 }
 
 impl LiveKeyring {
-    /// Reads nothing yet.
+    /// Creates a keyring without reading the source yet.
     pub fn new(source: Source) -> LiveKeyring {
         LiveKeyring {
             fixed: None,
@@ -67,7 +67,7 @@ impl LiveKeyring {
         }
     }
 
-    /// One that never changes.
+    /// Creates a keyring that never changes.
     pub fn fixed(keyring: Keyring) -> LiveKeyring {
         LiveKeyring::never_changing(Arc::new(keyring))
     }
@@ -83,8 +83,8 @@ impl LiveKeyring {
         }
     }
 
-    /// The same, as it was when it was made. For a forked child: what another thread was doing with this one when the process was
-    /// forked will never be done there.
+    /// Returns a fresh instance with the same source, for a forked child. The inherited instance may be
+    /// locked forever by a thread that does not exist in the child.
     pub fn renewed(&self) -> LiveKeyring {
         match (&self.fixed, &self.source) {
             (Some(ring), _) => LiveKeyring::never_changing(ring.clone()),
@@ -96,7 +96,7 @@ impl LiveKeyring {
         }
     }
 
-    /// The keyring as it is now.
+    /// Returns the current keyring, reloading it if necessary.
     ///
     /// # Errors
     /// [`KeyringError`].
@@ -108,7 +108,7 @@ impl LiveKeyring {
         }
     }
 
-    /// The last keyring that could be read, which may be older than what the source has now.
+    /// Returns the last keyring that could be read, which may be older than what the source has now.
     fn last_known(&self, need: Need<'_>) -> Result<Arc<Keyring>, KeyringError> {
         let state = self.up_to_date(need);
         match (&state.ring, &state.failure) {
@@ -117,7 +117,7 @@ impl LiveKeyring {
         }
     }
 
-    /// The state, after the source was read if that is due.
+    /// Reads the source if necessary and returns the locked state.
     fn up_to_date(&self, need: Need<'_>) -> MutexGuard<'_, State> {
         let mut state = self.state.lock().ignore_poison();
         if let Some(source) = &self.source
@@ -128,12 +128,13 @@ impl LiveKeyring {
         state
     }
 
-    /// The value as it is to be stored under a key, its prefix included: sealed if the keyring's patterns say so. `None`: as it is.
+    /// Seals a value if the patterns cover `key`, which includes the client's prefix. Returns `None` if the
+    /// value should be stored unchanged.
     ///
-    /// A value that is sealed already, for this key, is stored as it is, so that what was exported can be put back.
+    /// A value that is already sealed for this key stays unchanged, so that exports can be imported again.
     ///
     /// # Errors
-    /// [`SealError`]: then the value must not be stored.
+    /// After any [`SealError`], the value must not be stored.
     pub fn seal(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, SealError> {
         let ring = self.current().map_err(|problem| no_keyring(key, problem))?;
         if !ring.covers(key) {
@@ -145,7 +146,7 @@ impl LiveKeyring {
         ring.seal(key, value).map(Some)
     }
 
-    /// The value as it was put under a key, its prefix included. `None`: it is not sealed.
+    /// Opens the value of `key`, which includes the client's prefix. Returns `None` if it is not sealed.
     ///
     /// # Errors
     /// [`SealError`].
@@ -165,7 +166,7 @@ impl LiveKeyring {
             Ok(ring) if ring.requires_sealed() && ring.covers(key) => {
                 Err(SealError::NotSealed { key: printable(key) })
             }
-            // Without a keyring, what is not sealed can still be read: all that is sealed says what is wrong.
+            // Plaintext stays readable without a keyring. Opening a sealed value reports the keyring error.
             Ok(_) | Err(_) => Ok(()),
         }
     }
@@ -173,9 +174,9 @@ impl LiveKeyring {
 
 impl State {
     fn read(&mut self, source: &Source) {
-        // Before it is read: a change in between is then noticed at the next look.
+        // Get the metadata first, so that the next check notices a change made during the read.
         self.stamp = stamp_of(source);
-        // Should reading panic, this stands: the ring that is held may be outdated, and decides nothing before another is read.
+        // If loading panics, this error remains and prevents writes with an outdated keyring.
         self.failure = Some(nothing_read());
         match source.load() {
             Ok(ring) => {
@@ -192,14 +193,14 @@ impl State {
     }
 }
 
-/// Whether the source is to be read before the keyring serves `need`.
+/// Returns whether the source must be read before the operation `need`.
 fn is_read_due(source: &Source, state: &State, need: Need<'_>) -> bool {
     let Some(last_read) = state.last_read else {
         return true;
     };
     let has_failed = state.failure.is_some();
     let is_wanted = match (need, &state.ring) {
-        // It costs little to look whether a file has changed.
+        // Checking a file for changes is cheap enough for every write.
         (Need::Store, _) => has_failed || matches!(source, Source::File(_)),
         (Need::Open(id), Some(ring)) => !ring.has(id),
         (Need::Check, Some(_)) => false,
@@ -208,16 +209,16 @@ fn is_read_due(source: &Source, state: &State, need: Need<'_>) -> bool {
     is_wanted
         && match source {
             Source::File(_) => has_failed || stamp_of(source) != state.stamp,
-            // One that hangs or fails must not be waited for at each value.
+            // A command that hangs or fails must not delay every operation.
             Source::Command(_) => last_read.elapsed() >= pause(state.failures, need),
             Source::Env(_) | Source::Captured(..) => has_failed,
         }
 }
 
-/// How long a command is not run again after so many failures in a row.
+/// Returns the delay before a command may run again after consecutive `failures`.
 fn pause(failures: u32, need: Need<'_>) -> Duration {
     match need {
-        // Without the keyring, there is nothing that could be done with the value.
+        // These operations fail without the keyring, so retry soon.
         Need::Store | Need::Open(_) => COMMAND_PAUSE,
         Need::Check => {
             let doubled = COMMAND_PAUSE.saturating_mul(1 << failures.saturating_sub(1).min(16));
@@ -242,7 +243,7 @@ fn no_keyring(key: &[u8], problem: KeyringError) -> SealError {
 
 fn nothing_read() -> KeyringError {
     KeyringError::Unreadable {
-        place: "of this client".to_owned(),
+        location: "of this client".to_owned(),
         problem: "it was not read; please report it".to_owned(),
     }
 }
@@ -253,7 +254,7 @@ impl From<Keyring> for LiveKeyring {
     }
 }
 
-/// Without the secrets.
+/// Omits the secrets.
 impl fmt::Debug for LiveKeyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LiveKeyring")
@@ -267,13 +268,13 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::pattern::Pattern;
+    use crate::Pattern;
 
     #[test]
-    fn a_command_that_has_failed_is_run_again_for_values_in_clear() {
-        let folder = tempfile::tempdir().unwrap();
-        let (runs, keys) = (folder.path().join("runs"), folder.path().join("keys"));
-        let script = folder.path().join("script");
+    fn a_command_that_has_failed_is_run_again_for_plaintext_values() {
+        let directory = tempfile::tempdir().unwrap();
+        let (runs, keys) = (directory.path().join("runs"), directory.path().join("keys"));
+        let script = directory.path().join("script");
         fs::write(
             &script,
             format!("echo run >> {}; cat {}", runs.display(), keys.display()),
@@ -291,13 +292,17 @@ mod tests {
         for failed_runs in 1..8 {
             pass(pause / 2);
             assert_eq!(live.open(b"a", b"1").unwrap(), None);
-            assert_eq!(count(), failed_runs, "it is not waited for at each value");
+            assert_eq!(
+                count(),
+                failed_runs,
+                "the command must not run during the backoff"
+            );
             pass(pause / 2);
             assert_eq!(live.open(b"a", b"1").unwrap(), None);
             assert_eq!(count(), failed_runs + 1);
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
-        // What can't be stored without the keyring does not wait for so long.
+        // Writes retry without the long backoff.
         pass(COMMAND_PAUSE);
         assert!(live.seal(b"a", b"1").is_err());
         assert_eq!(count(), 9);

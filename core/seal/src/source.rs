@@ -1,4 +1,4 @@
-//! Where a keyring comes from.
+//! Loads keyrings from files, environment variables and commands.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -16,21 +16,21 @@ use crate::command;
 use crate::error::KeyringError;
 use crate::keyring::{Keyring, MAX_KEYRING_BYTES};
 
-/// Where a keyring comes from.
+/// The source of a keyring.
 #[derive(Clone)]
 pub enum Source {
-    /// A file, which only its owner and its group may have rights on.
+    /// A file, which must be accessible only to its owner and group.
     File(PathBuf),
     /// An environment variable that holds the keyring itself.
     Env(OsString),
-    /// The same, as it was when [`Source::captured`] was called.
+    /// An environment variable and its value at the time of [`Source::captured`].
     Captured(OsString, Option<Arc<Zeroizing<Vec<u8>>>>),
-    /// A program and its arguments, run without a shell; it prints the keyring, and has 10 s for it.
+    /// A program and its arguments, run without a shell. It must print the keyring within 10 s.
     Command(Vec<OsString>),
 }
 
 impl Source {
-    /// Reads the form that settings have: `env:NAME`, `command:PROGRAM ARGUMENT…` (parted by white space), else a file's path.
+    /// Parses a setting: `env:NAME`, `command:PROGRAM ARGUMENT…` (split at whitespace), or a file path.
     ///
     /// # Errors
     /// [`KeyringError::BadSource`].
@@ -38,11 +38,11 @@ impl Source {
         let bad = |problem| KeyringError::BadSource { problem };
         let bytes = text.as_bytes();
         if bytes.contains(&0) {
-            return Err(bad("it has a NUL inside"));
+            return Err(bad("it contains a NUL byte"));
         }
         if let Some(name) = bytes.strip_prefix(b"env:") {
             if name.is_empty() || name.contains(&b'=') {
-                return Err(bad("env: is followed by no variable's name"));
+                return Err(bad("env: must be followed by a variable name"));
             }
             return Ok(Source::Env(OsString::from_vec(name.to_vec())));
         }
@@ -52,7 +52,7 @@ impl Source {
                 .filter(|word| !word.is_empty());
             let words: Vec<OsString> = words.map(|word| OsString::from_vec(word.to_vec())).collect();
             if words.is_empty() {
-                return Err(bad("command: is followed by no program"));
+                return Err(bad("command: must be followed by a program"));
             }
             return Ok(Source::Command(words));
         }
@@ -62,7 +62,7 @@ impl Source {
         Ok(Source::File(PathBuf::from(text)))
     }
 
-    /// With the environment as it is now, for a process whose environment is emptied later.
+    /// Captures the variable's current value, for a process whose environment is cleared later.
     pub fn captured(self) -> Source {
         match self {
             Source::Env(name) => {
@@ -78,21 +78,21 @@ impl Source {
     /// # Errors
     /// [`KeyringError`].
     pub fn load(&self) -> Result<Keyring, KeyringError> {
-        let place = self.to_string();
+        let location = self.to_string();
         let json = match self {
-            Source::File(path) => read_file(path, &place)?,
+            Source::File(path) => read_file(path, &location)?,
             Source::Env(name) => std::env::var_os(name)
                 .map(|value| Zeroizing::new(value.into_vec()))
-                .ok_or_else(|| unset(&place))?,
-            Source::Captured(_, Some(value)) => return Keyring::parse(value, &place),
-            Source::Captured(_, None) => return Err(unset(&place)),
-            Source::Command(words) => command::output(words, &place)?,
+                .ok_or_else(|| unset(&location))?,
+            Source::Captured(_, Some(value)) => return Keyring::parse(value, &location),
+            Source::Captured(_, None) => return Err(unset(&location)),
+            Source::Command(words) => command::output(words, &location)?,
         };
-        Keyring::parse(&json, &place)
+        Keyring::parse(&json, &location)
     }
 }
 
-/// As messages name it: without arguments, which may be secrets.
+/// Omits a command's arguments, which may be secrets.
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -114,14 +114,14 @@ impl fmt::Debug for Source {
     }
 }
 
-fn unset(place: &str) -> KeyringError {
+fn unset(location: &str) -> KeyringError {
     KeyringError::Unreadable {
-        place: place.to_owned(),
+        location: location.to_owned(),
         problem: "it is not set".to_owned(),
     }
 }
 
-/// Tells one content of a file from another without reading it.
+/// File metadata for detecting changes without reading the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     file: (u64, u64),
@@ -131,7 +131,7 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    /// `None`: it can't be looked at.
+    /// Returns `None` if the file's metadata cannot be read.
     pub fn of(path: &Path) -> Option<Stamp> {
         std::fs::metadata(path)
             .ok()
@@ -150,35 +150,35 @@ impl From<&Metadata> for Stamp {
     }
 }
 
-const RIGHTS_OF_OTHERS: u32 = 0o007;
+const WORLD_PERMISSIONS: u32 = 0o007;
 
-fn read_file(path: &Path, place: &str) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
+fn read_file(path: &Path, location: &str) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
     let unreadable = |problem: String| KeyringError::Unreadable {
-        place: place.to_owned(),
+        location: location.to_owned(),
         problem,
     };
-    // A pipe that nobody writes to must not hold up the caller.
+    // Opening a FIFO without a writer must not block.
     let file = File::options()
         .read(true)
         .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
         .open(path)
         .map_err(|error| unreadable(error.to_string()))?;
-    // Of the open file: what stands at the path may be another a moment later.
+    // Check the open file and not the path, which could be replaced in between.
     let metadata = file.metadata().map_err(|error| unreadable(error.to_string()))?;
     if !metadata.is_file() {
-        return Err(unreadable("it is no regular file".to_owned()));
+        return Err(unreadable("it is not a regular file".to_owned()));
     }
     let mode = metadata.mode() & 0o7777;
-    if mode & RIGHTS_OF_OTHERS != 0 {
+    if mode & WORLD_PERMISSIONS != 0 {
         return Err(KeyringError::Exposed {
-            place: place.to_owned(),
+            location: location.to_owned(),
             mode,
         });
     }
     let mut json = Zeroizing::new(Vec::with_capacity(
         MAX_KEYRING_BYTES.min(metadata.len() as usize) + 1,
     ));
-    // One more than allowed, so that what is too long is noticed.
+    // Read one extra byte to detect a file that is too long.
     file.take(MAX_KEYRING_BYTES as u64 + 1)
         .read_to_end(&mut json)
         .map_err(|error| unreadable(error.to_string()))?;

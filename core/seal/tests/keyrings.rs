@@ -1,4 +1,4 @@
-//! Where keyrings come from, and what is refused.
+//! Tests loading, reloading and rejecting keyrings.
 
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
@@ -34,8 +34,8 @@ fn secret(keyring: &Keyring) -> String {
 
 #[test]
 fn a_keyring_is_read_from_a_file_a_variable_and_a_command() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("keyring.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
     write(&path, &keyring());
     let sealed = source(path.to_str().unwrap())
         .load()
@@ -48,19 +48,19 @@ fn a_keyring_is_read_from_a_file_a_variable_and_a_command() {
     for unset in [unset.clone(), unset.captured()] {
         assert!(unset.load().unwrap_err().to_string().contains("not set"));
     }
-    // It is read, though it holds something else.
+    // The parse error shows that the variable was read.
     for set in [source("env:PATH"), source("env:PATH").captured()] {
         assert!(
             set.load()
                 .unwrap_err()
                 .to_string()
-                .contains("PATH is not usable: it is no JSON")
+                .contains("PATH is not usable: it is not JSON")
         );
     }
 }
 
 #[test]
-fn sources_that_make_no_sense_are_refused() {
+fn invalid_sources_are_refused() {
     for bad in ["", "env:", "env:A=B", "command:", "command:  ", "/a\0b"] {
         let error = Source::parse(OsStr::new(bad)).unwrap_err();
         assert!(error.to_string().contains("expected a file's path"), "{error}");
@@ -69,15 +69,15 @@ fn sources_that_make_no_sense_are_refused() {
 
 #[test]
 fn a_file_that_others_may_use_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("keyring.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
     write(&path, &keyring());
-    let link = folder.path().join("link");
+    let link = directory.path().join("link");
     symlink(&path, &link).unwrap();
-    for place in [&path, &link] {
+    for location in [&path, &link] {
         for mode in [0o604, 0o602, 0o601, 0o644, 0o666] {
             fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-            let error = source(place.to_str().unwrap()).load().unwrap_err();
+            let error = source(location.to_str().unwrap()).load().unwrap_err();
             assert!(
                 matches!(error, KeyringError::Exposed { mode: found, .. } if found == mode),
                 "{error}"
@@ -86,26 +86,26 @@ fn a_file_that_others_may_use_is_refused() {
         }
         for mode in [0o600, 0o640, 0o400] {
             fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-            source(place.to_str().unwrap()).load().unwrap();
+            source(location.to_str().unwrap()).load().unwrap();
         }
     }
 }
 
 #[test]
-fn what_is_no_file_is_refused_at_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let pipe = folder.path().join("pipe");
+fn special_files_are_refused_without_blocking() {
+    let directory = tempfile::tempdir().unwrap();
+    let pipe = directory.path().join("pipe");
     let made = std::process::Command::new("mkfifo")
         .args(["-m", "600"])
         .arg(&pipe)
         .status()
         .unwrap();
     assert!(made.success());
-    for place in [&pipe, folder.path()] {
-        let error = source(place.to_str().unwrap()).load().unwrap_err().to_string();
-        assert!(error.contains("no regular file"), "{error}");
+    for location in [&pipe, directory.path()] {
+        let error = source(location.to_str().unwrap()).load().unwrap_err().to_string();
+        assert!(error.contains("not a regular file"), "{error}");
     }
-    let missing = folder.path().join("missing");
+    let missing = directory.path().join("missing");
     assert!(matches!(
         source(missing.to_str().unwrap()).load(),
         Err(KeyringError::Unreadable { .. })
@@ -113,7 +113,7 @@ fn what_is_no_file_is_refused_at_once() {
 }
 
 #[test]
-fn what_is_no_keyring_is_refused_with_the_reason() {
+fn an_invalid_keyring_is_refused_with_the_reason() {
     let key = secret(&keyring());
     let with = |keys: &str| format!("{{\"primary\":\"one\",\"keys\":{{{keys}}},\"patterns\":[]}}");
     assert!(
@@ -124,20 +124,23 @@ fn what_is_no_keyring_is_refused_with_the_reason() {
         .is_ok()
     );
     assert!(problem("").contains("too early"));
-    assert!(problem("primary = one").contains("no JSON"));
-    assert!(problem("[]").contains("another form"));
-    assert!(problem("{\"primary\":\"one\",\"keys\":{}}").contains("another form"));
+    assert!(problem("primary = one").contains("not JSON"));
+    assert!(problem("[]").contains("wrong structure"));
+    assert!(problem("{\"primary\":\"one\",\"keys\":{}}").contains("wrong structure"));
     assert!(problem(&with("")).contains("primary key \"one\" is not among"));
     assert!(problem(&with("\"one\":\"AAAA\"")).contains("32 bytes"));
     assert!(problem(&with(&format!("\"one\":\"{key}\",\"one\":\"{key}\""))).contains("twice"));
     assert!(
-        problem(&with(&format!("\"one\":\"{key}\",\"a.b\":\"{key}\""))).contains("an id in \"keys\" is none")
+        problem(&with(&format!("\"one\":\"{key}\",\"a.b\":\"{key}\"")))
+            .contains("an id in \"keys\" is invalid")
     );
     assert!(
-        problem(&with(&format!("\"one\":\"{key}\"")).replace("patterns", "pattern")).contains("another form")
+        problem(&with(&format!("\"one\":\"{key}\"")).replace("patterns", "pattern"))
+            .contains("wrong structure")
     );
     assert!(
-        problem(&with(&format!("\"one\":\"{key}\"")).replace("[]", "[\"/a/*/b\"]")).contains("not its end")
+        problem(&with(&format!("\"one\":\"{key}\"")).replace("[]", "[\"/a/*/b\"]"))
+            .contains("not its last character")
     );
     assert!(problem("").contains("here"));
 }
@@ -182,7 +185,7 @@ fn no_secret_is_shown() {
     let key = secret(&keyring);
     let live = LiveKeyring::new(source("command:vault --token hvs.s3cret"));
     let mut shown = format!("{keyring:?} {live:?} {:?}", LiveKeyring::fixed(keyring.clone()));
-    // In the wrong place each.
+    // Each document has the secret in a wrong position.
     for json in [
         format!("{{\"primary\":\"{key}\",\"keys\":{{\"one\":\"{key}\"}},\"patterns\":[]}}"),
         format!("{{\"primary\":\"one\",\"{key}\":{{}}}}"),
@@ -197,8 +200,8 @@ fn no_secret_is_shown() {
 
 #[test]
 fn a_changed_file_is_noticed_by_a_running_program() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("keyring.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
     let mut keyring = keyring();
     write(&path, &keyring);
     let live = LiveKeyring::new(source(path.to_str().unwrap()));
@@ -220,8 +223,8 @@ fn a_changed_file_is_noticed_by_a_running_program() {
 
 #[test]
 fn a_file_that_is_broken_stops_writes_and_not_reads() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("keyring.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
     let live = LiveKeyring::new(source(path.to_str().unwrap()));
     assert!(matches!(
         live.seal(b"/other", b"1"),
@@ -244,9 +247,9 @@ fn a_file_that_is_broken_stops_writes_and_not_reads() {
 }
 
 #[test]
-fn a_pattern_that_ends_in_any_letter_seals() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("keyring.json");
+fn a_pattern_that_ends_in_a_multibyte_character_seals() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
     write(&path, &keyring());
     let live = LiveKeyring::new(source(path.to_str().unwrap()));
     let key = "/секреты/пароль";
@@ -258,9 +261,9 @@ fn a_pattern_that_ends_in_any_letter_seals() {
 
 #[test]
 fn a_command_that_fails_is_not_run_at_each_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let runs = folder.path().join("runs");
-    let script = folder.path().join("script");
+    let directory = tempfile::tempdir().unwrap();
+    let runs = directory.path().join("runs");
+    let script = directory.path().join("script");
     fs::write(&script, format!("echo run >> {}\nexit 3\n", runs.display())).unwrap();
     let live = LiveKeyring::new(source(&format!("command:sh {}", script.display())));
     for _ in 0..3 {
@@ -271,9 +274,9 @@ fn a_command_that_fails_is_not_run_at_each_read() {
 }
 
 #[test]
-fn one_that_is_renewed_does_the_same() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("keyring.json");
+fn a_renewed_keyring_behaves_the_same() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
     let keyring = keyring();
     write(&path, &keyring);
     for live in [

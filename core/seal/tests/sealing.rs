@@ -1,4 +1,4 @@
-//! Whatever happens to a sealed value, it opens as what was sealed or not at all.
+//! Tests that a sealed value either opens to the original plaintext or fails to open.
 
 use cfgstore_seal::{Keyring, LiveKeyring, Pattern, SealError, is_envelope, key_id_of};
 use proptest::prelude::*;
@@ -10,7 +10,7 @@ fn keyring() -> Keyring {
 }
 
 #[test]
-fn a_sealed_value_is_a_json_object_without_what_was_sealed() {
+fn a_sealed_value_is_a_json_object_without_the_plaintext() {
     let sealed = keyring().seal(KEY, b"{\"password\":\"hunter2\"}").unwrap();
     let document: serde_json::Value = serde_json::from_slice(&sealed).unwrap();
     assert_eq!(document.as_object().unwrap().len(), 1);
@@ -20,7 +20,7 @@ fn a_sealed_value_is_a_json_object_without_what_was_sealed() {
 }
 
 #[test]
-fn one_value_is_never_sealed_alike() {
+fn sealing_twice_gives_different_ciphertexts() {
     let keyring = keyring();
     assert_ne!(keyring.seal(KEY, b"x").unwrap(), keyring.seal(KEY, b"x").unwrap());
 }
@@ -43,7 +43,7 @@ fn any_byte_changed_anywhere_is_noticed() {
 }
 
 #[test]
-fn cut_at_any_length_it_is_noticed() {
+fn truncation_is_detected_at_any_length() {
     let keyring = keyring();
     let sealed = keyring.seal(KEY, b"\"a secret\"").unwrap();
     for length in 0..sealed.len() {
@@ -58,7 +58,7 @@ fn cut_at_any_length_it_is_noticed() {
 }
 
 #[test]
-fn moved_to_another_key_it_does_not_open() {
+fn a_value_moved_to_another_key_does_not_open() {
     let keyring = keyring();
     let sealed = keyring.seal(KEY, b"1").unwrap();
     for other in [
@@ -74,9 +74,9 @@ fn moved_to_another_key_it_does_not_open() {
     }
 }
 
-/// An id's end and a key's beginning, shifted against each other.
+/// Moving bytes from the start of the stored key to the end of the id must break authentication.
 #[test]
-fn id_and_key_are_told_apart() {
+fn the_boundary_between_id_and_key_is_authenticated() {
     let (short, long) = (
         Keyring::generate("a", vec![]).unwrap(),
         Keyring::generate("a-b", vec![]).unwrap(),
@@ -119,14 +119,14 @@ fn several_keys_open_and_the_primary_one_seals() {
 }
 
 #[test]
-fn only_what_the_patterns_say_is_sealed_and_what_is_sealed_already_stays() {
+fn only_covered_plaintext_values_are_sealed() {
     let live = LiveKeyring::fixed(keyring());
     assert_eq!(live.seal(b"/shop/prod/theme", b"1").unwrap(), None);
     let sealed = live.seal(KEY, b"1").unwrap().unwrap();
     assert_eq!(live.seal(KEY, &sealed).unwrap(), None);
     assert!(live.seal(b"/shop/prod/secret/other", &sealed).is_err());
     assert_eq!(live.open(KEY, &sealed).unwrap().unwrap(), b"1");
-    // From before there was a pattern.
+    // A plaintext value written before the pattern existed stays readable.
     assert_eq!(live.open(KEY, b"1").unwrap(), None);
 }
 
@@ -143,14 +143,14 @@ fn a_keyring_may_require_that_values_are_sealed() {
 
 proptest! {
     #[test]
-    fn what_was_sealed_is_opened(key in proptest::collection::vec(any::<u8>(), 1..200), plain in proptest::collection::vec(any::<u8>(), 0..5000)) {
+    fn sealing_round_trips(key in proptest::collection::vec(any::<u8>(), 1..200), plain in proptest::collection::vec(any::<u8>(), 0..5000)) {
         let keyring = keyring();
         let sealed = keyring.seal(&key, &plain).unwrap();
         prop_assert_eq!(keyring.open(&key, &sealed).unwrap(), plain);
     }
 
     #[test]
-    fn nothing_that_looks_like_it_opens_or_panics(tail in proptest::collection::vec(any::<char>(), 0..200), raw in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn forged_envelopes_fail_without_panicking(tail in proptest::collection::vec(any::<char>(), 0..200), raw in proptest::collection::vec(any::<u8>(), 0..200)) {
         let keyring = keyring();
         for start in ["", "{\"$sealed\":\"v1.", "{\"$sealed\":\"v1.2026-11.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH."] {
             prop_assert!(keyring.open(KEY, &[start.as_bytes(), tail.iter().collect::<String>().as_bytes()].concat()).is_err());

@@ -338,3 +338,10 @@ fn a_rollback_holds_only_as_it_was_planned_and_validated() {
         (&b"old"[..], None)
     );
 }
+
+#[test]
+fn a_pattern_selects_a_key_or_a_prefix_range() {
+    assert_eq!(pattern_range(b"/shop/db"), ("/shop/db".into(), "".into()));
+    assert_eq!(pattern_range(b"/shop/*"), ("/shop/".into(), "/shop0".into()));
+    assert_eq!(pattern_range(b"*"), ("\0".into(), "\0".into()));
+}

@@ -1,4 +1,4 @@
-//! Walking a bucket in key order, with everything checked on the way.
+//! Iterates over a bucket in key order and validates its structure.
 
 use super::file::BoltFile;
 use super::page::{Page, take_u64};
@@ -8,26 +8,26 @@ use crate::error::SnapshotError;
 /// Deeper than any tree of 2^48 pages with two children each.
 const MAX_DEPTH: usize = 48;
 
-/// A bucket's place: a tree of pages, or one page inside the list of buckets.
+/// The location of a bucket: a tree of pages, or one page inlined in the bucket list.
 pub(crate) enum Bucket {
     Tree { root: u64 },
     Inline { page: Vec<u8>, listed_at: u64 },
 }
 
-/// What a walk hands out.
+/// A key-value pair in a bucket.
 pub(crate) struct Entry<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
     pub is_bucket: bool,
-    /// The page it is on, to name in errors.
+    /// The page number, for error messages.
     pub page: u64,
 }
 
 struct Walk<'f, F> {
     file: &'f BoltFile,
-    /// The last key seen; all keys of the tree ascend, so no walk goes in a circle.
+    /// The previous key. Keys must strictly ascend, which detects a leaf that is visited twice.
     last: Option<Vec<u8>>,
-    /// Pages that may still be visited: a page belongs to one place of one tree.
+    /// Number of pages that may still be visited. A valid tree references each page only once.
     budget: u64,
     visit: F,
 }
@@ -58,7 +58,7 @@ impl BoltFile {
         }
     }
 
-    /// All buckets by name, in ascending order.
+    /// Returns all buckets by name, in ascending order.
     pub(crate) fn buckets(&self) -> Result<Vec<(Vec<u8>, Bucket)>, SnapshotError> {
         let mut buckets = Vec::new();
         self.walk(&Bucket::Tree { root: self.root() }, |entry| {
@@ -67,10 +67,10 @@ impl BoltFile {
                 return Err(fail("a key outside of all buckets"));
             }
             if entry.value.len() < BUCKET_BYTES {
-                return Err(fail("the place of a bucket is cut short"));
+                return Err(fail("a bucket header is truncated"));
             }
-            let (mut place, inline) = entry.value.split_at(BUCKET_BYTES);
-            let bucket = match take_u64(&mut place) {
+            let (mut header, inline) = entry.value.split_at(BUCKET_BYTES);
+            let bucket = match take_u64(&mut header) {
                 0 => Bucket::Inline {
                     page: inline.to_vec(),
                     listed_at: entry.page,
@@ -94,7 +94,7 @@ impl<F: FnMut(Entry<'_>) -> Result<(), SnapshotError>> Walk<'_, F> {
         self.budget = self
             .budget
             .checked_sub(page.pages(self.file.page_bytes()))
-            .ok_or_else(|| fail("pages belong to several places"))?;
+            .ok_or_else(|| fail("pages are referenced more than once"))?;
         if page.is_leaf() {
             if page.count() == 0 && depth > 0 {
                 return Err(fail("an empty leaf below a branch"));
@@ -102,7 +102,7 @@ impl<F: FnMut(Entry<'_>) -> Result<(), SnapshotError>> Walk<'_, F> {
             if let Some(first_key) = first_key {
                 let element = page.leaf_element(0).map_err(fail)?;
                 if page.bytes(element.key) < first_key {
-                    return Err(fail("its keys begin before those its branch gives it"));
+                    return Err(fail("its keys start below the bound in its parent"));
                 }
             }
             return self.leaf(&page, number);

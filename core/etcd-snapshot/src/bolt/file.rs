@@ -1,4 +1,4 @@
-//! A file of pages, opened for reading.
+//! Reads pages from a bbolt file.
 
 use std::fs::File;
 use std::io;
@@ -9,16 +9,16 @@ use super::page::{Page, PageHeader, take_u32, take_u64};
 use super::{FLAG_META, MAGIC, META_CHECKSUM, PAGE_HEADER_BYTES, VERSION, fnv1a};
 use crate::error::SnapshotError;
 
-/// Page sizes that are tried for the second meta page when the first is damaged, and the only ones accepted.
+/// Supported page sizes, as powers of two. Each is tried as the offset of the second meta page.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 9..=16;
 
-/// The largest page with what it goes on over: as much as etcd could ever put into one (a few values of the largest
-/// request), and a bound on memory.
+/// Maximum size of a page with its overflow pages. It bounds memory use and is more than etcd ever writes (a
+/// few values of the maximum request size).
 const MAX_PAGE_BYTES: u64 = 1 << 30;
 
 const META_BYTES: usize = META_CHECKSUM + 8;
 
-/// The file, and what its valid meta page says.
+/// An open file and the fields of its current meta page.
 pub(crate) struct BoltFile {
     file: File,
     path: PathBuf,
@@ -35,7 +35,7 @@ struct Meta {
 }
 
 impl Meta {
-    /// What is wrong is said only where neither page is right.
+    /// Returns the error is reported only if both meta pages are invalid.
     fn decode(bytes: &[u8; META_BYTES]) -> Result<Meta, &'static str> {
         let mut header = [0; PAGE_HEADER_BYTES];
         header.copy_from_slice(&bytes[..PAGE_HEADER_BYTES]);
@@ -44,7 +44,7 @@ impl Meta {
         let [root, _sequence, _freelist, pages, transaction, checksum] =
             std::array::from_fn(|_| take_u64(&mut rest));
         if magic != MAGIC || PageHeader::decode(&header).flags & FLAG_META == 0 {
-            Err("it does not begin with a page of bbolt's")
+            Err("it does not begin with a bbolt meta page")
         } else if version != VERSION {
             Err("its format version is not 2")
         } else if checksum != fnv1a(&bytes[PAGE_HEADER_BYTES..META_CHECKSUM]) {
@@ -66,7 +66,7 @@ impl Meta {
 }
 
 impl BoltFile {
-    /// `content_bytes` is the size of the file without what follows the pages.
+    /// Opens a database. `content_bytes` is the file size without the trailing checksum.
     pub(crate) fn open(file: File, path: &Path, content_bytes: u64) -> Result<BoltFile, SnapshotError> {
         let meta = read_meta(&file, path)?;
         let expected = meta.pages.saturating_mul(meta.page_bytes);
@@ -90,7 +90,7 @@ impl BoltFile {
         &self.path
     }
 
-    /// The page of the list of buckets.
+    /// Returns the page of the list of buckets.
     pub(crate) fn root(&self) -> u64 {
         self.root
     }
@@ -112,7 +112,7 @@ impl BoltFile {
         }
     }
 
-    /// Reads a page and what it goes on over.
+    /// Reads a page and its overflow pages.
     pub(crate) fn page(&self, number: u64) -> Result<Page, SnapshotError> {
         let fail = |fault| self.damaged(number, fault);
         if !(2..self.pages).contains(&number) {
@@ -133,7 +133,7 @@ impl BoltFile {
         }
         let pages = 1 + u64::from(header.overflow);
         if pages > self.pages - number {
-            return Err(fail("it goes on beyond the end"));
+            return Err(fail("it extends beyond the end of the file"));
         }
         if pages * self.page_bytes > MAX_PAGE_BYTES {
             return Err(fail("it has more than 1 GiB"));
@@ -149,7 +149,7 @@ impl BoltFile {
     }
 }
 
-/// The valid meta page with the higher transaction number.
+/// Returns the valid meta page with the higher transaction number.
 fn read_meta(file: &File, path: &Path) -> Result<Meta, SnapshotError> {
     let mut fault = "it is too short";
     let mut newest: Option<Meta> = None;
@@ -164,7 +164,7 @@ fn read_meta(file: &File, path: &Path) -> Result<Meta, SnapshotError> {
             }
         }
         match Meta::decode(&bytes) {
-            // The second one counts only where it belongs.
+            // The second meta page must start exactly one page into the file.
             Ok(meta) if offset != 0 && meta.page_bytes != offset => {}
             Ok(meta) => {
                 if newest

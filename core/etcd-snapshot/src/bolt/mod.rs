@@ -1,8 +1,8 @@
-//! bbolt's file format, version 2: a copy-on-write B+tree of pages, as far as a finished file needs it.
+//! bbolt's file format, version 2: a copy-on-write B+ tree. This module only reads and writes whole files.
 //!
-//! The file is an array of pages; integers are little-endian. A page starts with 16 bytes: its number (`u64`), flags
-//! (`u16`), count of elements (`u16`), and how many further pages it goes on for (`u32`). Pages 0 and 1 are the two
-//! meta pages, of which the valid one with the higher transaction number counts:
+//! The file is an array of pages, and integers are little-endian. A page has a 16-byte header: page number
+//! (`u64`), flags (`u16`), element count (`u16`) and number of overflow pages (`u32`). Pages 0 and 1 are meta
+//! pages. The valid one with the higher transaction number is current:
 //!
 //! | offset in the page | bytes | field                                             |
 //! |--------------------|-------|---------------------------------------------------|
@@ -16,10 +16,10 @@
 //! | 64                 | 8     | transaction number                                |
 //! | 72                 | 8     | FNV-1a of bytes 16 to 72                          |
 //!
-//! A branch page has elements of 16 bytes: where the key is, counted from the element (`u32`), its length (`u32`), the
-//! child page (`u64`). A leaf page has elements of 16 bytes: flags (`u32`, 1 for a bucket), where the key is, its
-//! length, the length of the value that follows it (`u32` each). The value of a bucket is its root page and sequence;
-//! root page 0 means that a page follows inside the value.
+//! Elements have 16 bytes. A branch element has the key's offset from the element (`u32`), the key length
+//! (`u32`) and the child page (`u64`). A leaf element has four `u32` fields: flags (1 for a bucket), key
+//! offset, key length and value length. The value follows the key. A bucket's value is its root page and
+//! sequence, where root page 0 means that an inline page follows.
 
 pub(crate) mod cursor;
 pub(crate) mod file;
@@ -31,7 +31,7 @@ pub(crate) const VERSION: u32 = 2;
 pub(crate) const PAGE_HEADER_BYTES: usize = 16;
 /// Bytes of an element of a branch or leaf page.
 pub(crate) const ELEMENT_BYTES: usize = 16;
-/// Where the checksum of a meta page is.
+/// Offset of the checksum in a meta page.
 pub(crate) const META_CHECKSUM: usize = 72;
 /// Bytes of a bucket's value before an inline page.
 pub(crate) const BUCKET_BYTES: usize = 16;

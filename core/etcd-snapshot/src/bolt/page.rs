@@ -1,10 +1,10 @@
-//! The elements of one page, each checked before it is handed out.
+//! Bounds-checked access to the elements of a page.
 
 use std::ops::Range;
 
 use super::{ELEMENT_BYTES, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_BYTES};
 
-/// What is wrong with a page.
+/// A description of a page's corruption.
 pub(crate) type Fault = &'static str;
 
 /// The first 16 bytes of a page.
@@ -48,14 +48,14 @@ pub(crate) fn take_u64(bytes: &mut &[u8]) -> u64 {
     u64::from_le_bytes(take(bytes))
 }
 
-/// A leaf or branch page with what it goes on over.
+/// A leaf or branch page, including its overflow pages.
 pub(crate) struct Page {
     bytes: Vec<u8>,
     count: usize,
     is_leaf: bool,
 }
 
-/// Where an element of a leaf page has its parts.
+/// The flags and byte ranges of a leaf element.
 pub(crate) struct LeafElement {
     pub flags: u32,
     pub key: Range<usize>,
@@ -63,7 +63,7 @@ pub(crate) struct LeafElement {
 }
 
 impl Page {
-    /// `bytes` start with the page's header.
+    /// Parses a page. `bytes` must start with the page header.
     pub(crate) fn new(bytes: Vec<u8>) -> Result<Page, Fault> {
         let Some(header) = bytes.first_chunk::<PAGE_HEADER_BYTES>() else {
             return Err("it is shorter than its header");
@@ -76,7 +76,7 @@ impl Page {
         };
         let count = usize::from(header.count);
         if bytes.len() < PAGE_HEADER_BYTES + count * ELEMENT_BYTES {
-            return Err("it has more elements than room for them");
+            return Err("its element count exceeds its size");
         }
         if count == 0 && !is_leaf {
             return Err("a branch without children");
@@ -88,7 +88,7 @@ impl Page {
         })
     }
 
-    /// How many pages of the file it takes.
+    /// Returns the number of file pages that this page occupies.
     pub(crate) fn pages(&self, page_bytes: u64) -> u64 {
         self.bytes.len() as u64 / page_bytes
     }
@@ -105,7 +105,7 @@ impl Page {
         &self.bytes[range]
     }
 
-    /// Element `index` of a leaf; `index` is below the count.
+    /// Returns an element of a leaf. `index` must be below the count.
     pub(crate) fn leaf_element(&self, index: usize) -> Result<LeafElement, Fault> {
         let start = PAGE_HEADER_BYTES + index * ELEMENT_BYTES;
         let mut fields = &self.bytes[start..start + ELEMENT_BYTES];
@@ -117,7 +117,7 @@ impl Page {
         Ok(LeafElement { flags, key, value })
     }
 
-    /// Key and child of element `index` of a branch; `index` is below the count.
+    /// Returns the key and child of a branch element. `index` must be below the count.
     pub(crate) fn branch_element(&self, index: usize) -> Result<(Range<usize>, u64), Fault> {
         let start = PAGE_HEADER_BYTES + index * ELEMENT_BYTES;
         let mut fields = &self.bytes[start..start + ELEMENT_BYTES];
@@ -127,7 +127,7 @@ impl Page {
         Ok((self.range(start + position, key_len)?, child))
     }
 
-    /// Positions are below 2^33: they cannot overflow 64 bits.
+    /// Checks a byte range. Offsets are sums of a few `u32` values, so they cannot overflow 64 bits.
     fn range(&self, start: usize, len: usize) -> Result<Range<usize>, Fault> {
         let elements_end = PAGE_HEADER_BYTES + self.count * ELEMENT_BYTES;
         if start < elements_end || start + len > self.bytes.len() {

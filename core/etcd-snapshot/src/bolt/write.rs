@@ -1,8 +1,8 @@
-//! Writing a whole file in one pass, from sorted keys.
+//! Streams a bbolt file from sorted keys.
 //!
-//! Pages are numbered in the order in which they are finished: leaves, and each branch page once it is full. So all that
-//! is held is one open page of each level. The meta pages come first though, and name the root, which is finished last:
-//! a first pass over the same keys, whose pages go nowhere, finds it.
+//! Pages are numbered and written as they fill up, so only one open page per tree level is in memory. The
+//! meta pages come first but refer to the root, which is finished last. A first pass therefore only counts
+//! pages to find the root's number, and a second pass writes them.
 
 use std::io::{self, Write};
 
@@ -11,14 +11,14 @@ use super::{
     META_CHECKSUM, PAGE_HEADER_BYTES, VERSION, fnv1a,
 };
 
-/// What bbolt takes on every machine with pages of this size; the reader accepts others.
+/// The page size that bbolt uses on machines with 4 KiB memory pages. The reader also accepts others.
 pub(crate) const PAGE_BYTES: usize = 4096;
 
 /// Pages 0 and 1 are the meta pages, 2 the empty freelist.
 const FREELIST_PAGE: u64 = 2;
 const FIRST_TREE_PAGE: u64 = 3;
 
-/// What the meta pages say: all that a first pass has to find.
+/// The fields of the meta pages that the first pass determines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     /// Page of the list of buckets.
@@ -27,7 +27,7 @@ pub(crate) struct Layout {
     pub pages: u64,
 }
 
-/// Pages in order, to a file or (the first pass) nowhere.
+/// A sink that numbers pages and, in the second pass, writes them.
 pub(crate) struct Pages<'a> {
     out: Option<&'a mut dyn Write>,
     next: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Pages<'a> {
 }
 
 impl<'a> Pages<'a> {
-    /// For the first pass.
+    /// Creates a sink for the first pass, which only counts.
     pub(crate) fn counted() -> Pages<'a> {
         Pages {
             out: None,
@@ -44,7 +44,7 @@ impl<'a> Pages<'a> {
         }
     }
 
-    /// For the second pass: writes the pages before the trees.
+    /// Creates a sink for the second pass, and writes the meta pages and the freelist.
     pub(crate) fn written(out: &'a mut dyn Write, layout: &Layout) -> io::Result<Pages<'a>> {
         for number in 0..2 {
             out.write_all(&meta_page(number, layout))?;
@@ -59,7 +59,7 @@ impl<'a> Pages<'a> {
         })
     }
 
-    /// Finishes with the list of buckets, sorted by name.
+    /// Writes the bucket list, which must be sorted by name.
     pub(crate) fn finish(mut self, buckets: &[(&[u8], u64)]) -> io::Result<Layout> {
         let mut root = OpenPage::new(FLAG_LEAF);
         for (name, page) in buckets {
@@ -97,7 +97,8 @@ fn page_header(number: u64, flags: u16, count: u16, overflow: u32) -> [u8; PAGE_
     header
 }
 
-/// The transaction number of a meta page has the page's parity: the next transaction overwrites the older one.
+/// Builds a meta page. Its transaction number equals its page number, because bbolt uses the parity to choose
+/// which meta page to overwrite.
 fn meta_page(number: u64, layout: &Layout) -> Vec<u8> {
     let mut page = Vec::with_capacity(PAGE_BYTES);
     page.extend_from_slice(&page_header(number, FLAG_META, 0, 0));
@@ -113,7 +114,7 @@ fn meta_page(number: u64, layout: &Layout) -> Vec<u8> {
     page
 }
 
-/// A page that takes more elements. `tag` is what the kinds of pages differ in: a branch's child, a leaf's flags.
+/// A page that is being filled. An element's `tag` is the child page in a branch, and the flags in a leaf.
 struct OpenPage {
     flags: u16,
     elements: Vec<Element>,
@@ -141,8 +142,8 @@ impl OpenPage {
         PAGE_HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len()
     }
 
-    /// Whether an element fits. One that is larger than a page has a page of its own, which goes on over the next ones.
-    fn has_room(&self, bytes: usize) -> bool {
+    /// Returns whether an element fits. An empty page accepts any size by using overflow pages.
+    fn fits(&self, bytes: usize) -> bool {
         self.elements.is_empty() || self.size() + ELEMENT_BYTES + bytes <= PAGE_BYTES
     }
 
@@ -168,7 +169,7 @@ impl OpenPage {
         self.data.clear();
     }
 
-    /// Lengths fit their fields: values are limited to far less than 4 GiB, and a page of 4 KiB has few elements.
+    /// The casts cannot truncate: values are far smaller than 4 GiB, and a 4 KiB page has few elements.
     fn encode(&self, number: u64, overflow: u32, out: &mut Vec<u8>) {
         let count = self.elements.len();
         out.extend_from_slice(&page_header(number, self.flags, count as u16, overflow));
@@ -194,9 +195,9 @@ impl OpenPage {
     }
 }
 
-/// One bucket, given its keys in ascending order.
+/// Builds one bucket from keys in ascending order.
 pub(crate) struct Tree {
-    /// The open page of each level, the leaf first. A level above the leaf exists once the one below was full.
+    /// The open page of each level, leaf first. A level is added when the one below first fills up.
     levels: Vec<OpenPage>,
 }
 
@@ -209,13 +210,13 @@ impl Tree {
 
     pub(crate) fn push(&mut self, pages: &mut Pages<'_>, key: &[u8], value: &[u8]) -> io::Result<()> {
         assert!(value.len() < u32::MAX as usize - PAGE_BYTES);
-        self.make_room(pages, 0, key.len() + value.len())?;
+        self.close_if_full(pages, 0, key.len() + value.len())?;
         self.levels[0].push(key, 0, value);
         Ok(())
     }
 
-    fn make_room(&mut self, pages: &mut Pages<'_>, level: usize, bytes: usize) -> io::Result<()> {
-        if self.levels[level].has_room(bytes) {
+    fn close_if_full(&mut self, pages: &mut Pages<'_>, level: usize, bytes: usize) -> io::Result<()> {
+        if self.levels[level].fits(bytes) {
             Ok(())
         } else {
             self.close(pages, level)
@@ -230,7 +231,7 @@ impl Tree {
         if self.levels.len() == level + 1 {
             self.levels.push(OpenPage::new(FLAG_BRANCH));
         }
-        self.make_room(pages, level + 1, key.len())?;
+        self.close_if_full(pages, level + 1, key.len())?;
         self.levels[level + 1].push(&key, number, &[]);
         Ok(())
     }
@@ -238,8 +239,8 @@ impl Tree {
     /// Finishes the bucket; returns its root page.
     pub(crate) fn finish(mut self, pages: &mut Pages<'_>) -> io::Result<u64> {
         let mut level = 0;
-        // A level exists only when one below it is closed, so each that has one above is not empty, and the last has
-        // more than one element, or is a leaf.
+        // Closing a page is always followed by a push, so no lower level is empty. The root ends up as a leaf
+        // or with at least two children.
         while level + 1 < self.levels.len() {
             self.close(pages, level)?;
             level += 1;

@@ -1,4 +1,4 @@
-//! Debian's etcd and its etcdctl, ended with the test.
+//! Runs Debian's etcd and etcdctl. The server is killed on drop.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Etcd {
     child: Child,
     pub endpoint: String,
-    _folder: Option<TempDir>,
+    _directory: Option<TempDir>,
 }
 
 impl Drop for Etcd {
@@ -29,15 +29,15 @@ fn port() -> u16 {
 
 impl Etcd {
     pub fn start() -> Etcd {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("etcd");
-        Etcd::start_on(&data, Some(folder), &format!("http://127.0.0.1:{}", port()))
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("etcd");
+        Etcd::start_on(&data, Some(directory), &format!("http://127.0.0.1:{}", port()))
     }
 
-    /// An etcd on what `etcdctl snapshot restore` makes of the file.
+    /// Restores a snapshot with `etcdctl snapshot restore` and starts etcd on the result.
     pub fn restored(snapshot: &Path) -> Etcd {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("etcd");
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("etcd");
         let peer = format!("http://127.0.0.1:{}", port());
         let restored = Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
@@ -49,10 +49,10 @@ impl Etcd {
             .output()
             .unwrap();
         assert!(restored.status.success(), "{restored:?}");
-        Etcd::start_on(&data, Some(folder), &peer)
+        Etcd::start_on(&data, Some(directory), &peer)
     }
 
-    fn start_on(data: &Path, folder: Option<TempDir>, peer: &str) -> Etcd {
+    fn start_on(data: &Path, directory: Option<TempDir>, peer: &str) -> Etcd {
         let endpoint = format!("http://127.0.0.1:{}", port());
         let child = Command::new("etcd")
             .args([
@@ -81,9 +81,9 @@ impl Etcd {
         let etcd = Etcd {
             child,
             endpoint,
-            _folder: folder,
+            _directory: directory,
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + START_TIMEOUT;
         while !etcd.try_ctl(&["endpoint", "health"]).0 {
             assert!(Instant::now() < deadline, "etcd does not serve");
             std::thread::sleep(Duration::from_millis(20));
@@ -101,29 +101,29 @@ impl Etcd {
         (output.status.success(), String::from_utf8(output.stdout).unwrap())
     }
 
-    /// What etcdctl prints.
+    /// Runs etcdctl and returns its output.
     pub fn ctl(&self, arguments: &[&str]) -> String {
         let (success, output) = self.try_ctl(arguments);
         assert!(success, "etcdctl {arguments:?}: {output}");
         output
     }
 
-    /// HashKV at a revision; 0: the current one. It covers every revision of every key up to it.
+    /// Returns the hash of all records up to `revision`, where 0 means the current one.
     pub fn hash_kv(&self, revision: i64) -> serde_json::Value {
         let revision = revision.to_string();
-        let answer = self.ctl(&["endpoint", "hashkv", "--rev", &revision, "-w", "json"]);
-        let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();
-        answer[0]["HashKV"]["hash"].clone()
+        let response = self.ctl(&["endpoint", "hashkv", "--rev", &revision, "-w", "json"]);
+        let response: serde_json::Value = serde_json::from_str(&response).unwrap();
+        response[0]["HashKV"]["hash"].clone()
     }
 
-    pub fn save(&self, folder: &Path) -> PathBuf {
-        let path = folder.join("etcd.db");
+    pub fn save(&self, directory: &Path) -> PathBuf {
+        let path = directory.join("etcd.db");
         self.ctl(&["snapshot", "save", path.to_str().unwrap()]);
         path
     }
 }
 
-/// What etcdctl says of a snapshot file.
+/// Returns the output of `etcdctl snapshot status`.
 pub fn status(snapshot: &Path) -> serde_json::Value {
     let output = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")

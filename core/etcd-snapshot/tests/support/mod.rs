@@ -1,4 +1,4 @@
-//! States to save, and how to compare them.
+//! Sample states and comparison helpers.
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
@@ -29,8 +29,8 @@ pub fn delete(key: &str) -> DeleteRange {
     }
 }
 
-/// History, transactions, deletes and re-creations, leases (one with the highest id, one negative), a large value, an
-/// empty one, and some compacted past.
+/// Returns a partly compacted store with transactions, deleted and re-created keys, extreme lease ids, and
+/// large and empty values.
 pub fn varied() -> Store {
     let mut store = Store::new();
     for (id, ttl_secs) in [(7, 600), (i64::MAX, 9_000_000_000), (-5, 60)] {
@@ -91,7 +91,7 @@ pub fn save(state: &State, path: &Path) -> u64 {
     snapshot.file_bytes()
 }
 
-/// All that a state holds but the numbers of its records, which etcd does not have.
+/// A state's content without sequence numbers, which etcd does not have.
 #[derive(Debug, PartialEq)]
 pub struct Content {
     revision: i64,
@@ -106,7 +106,7 @@ pub fn content(state: &State) -> Content {
         let meta = RecordMeta {
             seq: 0,
             prev_seq: 0,
-            // etcd's format has no place for it.
+            // etcd's format cannot store this flag.
             detached: false,
             ..view.meta
         };

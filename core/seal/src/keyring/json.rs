@@ -1,4 +1,4 @@
-//! A keyring as JSON.
+//! The JSON format of keyrings.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,9 +9,9 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use zeroize::Zeroizing;
 
 use super::{Keyring, MAX_KEYRING_BYTES, MAX_KEYS, MAX_PATTERNS, Secret, is_id};
-use crate::pattern::Pattern;
+use crate::Pattern;
 
-/// A misspelt member is refused: one that is overlooked could leave values in clear.
+/// Unknown members are rejected, because ignoring a misspelt one could leave values in plaintext.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
@@ -44,7 +44,7 @@ impl<'de> Deserialize<'de> for Keys {
                         )));
                     }
                     if keys.insert(id, text).is_some() {
-                        return Err(serde::de::Error::custom("an id stands twice in \"keys\""));
+                        return Err(serde::de::Error::custom("an id occurs twice in \"keys\""));
                     }
                 }
                 Ok(Keys(keys))
@@ -54,7 +54,7 @@ impl<'de> Deserialize<'de> for Keys {
     }
 }
 
-/// The error says what is wrong, and holds nothing of the content but ids and patterns.
+/// Parses a keyring. Errors quote only valid ids and patterns.
 pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
     if json.len() > MAX_KEYRING_BYTES {
         return Err(format!("it has more than {MAX_KEYRING_BYTES} bytes, the limit"));
@@ -63,15 +63,18 @@ pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
     let mut keys = BTreeMap::new();
     for (id, text) in &document.keys.0 {
         if !is_id(id) {
-            // Not shown: it could be a secret in the wrong place.
-            return Err(format!("an id in \"keys\" is none: {}", super::ID_FORM));
+            // Do not quote the id, which could be a misplaced secret.
+            return Err(format!("an id in \"keys\" is invalid: {}", super::ID_FORM));
         }
         let secret = Secret::decode(text).ok_or_else(|| format!("key {id:?} is not base64 of 32 bytes"))?;
         keys.insert(id.clone(), secret);
     }
     if !keys.contains_key(&document.primary) {
         if !is_id(&document.primary) {
-            return Err(format!("its \"primary\" is no key's id: {}", super::ID_FORM));
+            return Err(format!(
+                "its \"primary\" is not a valid key id: {}",
+                super::ID_FORM
+            ));
         }
         return Err(format!(
             "its primary key {:?} is not among its keys, so nothing can be sealed",
@@ -81,7 +84,10 @@ pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
     if document.patterns.len() > MAX_PATTERNS {
         return Err(format!("it has more than {MAX_PATTERNS} patterns, the limit"));
     }
-    let patterns = document.patterns.iter().map(|text| Pattern::parse(text));
+    let patterns = document
+        .patterns
+        .iter()
+        .map(|text| Pattern::parse(text).map_err(|error| error.to_string()));
     Ok(Keyring {
         primary: document.primary,
         keys,
@@ -90,30 +96,30 @@ pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
     })
 }
 
-/// serde_json's own message may quote what it found, which can be a secret in the wrong place.
+/// Describes an error without serde_json's message, which could quote a misplaced secret.
 fn describe(error: &serde_json::Error) -> String {
     let (line, column) = (error.line(), error.column());
     let form = "expected {\"primary\": ID, \"keys\": {ID: base64 of 32 bytes, …}, \"patterns\": [PATTERN, …]}, and \
                 \"require_sealed\": true if wanted";
     let what = match error.classify() {
         serde_json::error::Category::Eof => "the JSON ends too early",
-        serde_json::error::Category::Syntax => "it is no JSON",
+        serde_json::error::Category::Syntax => "it is not JSON",
         _ => {
             let text = error.to_string();
-            if text.starts_with("an id stands twice") {
-                return "an id stands twice in \"keys\"".to_owned();
+            if text.starts_with("an id occurs twice") {
+                return "an id occurs twice in \"keys\"".to_owned();
             }
             if text.starts_with("more than") {
                 return format!("it has more than {MAX_KEYS} keys, the limit");
             }
-            "it has another form"
+            "it has the wrong structure"
         }
     };
     format!("{what} (line {line}, column {column}); {form}")
 }
 
 pub(super) fn write(keyring: &Keyring) -> Zeroizing<String> {
-    // Of the final size from the start, so that no shorter copy is left behind when it grows.
+    // Preallocate, because reallocating would leave a copy of the secrets in freed memory.
     let patterns: usize = keyring
         .patterns
         .iter()

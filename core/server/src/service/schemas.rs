@@ -153,7 +153,7 @@ struct Checked {
 
 /// Refuses, and names the values, if some under the pattern violate the schema.
 fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Result<(), Status> {
-    let (key, range_end) = checked.pattern.range();
+    let (key, range_end) = cfgstore_store::pattern_range(checked.pattern.as_str().as_bytes());
     let range = Range {
         key: key.into(),
         range_end: range_end.into(),

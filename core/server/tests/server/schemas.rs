@@ -254,7 +254,7 @@ async fn an_invalid_schema_is_refused_with_the_location_of_the_error() {
             r#"{"properties": {"x": {"type": "int"}}}"#,
             "at \"/properties/x/type\"",
         ),
-        ("a", r##"{"$ref": "#"}"##, "without end"),
+        ("a", r##"{"$ref": "#"}"##, "endless cycle"),
         ("a", r#"{"$ref": "http://127.0.0.1:1/x"}"#, "nothing is fetched"),
     ] {
         let error = client

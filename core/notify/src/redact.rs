@@ -1,29 +1,29 @@
-//! Values as they may be told: JSON as JSON, other text as a string, and never what is sealed.
+//! Prepares values for messages and redacts the sealed ones.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
-/// The one member of a sealed value, which holds `v1.KEY_ID.NONCE.CIPHERTEXT`.
+/// The only member of a sealed value. It contains `v1.KEY_ID.NONCE.CIPHERTEXT`.
 const SEALED: &str = "$sealed";
 
-/// A value as it goes into a message.
+/// A value in the form in which a message includes it.
 #[derive(Debug)]
 pub enum Told {
-    /// JSON, to the letter as it was written, or text that is not JSON as a string.
+    /// JSON, unchanged except for redaction, or other text as a JSON string.
     Json(Box<RawValue>),
-    /// Neither JSON nor text: in base64.
+    /// Binary data in base64.
     Base64(String),
 }
 
 impl Told {
-    /// What may be told of `value`.
+    /// Converts a stored value, redacting all sealed parts.
     pub fn of(value: &[u8]) -> Told {
         let Ok(text) = std::str::from_utf8(value) else {
             return Told::Base64(Told::base64(value));
         };
-        // What nests too deeply to be looked into is told as text too: few could read it as JSON.
+        // JSON that is too deep to inspect is also sent as a string. Few receivers could parse it.
         let (Ok(mut parsed), Ok(raw)) = (
             serde_json::from_str::<Value>(text),
             serde_json::from_str::<Box<RawValue>>(text),
@@ -31,19 +31,19 @@ impl Told {
             let text = if text.contains(SEALED) { "(sealed)" } else { text };
             return Told::Json(raw_string(text));
         };
-        // Parsed only to look into it: what is handed on is the text, with numbers as they were written.
+        // Prefer the original text, which preserves the digits of numbers.
         Told::Json(match hide_sealed(&mut parsed) {
             true => to_raw_value(&parsed).expect("a parsed value can be written"),
             false => raw,
         })
     }
 
-    /// Bytes that are no text, as they go into a message.
+    /// Encodes binary data for a message.
     pub fn base64(bytes: &[u8]) -> String {
         STANDARD.encode(bytes)
     }
 
-    /// The value on one line, for people.
+    /// Returns the value as text for display.
     pub fn line(&self) -> &str {
         match self {
             Told::Json(raw) => raw.get(),
@@ -56,7 +56,7 @@ fn raw_string(text: &str) -> Box<RawValue> {
     to_raw_value(text).expect("a string can be written as JSON")
 }
 
-/// Puts a mark in the place of everything sealed; answers whether there was anything. The parser bounds the depth.
+/// Replaces each sealed value with a marker and returns whether there was one. The parser bounds the depth.
 fn hide_sealed(value: &mut Value) -> bool {
     match value {
         Value::Object(members) => match sealed_by(members) {
@@ -79,7 +79,7 @@ fn hide_sealed(value: &mut Value) -> bool {
     }
 }
 
-/// Whether an object is sealed, and the id of the key if it says so.
+/// Returns `Some` if the object is a sealed value, with the key id if it has one.
 fn sealed_by(members: &Map<String, Value>) -> Option<Option<Value>> {
     let inner = (members.len() == 1).then(|| members.get(SEALED)).flatten()?;
     let mut parts = inner.as_str().unwrap_or_default().split('.');
@@ -91,7 +91,7 @@ fn sealed_by(members: &Map<String, Value>) -> Option<Option<Value>> {
 mod tests {
     use super::*;
 
-    fn told(value: &[u8]) -> String {
+    fn redacted(value: &[u8]) -> String {
         match Told::of(value) {
             Told::Json(raw) => raw.get().to_owned(),
             Told::Base64(text) => format!("base64 {text}"),
@@ -99,43 +99,46 @@ mod tests {
     }
 
     #[test]
-    fn json_goes_along_to_the_letter() {
+    fn json_is_included_verbatim() {
         for text in [
             r#"{ "n": 123456789012345678901234567890.10 }"#,
             "7",
             "null",
             r#""x""#,
         ] {
-            assert_eq!(told(text.as_bytes()), text);
+            assert_eq!(redacted(text.as_bytes()), text);
         }
-        assert_eq!(told(b"plain \"text\""), r#""plain \"text\"""#);
-        assert_eq!(told(b""), r#""""#);
-        assert_eq!(told(&[0xff, 0]), "base64 /wA=");
+        assert_eq!(redacted(b"plain \"text\""), r#""plain \"text\"""#);
+        assert_eq!(redacted(b""), r#""""#);
+        assert_eq!(redacted(&[0xff, 0]), "base64 /wA=");
     }
 
     #[test]
-    fn what_is_sealed_is_not_told() {
+    fn sealed_values_are_redacted() {
         let sealed = r#"{"$sealed":"v1.k1.NONCE.CIPHERTEXT"}"#;
-        assert_eq!(told(sealed.as_bytes()), r#"{"sealed":true,"key_id":"k1"}"#);
-        assert_eq!(told(br#"{"$sealed":"CIPHERTEXT"}"#), r#"{"sealed":true}"#);
-        assert_eq!(told(br#"{"\u0024sealed":"CIPHERTEXT"}"#), r#"{"sealed":true}"#);
+        assert_eq!(redacted(sealed.as_bytes()), r#"{"sealed":true,"key_id":"k1"}"#);
+        assert_eq!(redacted(br#"{"$sealed":"CIPHERTEXT"}"#), r#"{"sealed":true}"#);
+        assert_eq!(
+            redacted(br#"{"\u0024sealed":"CIPHERTEXT"}"#),
+            r#"{"sealed":true}"#
+        );
         let nested = format!(r#"{{"host":"db","password":[1,{sealed}]}}"#);
         assert_eq!(
-            told(nested.as_bytes()),
+            redacted(nested.as_bytes()),
             r#"{"host":"db","password":[1,{"sealed":true,"key_id":"k1"}]}"#
         );
-        // Cut short.
-        assert_eq!(told(br#"{"$sealed":"v1.k1.NONCE.CIPHER"#), r#""(sealed)""#);
+        // A truncated envelope.
+        assert_eq!(redacted(br#"{"$sealed":"v1.k1.NONCE.CIPHER"#), r#""(sealed)""#);
         // Two members: not an envelope.
         let other = r#"{"$sealed":1,"x":2}"#;
-        assert_eq!(told(other.as_bytes()), other);
+        assert_eq!(redacted(other.as_bytes()), other);
     }
 
     #[test]
-    fn depth_beyond_all_measure_is_told_as_text_and_still_not_what_is_sealed() {
+    fn very_deep_json_is_sent_as_text_and_still_redacted() {
         let deep = |inner: &str| format!("{}{inner}{}", "[".repeat(500), "]".repeat(500));
-        assert!(told(deep("1").as_bytes()).starts_with("\"[[["));
-        let sealed = told(deep(r#"{"$sealed":"CIPHERTEXT"}"#).as_bytes());
+        assert!(redacted(deep("1").as_bytes()).starts_with("\"[[["));
+        let sealed = redacted(deep(r#"{"$sealed":"CIPHERTEXT"}"#).as_bytes());
         assert!(!sealed.contains("CIPHERTEXT"), "{sealed}");
     }
 }

@@ -1,16 +1,16 @@
-//! The keywords that look at arrays.
+//! Validates the array keywords.
 
 use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::{Judge, Judgement, NOTE, Path};
+use super::{MARK_STEPS, Path, Validation, Validator};
 use crate::json::canonical;
 use crate::message;
 use crate::node::{Keyword, NodeId};
 use crate::seen::Seen;
 
-impl<'s> Judge<'s, '_> {
+impl<'s> Validator<'s, '_> {
     pub(super) fn array<'v>(
         &mut self,
         keyword: &'s Keyword,
@@ -18,7 +18,7 @@ impl<'s> Judge<'s, '_> {
         items: &'v [Value],
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         match keyword {
             Keyword::Items { prefix, rest } => self.items(prefix, *rest, items, path, seen),
             Keyword::Contains { node, min, max } => {
@@ -37,12 +37,12 @@ impl<'s> Judge<'s, '_> {
             Keyword::UnevaluatedItems(node) => self.unevaluated_items(*node, items, path, seen),
             Keyword::UniqueItems => self.unique(pointer, items, path),
             Keyword::MaxItems(limit) => {
-                let told = || format!("must have at most {}", message::count(*limit, "item", "items"));
-                Ok(items.len() as u64 <= *limit || self.violates(path, pointer, "maxItems", told))
+                let describe = || format!("must have at most {}", message::count(*limit, "item", "items"));
+                Ok(items.len() as u64 <= *limit || self.violates(path, pointer, "maxItems", describe))
             }
             Keyword::MinItems(limit) => {
-                let told = || format!("must have at least {}", message::count(*limit, "item", "items"));
-                Ok(items.len() as u64 >= *limit || self.violates(path, pointer, "minItems", told))
+                let describe = || format!("must have at least {}", message::count(*limit, "item", "items"));
+                Ok(items.len() as u64 >= *limit || self.violates(path, pointer, "minItems", describe))
             }
             _ => Ok(true),
         }
@@ -55,7 +55,7 @@ impl<'s> Judge<'s, '_> {
         items: &'v [Value],
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut valid = true;
         for (at, item) in items.iter().enumerate() {
             let Some(node) = prefix.get(at).copied().or(rest) else {
@@ -86,7 +86,7 @@ impl<'s> Judge<'s, '_> {
             if self.test(node, item, &Path::Item(path, at), None)? {
                 count += 1;
                 if let Some(seen) = seen.as_deref_mut() {
-                    self.steps.take(NOTE)?;
+                    self.steps.take(MARK_STEPS)?;
                     seen.item(at);
                 }
             }
@@ -100,7 +100,7 @@ impl<'s> Judge<'s, '_> {
         items: &'v [Value],
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let Some(seen) = seen else { return Ok(true) };
         let mut valid = true;
         for (at, item) in items.iter().enumerate() {
@@ -113,13 +113,13 @@ impl<'s> Judge<'s, '_> {
         Ok(valid)
     }
 
-    fn unique(&mut self, pointer: &str, items: &[Value], path: &Path<'_>) -> Judgement {
+    fn unique(&mut self, pointer: &str, items: &[Value], path: &Path<'_>) -> Validation {
         let mut known: HashMap<String, usize> = HashMap::new();
         for (at, item) in items.iter().enumerate() {
-            self.pay_for(item)?;
+            self.charge_comparison(item)?;
             if let Some(first) = known.insert(canonical(item), at) {
-                let told = || format!("must have no two equal items, but {first} and {at} are");
-                return Ok(self.violates(path, pointer, "uniqueItems", told));
+                let describe = || format!("must have unique items, but items {first} and {at} are equal");
+                return Ok(self.violates(path, pointer, "uniqueItems", describe));
             }
         }
         Ok(true)

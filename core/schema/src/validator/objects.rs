@@ -1,16 +1,16 @@
-//! The keywords that look at objects.
+//! Validates the object keywords.
 
 use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use super::{Judge, Judgement, NOTE, Path};
+use super::{MARK_STEPS, Path, Validation, Validator};
 use crate::message;
 use crate::node::{Keyword, NodeId};
 use crate::regex::Regex;
 use crate::seen::Seen;
 
-impl<'s> Judge<'s, '_> {
+impl<'s> Validator<'s, '_> {
     pub(super) fn object<'v>(
         &mut self,
         keyword: &'s Keyword,
@@ -18,7 +18,7 @@ impl<'s> Judge<'s, '_> {
         members: &'v Map<String, Value>,
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         match keyword {
             Keyword::Members {
                 named,
@@ -47,22 +47,22 @@ impl<'s> Judge<'s, '_> {
                     for name in names {
                         self.steps.take(1)?;
                         let missing = Path::Member(path, name);
-                        let told = || format!("is required beside {:?}", message::clip(present));
+                        let describe = || format!("is required together with {:?}", message::clip(present));
                         valid &= members.contains_key(name)
-                            || self.violates(&missing, pointer, "dependentRequired", told);
+                            || self.violates(&missing, pointer, "dependentRequired", describe);
                     }
                 }
                 Ok(valid)
             }
             Keyword::MaxProperties(limit) => {
-                let limit_told = || message::count(*limit, "member", "members");
-                let told = || format!("must have at most {}", limit_told());
-                Ok(members.len() as u64 <= *limit || self.violates(path, pointer, "maxProperties", told))
+                let limit_text = || message::count(*limit, "member", "members");
+                let describe = || format!("must have at most {}", limit_text());
+                Ok(members.len() as u64 <= *limit || self.violates(path, pointer, "maxProperties", describe))
             }
             Keyword::MinProperties(limit) => {
-                let limit_told = || message::count(*limit, "member", "members");
-                let told = || format!("must have at least {}", limit_told());
-                Ok(members.len() as u64 >= *limit || self.violates(path, pointer, "minProperties", told))
+                let limit_text = || message::count(*limit, "member", "members");
+                let describe = || format!("must have at least {}", limit_text());
+                Ok(members.len() as u64 >= *limit || self.violates(path, pointer, "minProperties", describe))
             }
             _ => Ok(true),
         }
@@ -76,29 +76,29 @@ impl<'s> Judge<'s, '_> {
         members: &'v Map<String, Value>,
         path: &Path<'_>,
         mut seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut valid = true;
         for (name, member) in members {
             self.steps.take(1)?;
             let here = Path::Member(path, name);
-            let mut looked_at = false;
+            let mut evaluated = false;
             if let Some(node) = named.get(name) {
-                looked_at = true;
+                evaluated = true;
                 valid &= self.apply(*node, member, &here, None)?;
             }
             for (regex, node) in matching {
                 self.steps.take(regex.steps(name))?;
                 if regex.is_match(name) {
-                    looked_at = true;
+                    evaluated = true;
                     valid &= self.apply(*node, member, &here, None)?;
                 }
             }
-            if let (false, Some(node)) = (looked_at, others) {
+            if let (false, Some(node)) = (evaluated, others) {
                 valid &= self.apply(node, member, &here, None)?;
             }
-            // With a schema for the others, all are.
-            if let (true, None, Some(seen)) = (looked_at, others, seen.as_deref_mut()) {
-                self.steps.take(NOTE)?;
+            // With `additionalProperties`, all members are marked at once below.
+            if let (true, None, Some(seen)) = (evaluated, others, seen.as_deref_mut()) {
+                self.steps.take(MARK_STEPS)?;
                 seen.member(name);
             }
             if !valid && self.silent > 0 {
@@ -117,14 +117,14 @@ impl<'s> Judge<'s, '_> {
         pointer: &str,
         members: &Map<String, Value>,
         path: &Path<'_>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut valid = true;
         for name in members.keys() {
             self.steps.take(1 + name.len() as u64 / 16)?;
             let allowed = self.test(node, &Value::String(name.clone()), path, None)?;
             let here = Path::Member(path, name);
-            let told = || "has a name that is not allowed".to_owned();
-            valid &= allowed || self.violates(&here, pointer, "propertyNames", told);
+            let describe = || "has a name that is not allowed".to_owned();
+            valid &= allowed || self.violates(&here, pointer, "propertyNames", describe);
         }
         Ok(valid)
     }
@@ -135,7 +135,7 @@ impl<'s> Judge<'s, '_> {
         members: &'v Map<String, Value>,
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let Some(seen) = seen else { return Ok(true) };
         let mut valid = true;
         for (name, member) in members {

@@ -1,39 +1,39 @@
-//! The keywords that look at a value without its parts.
+//! Validates the keywords that apply to scalars or to a value as a whole.
 
 use std::cmp::Ordering;
 
 use serde_json::{Number, Value};
 
-use super::{Judge, Judgement, Path, Stop};
+use super::{Path, Stop, Validation, Validator};
 use crate::json::canonical;
 use crate::message;
 use crate::node::{Keyword, OneOf, Types};
 use crate::number::{self, Decimal};
 
-/// Steps for making a value comparable.
+/// Cost in steps of converting one value to its canonical form.
 const COMPARISON: u64 = 12;
 
-impl Judge<'_, '_> {
+impl Validator<'_, '_> {
     pub(super) fn scalar(
         &mut self,
         keyword: &Keyword,
         pointer: &str,
         value: &Value,
         path: &Path<'_>,
-    ) -> Judgement {
+    ) -> Validation {
         match (keyword, value) {
             (Keyword::Never, _) => Ok(self.violates(path, pointer, "", || "is not allowed".to_owned())),
             (Keyword::Type(types), value) => {
-                let told = || message::types(*types, value);
-                Ok(types.meets(types_of(value)) || self.violates(path, pointer, "type", told))
+                let describe = || message::types(*types, value);
+                Ok(types.intersects(types_of(value)) || self.violates(path, pointer, "type", describe))
             }
             (Keyword::Enum(allowed), value) => {
-                let told = || format!("must be one of {}", allowed.told);
-                Ok(self.is_one_of(allowed, value)? || self.violates(path, pointer, "enum", told))
+                let describe = || format!("must be one of {}", allowed.description);
+                Ok(self.is_one_of(allowed, value)? || self.violates(path, pointer, "enum", describe))
             }
             (Keyword::Const(allowed), value) => {
-                let told = || format!("must be {}", allowed.told);
-                Ok(self.is_one_of(allowed, value)? || self.violates(path, pointer, "const", told))
+                let describe = || format!("must be {}", allowed.description);
+                Ok(self.is_one_of(allowed, value)? || self.violates(path, pointer, "const", describe))
             }
             (keyword, Value::Number(number)) => Ok(self.number(keyword, pointer, number, path)),
             (keyword, Value::String(text)) => self.string(keyword, pointer, text, path),
@@ -41,26 +41,26 @@ impl Judge<'_, '_> {
         }
     }
 
-    fn is_one_of(&mut self, allowed: &OneOf, value: &Value) -> Judgement {
-        self.pay_for(value)?;
+    fn is_one_of(&mut self, allowed: &OneOf, value: &Value) -> Validation {
+        self.charge_comparison(value)?;
         Ok(allowed.allowed.contains(&canonical(value)))
     }
 
-    /// Takes the steps for looking at all of `value`.
-    pub(super) fn pay_for(&mut self, value: &Value) -> Result<(), Stop> {
+    /// Charges the steps for comparing all of `value`.
+    pub(super) fn charge_comparison(&mut self, value: &Value) -> Result<(), Stop> {
         match value {
             Value::String(text) => self.steps.take(COMPARISON + text.len() as u64 / 16)?,
             Value::Array(items) => {
                 self.steps.take(COMPARISON)?;
                 for item in items {
-                    self.pay_for(item)?;
+                    self.charge_comparison(item)?;
                 }
             }
             Value::Object(members) => {
                 self.steps.take(COMPARISON)?;
                 for (name, member) in members {
                     self.steps.take(COMPARISON + name.len() as u64 / 16)?;
-                    self.pay_for(member)?;
+                    self.charge_comparison(member)?;
                 }
             }
             _ => self.steps.take(COMPARISON)?,
@@ -70,9 +70,9 @@ impl Judge<'_, '_> {
 
     fn number(&mut self, keyword: &Keyword, pointer: &str, number: &Number, path: &Path<'_>) -> bool {
         let (name, holds, wants, limit) = match keyword {
-            Keyword::MultipleOf(divisor, told) => {
+            Keyword::MultipleOf(divisor, original) => {
                 let holds = Decimal::of(number).is_multiple_of(*divisor);
-                ("multipleOf", holds, "a multiple of", told)
+                ("multipleOf", holds, "a multiple of", original)
             }
             Keyword::Maximum(limit) => {
                 let holds = number::compare(number, limit) != Ordering::Greater;
@@ -95,33 +95,33 @@ impl Judge<'_, '_> {
         holds || self.violates(path, pointer, name, || format!("must be {wants} {limit}"))
     }
 
-    fn string(&mut self, keyword: &Keyword, pointer: &str, text: &str, path: &Path<'_>) -> Judgement {
+    fn string(&mut self, keyword: &Keyword, pointer: &str, text: &str, path: &Path<'_>) -> Validation {
         match keyword {
             Keyword::MaxLength(limit) => {
                 let holds = self.length(text)? <= *limit;
-                let told = || {
+                let describe = || {
                     let limit = message::count(*limit, "character", "characters");
                     format!("must have at most {limit}")
                 };
-                Ok(holds || self.violates(path, pointer, "maxLength", told))
+                Ok(holds || self.violates(path, pointer, "maxLength", describe))
             }
             Keyword::MinLength(limit) => {
                 let holds = self.length(text)? >= *limit;
-                let told = || {
+                let describe = || {
                     let limit = message::count(*limit, "character", "characters");
                     format!("must have at least {limit}")
                 };
-                Ok(holds || self.violates(path, pointer, "minLength", told))
+                Ok(holds || self.violates(path, pointer, "minLength", describe))
             }
             Keyword::Pattern(regex) => {
                 self.steps.take(regex.steps(text))?;
-                let told = || {
+                let describe = || {
                     format!(
                         "must match the regular expression {}",
                         message::clip(&regex.source)
                     )
                 };
-                Ok(regex.is_match(text) || self.violates(path, pointer, "pattern", told))
+                Ok(regex.is_match(text) || self.violates(path, pointer, "pattern", describe))
             }
             _ => Ok(true),
         }
@@ -133,7 +133,7 @@ impl Judge<'_, '_> {
     }
 }
 
-/// The types that `value` is of.
+/// Returns all types that `value` belongs to.
 fn types_of(value: &Value) -> Types {
     let named = |name| Types::named(name).unwrap_or_default();
     match value {

@@ -1,4 +1,4 @@
-//! Judges a value by a compiled schema.
+//! Validates a value against a compiled schema.
 
 mod arrays;
 mod objects;
@@ -11,18 +11,18 @@ use crate::json::escape_token;
 use crate::message::clip_to;
 use crate::node::{Keyword, NodeId, ResourceId};
 use crate::seen::Seen;
-use crate::steps::{Steps, UsedUp};
+use crate::steps::{OutOfSteps, Steps};
 use crate::violation::{Violation, Violations};
 
 const MAX_PATH_BYTES: usize = 1024;
-/// How deep subschemas may apply one another, to a value and its parts. A level takes about two kilobytes of stack.
+/// Maximum recursion depth of validation. Each level uses about 2 KB of stack.
 const MAX_DEPTH: usize = 512;
-/// Steps for noting that a member or an item has been looked at.
-const NOTE: u64 = 8;
+/// Cost of marking a member or item as evaluated.
+const MARK_STEPS: u64 = 8;
 
-/// What of the schema `value` violates.
-pub(crate) fn judge(compiled: &Compiled, value: &Value, steps: &mut Steps) -> Violations {
-    let mut judge = Judge {
+/// Returns the violations of `value`.
+pub(crate) fn validate(compiled: &Compiled, value: &Value, steps: &mut Steps) -> Violations {
+    let mut validator = Validator {
         compiled,
         steps,
         scope: Vec::new(),
@@ -30,13 +30,13 @@ pub(crate) fn judge(compiled: &Compiled, value: &Value, steps: &mut Steps) -> Vi
         silent: 0,
         violations: Violations::default(),
     };
-    match judge.apply(0, value, &Path::Root, None) {
+    match validator.apply(0, value, &Path::Root, None) {
         Ok(valid) => {
-            assert_eq!(valid, judge.violations.is_empty(), "each refusal is told");
-            judge.violations
+            assert_eq!(valid, validator.violations.is_empty(), "every failure records a violation");
+            validator.violations
         }
-        Err(Stop::UsedUp) => Violations::of_whole(
-            "takes too many steps to judge by the schema; make the value smaller, or the schema simpler"
+        Err(Stop::OutOfSteps) => Violations::of_whole(
+            "takes too many steps to validate against the schema; make the value smaller, or the schema simpler"
                 .to_owned(),
         ),
         Err(Stop::TooDeep) => Violations::of_whole(format!(
@@ -45,19 +45,19 @@ pub(crate) fn judge(compiled: &Compiled, value: &Value, steps: &mut Steps) -> Vi
     }
 }
 
-/// Why there is no judgement.
+/// The reason for aborting validation.
 enum Stop {
-    UsedUp,
+    OutOfSteps,
     TooDeep,
 }
 
-impl From<UsedUp> for Stop {
-    fn from(_: UsedUp) -> Stop {
-        Stop::UsedUp
+impl From<OutOfSteps> for Stop {
+    fn from(_: OutOfSteps) -> Stop {
+        Stop::OutOfSteps
     }
 }
 
-/// Where in the value, from the innermost token outwards.
+/// A location in the value, linked from the innermost token to the root.
 enum Path<'p> {
     Root,
     Member(&'p Path<'p>, &'p str),
@@ -86,28 +86,28 @@ impl Path<'_> {
     }
 }
 
-struct Judge<'s, 't> {
+struct Validator<'s, 't> {
     compiled: &'s Compiled,
     steps: &'t mut Steps,
-    /// The resources that have been entered and not left, for dynamic references.
+    /// The dynamic scope: the stack of entered resources.
     scope: Vec<ResourceId>,
     depth: usize,
-    /// Above 0, what fails is no violation by itself: it is judged for another's sake.
+    /// Number of enclosing `test` calls. Inside them, failures are not recorded as violations.
     silent: usize,
     violations: Violations,
 }
 
-type Judgement = Result<bool, Stop>;
+type Validation = Result<bool, Stop>;
 
-impl<'s> Judge<'s, '_> {
-    /// Whether `value` meets the subschema `node`. If it does, what has been looked at is added to `seen`.
+impl<'s> Validator<'s, '_> {
+    /// Returns whether `value` satisfies `node`. If so, adds the evaluated members and items to `seen`.
     fn apply<'v>(
         &mut self,
         node: NodeId,
         value: &'v Value,
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         self.steps.take(1)?;
         let node = &self.compiled.nodes[node];
         if node.keywords.is_empty() {
@@ -134,24 +134,24 @@ impl<'s> Judge<'s, '_> {
         }
         self.depth -= 1;
         if let (true, Some(seen), Some(own)) = (valid, seen, own) {
-            self.steps.take(NOTE * own.len() as u64)?;
+            self.steps.take(MARK_STEPS * own.len() as u64)?;
             seen.merge(own);
         }
         Ok(valid)
     }
 
-    /// As [`apply`](Judge::apply), but what fails is no violation.
+    /// Like [`apply`](Self::apply), but records no violations.
     fn test<'v>(
         &mut self,
         node: NodeId,
         value: &'v Value,
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         self.silent += 1;
-        let judgement = self.apply(node, value, path, seen);
+        let result = self.apply(node, value, path, seen);
         self.silent -= 1;
-        judgement
+        result
     }
 
     fn keyword<'v>(
@@ -161,7 +161,7 @@ impl<'s> Judge<'s, '_> {
         value: &'v Value,
         path: &Path<'_>,
         seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         self.steps.take(1)?;
         match keyword {
             Keyword::AllOf(nodes) => self.all_of(nodes, value, path, seen),
@@ -214,7 +214,7 @@ impl<'s> Judge<'s, '_> {
         value: &'v Value,
         path: &Path<'_>,
         mut seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut valid = true;
         for node in nodes {
             valid &= self.apply(*node, value, path, seen.as_deref_mut())?;
@@ -232,17 +232,17 @@ impl<'s> Judge<'s, '_> {
         value: &'v Value,
         path: &Path<'_>,
         mut seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut valid = false;
         for node in nodes {
             valid |= self.test(*node, value, path, seen.as_deref_mut())?;
-            // All that match count for what has been seen.
+            // When tracking evaluated children, every matching alternative contributes.
             if valid && seen.is_none() {
                 break;
             }
         }
-        let told = || format!("matches none of the {} alternatives", nodes.len());
-        Ok(valid || self.violates(path, pointer, "anyOf", told))
+        let describe = || format!("matches none of the {} alternatives", nodes.len());
+        Ok(valid || self.violates(path, pointer, "anyOf", describe))
     }
 
     fn one_of<'v>(
@@ -252,7 +252,7 @@ impl<'s> Judge<'s, '_> {
         value: &'v Value,
         path: &Path<'_>,
         mut seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut matched = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
             if self.test(*node, value, path, seen.as_deref_mut())? {
@@ -262,13 +262,13 @@ impl<'s> Judge<'s, '_> {
                 break;
             }
         }
-        let told = || match matched[..] {
+        let describe = || match matched[..] {
             [first, second] => {
                 format!("must match exactly one alternative, but matches {first} and {second}")
             }
             _ => format!("matches none of the {} alternatives", nodes.len()),
         };
-        Ok(matched.len() == 1 || self.violates(path, pointer, "oneOf", told))
+        Ok(matched.len() == 1 || self.violates(path, pointer, "oneOf", describe))
     }
 
     fn conditional<'v>(
@@ -279,7 +279,7 @@ impl<'s> Judge<'s, '_> {
         value: &'v Value,
         path: &Path<'_>,
         mut seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let branch = match self.test(condition, value, path, seen.as_deref_mut())? {
             true => then,
             false => otherwise,
@@ -296,7 +296,7 @@ impl<'s> Judge<'s, '_> {
         value: &'v Value,
         path: &Path<'_>,
         mut seen: Option<&mut Seen<'v>>,
-    ) -> Judgement {
+    ) -> Validation {
         let mut valid = true;
         for (name, node) in nodes {
             self.steps.take(1)?;
@@ -307,7 +307,7 @@ impl<'s> Judge<'s, '_> {
         Ok(valid)
     }
 
-    /// Notes a violation, unless it is none by itself; always false. `keyword` may lead on to a part of it.
+    /// Records a violation unless inside `test`, and returns `false`. `keyword` is appended to `pointer`.
     fn violates(
         &mut self,
         path: &Path<'_>,
