@@ -155,8 +155,8 @@ struct Checked {
 fn judge_existing(state: &State, checked: &Checked, call: &Cancellation) -> Result<(), Status> {
     let (key, range_end) = cfgstore_store::pattern_range(checked.pattern.as_str().as_bytes());
     let range = Range {
-        key: key.into(),
-        range_end: range_end.into(),
+        key,
+        range_end,
         ..Range::default()
     };
     let found = state.range(&range).map_err(errors::of_command)?;
