@@ -73,7 +73,7 @@ impl Context {
         let hub = Hub::new(member.state().revision(), config.max_watches);
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         Context {
-            response_budget: MemoryBudget::new(config.max_pending_answer_bytes),
+            response_budget: MemoryBudget::new(config.max_pending_response_bytes),
             hub,
             stop: Stop::default(),
             metrics: Metrics::new(),

@@ -171,6 +171,6 @@ mod tests {
             panic!("the call must be reported as failed");
         };
         assert_eq!(status.code(), Code::Unavailable);
-        assert!(status.message().contains("got no answer"), "{status}");
+        assert!(status.message().contains("got no response"), "{status}");
     }
 }

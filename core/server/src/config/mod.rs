@@ -183,7 +183,7 @@ pub struct Config {
     pub max_pending_request_bytes: usize,
     /// Maximum total size of the large responses being sent; further large reads are rejected. Default 512
     /// MiB. One connection may use half of it, and no response counts as more than half.
-    pub max_pending_answer_bytes: usize,
+    pub max_pending_response_bytes: usize,
     /// Maximum number of comparisons in a transaction, and of operations in each branch. Default 128.
     pub max_txn_ops: usize,
     /// Bytes of live data above which puts are refused. Default 2 GiB.
@@ -207,7 +207,7 @@ pub struct Config {
     pub grpc_keepalive_timeout: Duration,
     /// Time after which a large response, a snapshot or a streamed range is abandoned if the client reads
     /// nothing. Default 30 s.
-    pub unread_answer_timeout: Duration,
+    pub unread_response_timeout: Duration,
 
     /// Interval of a leader's heartbeats, in milliseconds. Default 200.
     pub heartbeat_interval_ms: u64,
@@ -253,7 +253,7 @@ impl Config {
             max_learners: 1,
             max_request_bytes: 3 << 19,
             max_pending_request_bytes: 256 << 20,
-            max_pending_answer_bytes: 512 << 20,
+            max_pending_response_bytes: 512 << 20,
             max_txn_ops: 128,
             quota_backend_bytes: 2 << 30,
             max_connections: 65_536,
@@ -263,7 +263,7 @@ impl Config {
             watch_progress_notify_interval: Duration::from_secs(600),
             grpc_keepalive_interval: Duration::from_secs(30),
             grpc_keepalive_timeout: Duration::from_secs(20),
-            unread_answer_timeout: Duration::from_secs(30),
+            unread_response_timeout: Duration::from_secs(30),
             heartbeat_interval_ms: 200,
             election_timeout_ms: 1_000,
             snapshot_count: 20_000,

@@ -126,7 +126,7 @@ async fn serve_http1(
     head_timeout: Duration,
     ctx: &Arc<Context>,
 ) {
-    let connection = connection.with_write_timeout(ctx.config.unread_answer_timeout);
+    let connection = connection.with_write_timeout(ctx.config.unread_response_timeout);
     let (slot, server) = (connection.slot().clone(), ctx.clone());
     let peer = connection.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {

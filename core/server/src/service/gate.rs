@@ -108,7 +108,7 @@ where
             }
         });
         let response = self.inner.call(request);
-        let idle_timeout = self.ctx.config.unread_answer_timeout;
+        let idle_timeout = self.ctx.config.unread_response_timeout;
         let budget = self.ctx.response_budget.clone();
         Either::Right(Box::pin(async move {
             // The request is charged to the budget until the service responds.

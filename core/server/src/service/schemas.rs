@@ -159,10 +159,10 @@ struct Checked {
 
 /// Fails with a list of violations if existing values under the pattern do not match the schema.
 fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> Result<(), Status> {
-    let (key, range_end) = checked.pattern.range();
+    let (key, range_end) = cfgstore_store::pattern_range(checked.pattern.as_str().as_bytes());
     let range = Range {
-        key: key.into(),
-        range_end: range_end.into(),
+        key,
+        range_end,
         ..Range::default()
     };
     let found = state.range(&range).map_err(errors::of_command)?;

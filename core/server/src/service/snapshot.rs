@@ -29,7 +29,7 @@ const PIECES_AHEAD: usize = 4;
 pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>, Status> {
     let permit = ctx.snapshots.clone().acquire_owned();
     let permit = tokio::select! {
-        permit = tokio::time::timeout(3 * ctx.config.unread_answer_timeout, permit) => permit,
+        permit = tokio::time::timeout(3 * ctx.config.unread_response_timeout, permit) => permit,
         () = ctx.stop.stopped() => return Err(errors::stopped()),
     };
     let Ok(Ok(permit)) = permit else {
