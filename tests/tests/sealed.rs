@@ -93,7 +93,7 @@ fn traces(seal: bool) -> Traces {
     assert_eq!(php(&read), "read");
     if seal {
         let rotated = cfgctl(&["keys", "rotate", "--id", "two", "--reseal"]);
-        assert!(rotated.contains("4 sealed anew"), "{rotated}");
+        assert!(rotated.contains("4 resealed"), "{rotated}");
         traces.push(("output of keys rotate".into(), rotated.into_bytes()));
         traces.push((
             "output of keys list".into(),

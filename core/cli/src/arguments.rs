@@ -1,4 +1,4 @@
-//! The command line, and its help.
+//! Command-line arguments. The doc comments are the help texts.
 
 mod backup;
 mod documents;
@@ -23,15 +23,15 @@ pub use schema::SchemaCommand;
 
 const EXAMPLES: &str = "\
 Examples:
-  cfgctl put database '{\"host\": \"db1\"}'         write a value; it prints the new revision
+  cfgctl put database '{\"host\": \"db1\"}'         write a value and print the new revision
   cfgctl get database                             print it
-  cfgctl get --prefix feature/                    print every key that begins so
-  cfgctl watch --prefix '' --json                 print every change as it happens, one JSON object a line
+  cfgctl get --prefix feature/                    print every key with this prefix
+  cfgctl watch --prefix '' --json                 print every change as it happens, one JSON object per line
   cfgctl apply -f config/ --prefix /shop/ --dry-run
-                                                  show what a folder of files would change
+                                                  show what a directory of files would change
   cfgctl rollback --prefix /shop/ --to 41 --comment 'bad limits'
-                                                  make keys what they were at a revision
-  cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while no other holds the lock
+                                                  restore keys to an earlier revision
+  cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while holding a lock
   cfgctl notify set ops --webhook https://ops.example.com/hook --secret env:CFGSTORE_SECRET_OPS --prefix app/
   cfgctl --endpoints http://a:2379,http://b:2379 status
   cfgctl --keyring keys.json keys new --pattern '/shop/prod/secret/*'
@@ -39,35 +39,35 @@ Examples:
   cfgctl --endpoints http://a:2379 mirror save seed.snap
   cfgctl --endpoints http://a:2379 migrate --from http://etcd:2379
 
-Without --endpoints it talks to the embedded store of this host, and starts it if it is not running, as the PHP \
+Without --endpoints, cfgctl uses the embedded store of this host, and starts it if it is not running, as the PHP \
 extension does.
 
 Exit codes:
-  0  done                                  4  not at the revision asked for
-  1  the key does not exist                5  not allowed
-  2  the request makes no sense            6  it may or may not have been written: look before you repeat it
-  3  no server reached, or no answer       7  the lock was not obtained, or was lost
-  10 anything else
-`diff`, `apply --dry-run` and `rollback --dry-run` end with 1 when something differs.
-`lock` with a command ends with the command's own exit code (128 + the signal, if one ended it).";
+  0  success                               4  revision conflict
+  1  the key does not exist                5  permission denied
+  2  invalid request                       6  the write may have happened: check before you retry
+  3  server unavailable, or timeout        7  the lock was not acquired, or was lost
+  10 any other error
+`diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
+`lock` with a command exits with the command's exit code (128 + the signal number if it was killed).";
 
-/// Reads and changes a cfgstore (or an etcd).
+/// Command-line client for cfgstore and etcd.
 #[derive(Debug, Parser)]
 #[command(name = "cfgctl", version, after_help = EXAMPLES, max_term_width = 110)]
 pub struct Arguments {
     #[command(flatten)]
     pub connection: Connection,
-    /// Print JSON, for machines
+    /// Print machine-readable JSON
     ///
-    /// A value that is JSON stands as it is; any other text is a string, with "encoding": "text"; anything else is
-    /// base64, with "encoding": "base64".
+    /// JSON values are embedded unchanged. Other text becomes a string with "encoding": "text", and binary
+    /// data becomes base64 with "encoding": "base64".
     #[arg(long, global = true)]
     pub json: bool,
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// Whom to talk to.
+/// Connection options shared by all commands.
 #[derive(Clone, Debug, Args)]
 pub struct Connection {
     /// Members or a socket: http://host:port[,…] or unix:///path [default: the embedded store of this host]
@@ -80,22 +80,24 @@ pub struct Connection {
     )]
     #[arg(hide_default_value = true, value_name = "ADDRESS")]
     pub endpoints: String,
-    /// Data folder of the embedded store, or to restore to [default: $CFGSTORE_DATA_DIR, else as `cfgstored` chooses it]
-    #[arg(long, global = true, value_name = "FOLDER")]
+    /// Data directory of the embedded store, or the target of a restore [default: $CFGSTORE_DATA_DIR, else
+    /// the default of `cfgstored`]
+    #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Seal and open values with this keyring: a file, env:NAME or command:PROGRAM ARGUMENT… [default: none]
+    /// Seal (encrypt) and decrypt values with this keyring: a file, env:NAME or command:PROGRAM ARGUMENT…
+    /// [default: none]
     #[arg(
         long,
         env = "CFGSTORE_KEYRING",
         hide_env_values = true,
         global = true,
-        value_name = "PLACE"
+        value_name = "SOURCE"
     )]
     pub keyring: Option<OsString>,
     /// Do not start the embedded store when it is not running (`status` never does)
     #[arg(long, global = true)]
     pub no_start: bool,
-    /// Longest that one call may take, in seconds
+    /// Timeout for each call, in seconds
     #[arg(long, global = true, default_value = "5", value_parser = positive_seconds, value_name = "SECONDS")]
     pub timeout: f64,
 }
@@ -108,82 +110,82 @@ pub enum Command {
     Documents(DocumentsCommand),
     #[command(flatten)]
     History(HistoryCommand),
-    /// Keyrings, and the values that are sealed with them
+    /// Manage keyrings and sealed values
     #[command(subcommand, name = "keys")]
     Keyring(KeyringCommand),
-    /// Print what the server says of itself
+    /// Print the server's status
     Status,
-    /// Save everything to a file, or make a new cluster from one
+    /// Back up the store to a file, or restore a new cluster from one
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
     /// Copy keys and leases from an etcd, or from a snapshot file, to the server
     ///
-    /// Revisions are not kept: each copied key gets a new one. Copying again is harmless; only what differs is written.
+    /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
+    /// differ.
     Migrate(Migrate),
-    /// The shared-memory copy that a host's programs read
+    /// Work with this host's shared-memory copy of the store
     #[command(subcommand)]
     Mirror(MirrorCommand),
-    /// Have a webhook, Slack or people told when keys change
+    /// Send changes to a webhook, Slack or e-mail
     #[command(subcommand)]
     Notify(NotifyCommand),
-    /// Say what values may be: JSON Schemas bound to keys
+    /// Validate values with JSON Schemas
     #[command(subcommand)]
     Schema(SchemaCommand),
     #[command(flatten)]
     Operate(OperateCommand),
 }
 
-/// What there is to do with a host's copy.
 #[derive(Debug, Subcommand)]
 pub enum MirrorCommand {
-    /// Save it to a file, the seed of another host
+    /// Save the mirror as a seed file for another host
     ///
-    /// A host that is given the file (`cfgstored --endpoints … --seed FILE`, or $CFGSTORE_SEED) reads from it until a member
-    /// answers for the first time. Members are reached through an agent of this host, which is started, and goes on. The
-    /// file holds every key, has mode 0640, and replaces an older one, but no other file, in one step.
+    /// A host started with the file (`cfgstored --endpoints … --seed FILE`, or $CFGSTORE_SEED) serves it
+    /// until it first reaches a member. To reach members, this command starts an agent on this host and
+    /// leaves it running. The file contains every key and has mode 0640. An older seed is replaced
+    /// atomically, but other files are not overwritten.
     Save {
         /// The file
         file: PathBuf,
     },
 }
 
-/// What applications do.
+/// Commands that read, write, watch and lock keys.
 #[derive(Debug, Subcommand)]
 pub enum KeysCommand {
-    /// Print the value of a key, or of every key of a prefix
+    /// Print the value of a key, or of every key with a prefix
     Get {
-        /// The key; with --prefix the beginning of keys, which may be empty
+        /// The key, or with --prefix a key prefix, which may be empty
         key: String,
-        /// Every key that begins with KEY
+        /// Select all keys that start with KEY
         #[arg(long)]
         prefix: bool,
-        /// As it was at this revision [default: now]
+        /// Read at this revision [default: current]
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         rev: Option<i64>,
-        /// At most so many keys [default: all]
+        /// Maximum number of keys [default: all]
         #[arg(long, requires = "prefix", value_name = "KEYS", value_parser = clap::value_parser!(u32).range(1..))]
         limit: Option<u32>,
-        /// Without the values
+        /// Print only the keys
         #[arg(long)]
         keys_only: bool,
     },
     /// Write a key, and print the new revision
     ///
-    /// Values are bytes, kept as they are. By convention they are JSON; text that is not JSON reaches PHP as a
-    /// string.
+    /// Values are stored as unmodified bytes. By convention they are JSON. PHP reads other text as a string.
     Put {
         /// The key
         key: String,
         /// The value; - reads it from standard input, @FILE from a file
         #[arg(allow_hyphen_values = true)]
         value: OsString,
-        /// Only if the key's last change was in this revision
+        /// Fail unless the key was last changed at this revision
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         if_revision: Option<i64>,
-        /// Only if the key does not exist
+        /// Fail if the key exists
         #[arg(long, conflicts_with = "if_revision")]
         if_absent: bool,
-        /// Why, for the history of the key
+        /// Reason for the change, recorded in the history
         #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
         comment: String,
     },
@@ -191,42 +193,42 @@ pub enum KeysCommand {
     Del {
         /// The key
         key: String,
-        /// Only if the key's last change was in this revision
+        /// Fail unless the key was last changed at this revision
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         if_revision: Option<i64>,
-        /// Why, for the history of the key
+        /// Reason for the change, recorded in the history
         #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
         comment: String,
     },
-    /// Print every change of a key, or of every key of a prefix, as it happens
+    /// Print changes to a key or a prefix as they happen
     ///
-    /// It reconnects by itself, without a gap or a repetition. To go on after it was ended, start it again with
-    /// --from-revision and the revision after the last one it printed.
+    /// The watch reconnects automatically, without gaps or duplicates. To resume after stopping it, pass the
+    /// last printed revision plus one to --from-revision.
     Watch {
-        /// The key; with --prefix the beginning of keys, which may be empty
+        /// The key, or with --prefix a key prefix, which may be empty
         key: String,
-        /// Every key that begins with KEY
+        /// Select all keys that start with KEY
         #[arg(long)]
         prefix: bool,
-        /// Begin with the changes of this revision, even if it is past [default: with the next change]
+        /// Start at this revision, which may be in the past [default: the next change]
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         from_revision: Option<i64>,
-        /// End after so many changes [default: never]
+        /// Exit after this many changes [default: never]
         #[arg(long, value_name = "CHANGES", value_parser = clap::value_parser!(u64).range(1..))]
         max_changes: Option<u64>,
     },
     /// Hold a lock while a program runs
     ///
-    /// The program finds the fencing token in $CFGSTORE_LOCK_TOKEN: a number that grows with every holder, for
-    /// what the lock protects to refuse an earlier one. If the lock is lost, the program gets SIGTERM. Without a
-    /// program, the lock is held until standard input ends.
+    /// The program receives the fencing token in $CFGSTORE_LOCK_TOKEN. The token increases with every holder,
+    /// so the protected resource can reject earlier holders. If the lock is lost, the program gets SIGTERM.
+    /// Without a program, the lock is held until standard input is closed.
     Lock {
-        /// The lock
+        /// Name of the lock
         name: String,
-        /// How long the lock outlives a holder that dies without a word, in seconds
+        /// Seconds until the lock expires if its holder crashes
         #[arg(long, default_value = "10", value_parser = positive_seconds, value_name = "SECONDS")]
         ttl: f64,
-        /// How long to wait while another has it, in seconds; 0: not at all
+        /// Seconds to wait while another client holds the lock
         #[arg(long, default_value = "0", value_parser = seconds, value_name = "SECONDS")]
         wait: f64,
         /// The program and its arguments

@@ -1,9 +1,9 @@
-//! `cfgctl apply` and `cfgctl export`: a folder of files, and the keys they stand for.
+//! `cfgctl apply` and `cfgctl export`, which convert between files and keys.
 
 mod apply;
 mod difference;
+mod directory;
 mod export;
-mod folder;
 mod names;
 mod show;
 

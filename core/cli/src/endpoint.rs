@@ -1,4 +1,4 @@
-//! `cfgctl endpoint`: what each endpoint says.
+//! `cfgctl endpoint`: status, health and hash of each endpoint.
 
 use std::time::Instant;
 
@@ -20,12 +20,12 @@ pub async fn run(
     | EndpointCommand::Hashkv { cluster, .. }) = command;
     let mut failures = Failures::new();
     for endpoint in endpoints::all(connection, cluster).await? {
-        let answered = match command {
+        let result = match command {
             EndpointCommand::Status { .. } => status(&endpoint, output).await,
             EndpointCommand::Health { .. } => health(&endpoint, output).await,
             EndpointCommand::Hashkv { rev, .. } => hash(&endpoint, rev, output).await,
         };
-        if let Err(failure) = answered {
+        if let Err(failure) = result {
             failures.add(failure, output);
         }
     }
@@ -71,17 +71,17 @@ async fn status(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure>
 
 async fn health(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure> {
     let began = Instant::now();
-    let answered = check(&endpoint.client).await;
+    let result = check(&endpoint.client).await;
     let took = began.elapsed();
     if output.is_json() {
         output.json(&json!({
             "endpoint": endpoint.name,
-            "health": answered.is_ok(),
+            "health": result.is_ok(),
             "took_ms": took.as_secs_f64() * 1000.0,
-            "error": answered.as_ref().err(),
+            "error": result.as_ref().err(),
         }))?;
     }
-    match answered {
+    match result {
         Ok(()) if output.is_json() => Ok(()),
         Ok(()) => Ok(output.line(&format!(
             "{} is healthy: successfully committed proposal: took = {took:?}",
@@ -94,7 +94,7 @@ async fn health(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure>
     }
 }
 
-/// A read that the cluster must agree on, and no alarm.
+/// Succeeds if a linearizable read works and no alarm is active.
 async fn check(client: &Client) -> Result<(), String> {
     let read = client.range(&Range::key("health").keys_only()).await;
     read.map_err(|error| format!("failed to commit proposal: {}", error.message))?;

@@ -1,4 +1,4 @@
-//! One client for each endpoint, where each is asked for itself.
+//! Helpers for commands that contact each endpoint separately.
 
 use cfgstore_client::{Client, Members};
 
@@ -7,13 +7,13 @@ use crate::connect_running;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// An endpoint, and a client that talks to it alone.
+/// An endpoint and a client that connects only to it.
 pub struct Endpoint {
     pub name: String,
     pub client: Client,
 }
 
-/// Those of --endpoints, or with `cluster` every member that has started.
+/// Returns the endpoints from --endpoints or, with `cluster`, all started members.
 pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>, Failure> {
     if !cluster {
         return connection
@@ -26,7 +26,7 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
     of_members(connection, &members)
 }
 
-/// The first address of each member that has started.
+/// Returns the first client URL of each started member.
 pub fn of_members(connection: &Connection, members: &Members) -> Result<Vec<Endpoint>, Failure> {
     let urls = members
         .members
@@ -50,7 +50,7 @@ fn one(connection: &Connection, name: &str) -> Result<Endpoint, Failure> {
     })
 }
 
-/// Reports each failure as it comes, and fails in the end with the last one.
+/// Collects failures. The last one becomes the command's result, and earlier ones are printed.
 pub struct Failures(Option<Failure>);
 
 impl Failures {

@@ -1,4 +1,4 @@
-//! How a command fails: a message and an exit code.
+//! Command failures and their exit codes.
 
 use std::io;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ pub struct Failure {
     kind: &'static str,
     message: String,
     maybe_committed: bool,
-    /// Whoever read the output has left: nothing to say, to nobody.
+    /// Stdout was closed by its reader. The command then exits successfully without a message.
     silent: bool,
 }
 
@@ -50,7 +50,7 @@ impl Failure {
         }
     }
 
-    /// With more to say before the message.
+    /// Prepends context to the message.
     pub fn explained(self, why: &str) -> Failure {
         Failure {
             message: format!("{why}: {}", self.message),
@@ -67,7 +67,7 @@ impl Failure {
         }
     }
 
-    /// For a server that does not answer as it should.
+    /// A server is unreachable or unhealthy.
     pub fn unreachable(message: String) -> Failure {
         Failure {
             code: 3,
@@ -76,7 +76,7 @@ impl Failure {
         }
     }
 
-    /// For a value that was only looked at.
+    /// A value failed `schema check`.
     pub fn schema_violation(message: String) -> Failure {
         Failure {
             code: 2,
@@ -85,7 +85,7 @@ impl Failure {
         }
     }
 
-    /// For a lease that is not there.
+    /// A lease does not exist.
     pub fn no_lease(message: String) -> Failure {
         Failure {
             code: 1,
@@ -94,11 +94,11 @@ impl Failure {
         }
     }
 
-    /// For a lock that could not be had.
+    /// Converts a lock error. A timeout gets the exit code for a lock that was not acquired.
     pub fn of_lock(error: Error) -> Failure {
-        let waited_in_vain = error.kind == ErrorKind::Timeout;
+        let timed_out = error.kind == ErrorKind::Timeout;
         let failure = Failure::from(error);
-        if waited_in_vain {
+        if timed_out {
             Failure {
                 code: LOCK_NOT_HELD,
                 ..failure
@@ -108,12 +108,12 @@ impl Failure {
         }
     }
 
-    /// For a list in which something could not be opened, which has been said.
+    /// Returns the exit code for a listing with undecryptable values, which were already reported.
     pub fn code_of_unopened() -> ExitCode {
         ExitCode::from(OTHER)
     }
 
-    /// Says it on stderr.
+    /// Prints the failure to stderr and returns its exit code.
     pub fn report(&self, output: &Output) -> ExitCode {
         if self.silent {
             return ExitCode::SUCCESS;

@@ -1,4 +1,4 @@
-//! `cfgctl history`, `log`, `diff`, `blame`, `rollback` and `retention`: who changed what, and making it undone.
+//! `cfgctl history`, `log`, `diff`, `blame`, `rollback` and `retention`.
 
 mod blame;
 mod compare;
@@ -34,7 +34,7 @@ fn range(keys: &Keys) -> Range {
     }
 }
 
-/// Whoever has not logged in has only stated a name.
+/// Formats an author, marking the names of unauthenticated clients as unverified.
 fn author_text(author: &Author) -> String {
     match author.name() {
         "" => "unknown".to_owned(),
@@ -43,7 +43,6 @@ fn author_text(author: &Author) -> String {
     }
 }
 
-/// For machines.
 #[derive(Serialize)]
 struct JsonAuthor<'a> {
     name: &'a str,
@@ -61,13 +60,14 @@ impl<'a> From<&'a Author> for JsonAuthor<'a> {
     }
 }
 
-/// `Err`: what is to be done to all keys with the prefix would be done to cfgstore's own.
-pub fn check_prefix(doing: &str, prefix: &str) -> Result<(), Failure> {
+/// Fails if `prefix` covers cfgstore's reserved keys.
+pub fn check_prefix(operation: &str, prefix: &str) -> Result<(), Failure> {
     if !RESERVED_PREFIX.starts_with(prefix.as_bytes()) {
         return Ok(());
     }
-    let own = String::from_utf8_lossy(RESERVED_PREFIX);
+    let reserved = String::from_utf8_lossy(RESERVED_PREFIX);
     Err(Failure::invalid(format!(
-        "{doing} with the prefix {prefix:?} would take in {own}, which is cfgstore's own; name a longer prefix"
+        "{operation} with the prefix {prefix:?} would include cfgstore's own keys under {reserved}; use a longer \
+         prefix"
     )))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cfgstore_client::LiveKeyring;
 use cfgstore_client::seal::{Keyring, Pattern, Source};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::arguments::{Connection, KeyringCommand};
 use crate::connect;
@@ -16,20 +16,21 @@ use crate::output::Output;
 use crate::time;
 use file::KeyringFile;
 
-/// The keyring of --keyring for a client; read at once, so that a mistake shows before anything is done.
+/// Returns the keyring given by --keyring. It is loaded immediately, so that errors appear before any
+/// request.
 pub fn live(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>, Failure> {
-    let Some(place) = place(connection)? else {
+    let Some(source) = source(connection)? else {
         return Ok(None);
     };
-    let keyring = LiveKeyring::new(place);
+    let keyring = LiveKeyring::new(source);
     keyring.current()?;
     Ok(Some(Arc::new(keyring)))
 }
 
-/// An empty one, as an environment variable may be, is none.
-fn place(connection: &Connection) -> Result<Option<Source>, Failure> {
-    let place = connection.keyring.as_ref().filter(|place| !place.is_empty());
-    Ok(place.map(|place| Source::parse(place)).transpose()?)
+/// Parses --keyring. An empty value, for example from the environment, counts as unset.
+fn source(connection: &Connection) -> Result<Option<Source>, Failure> {
+    let source = connection.keyring.as_ref().filter(|source| !source.is_empty());
+    Ok(source.map(|source| Source::parse(source)).transpose()?)
 }
 
 pub async fn run(
@@ -38,34 +39,35 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     if let KeyringCommand::New { id, patterns } = command {
-        return make(place(connection)?, id, &patterns, output);
+        return create(source(connection)?, id, &patterns, output);
     }
-    let Some(place) = place(connection)? else {
+    let Some(source) = source(connection)? else {
         return Err(Failure::invalid(
-            "no keyring is named: give --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
+            "no keyring is configured: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
         ));
     };
     match command {
         KeyringCommand::New { .. } => Ok(()),
         KeyringCommand::Add { id } => {
-            let mut file = KeyringFile::open(&place)?;
+            let mut file = KeyringFile::open(&source)?;
             let id = id.unwrap_or_else(|| new_id(&file.keyring));
-            changed(&place, file.keyring.add(&id))?;
+            check_change(&source, file.keyring.add(&id))?;
             file.save()?;
             let text = format!(
-                "{place}: key {id} opens values now; bring the file to every host, then `cfgctl keys rotate --id {id}`"
+                "{source}: key {id} added; copy the file to every host, then run `cfgctl keys rotate --id \
+                 {id}`"
             );
-            say(output, &text, json!({ "added": id }))
+            output.print(text, json!({ "added": id }))
         }
-        KeyringCommand::Rotate { id, reseal } => rotate(connection, &place, id, reseal, output).await,
-        KeyringCommand::Reseal => reseal_all(connection, &place.load()?, output).await,
-        KeyringCommand::Drop { id } => drop_key(connection, &place, &id, output).await,
-        KeyringCommand::List => list(connection, &place, output).await,
+        KeyringCommand::Rotate { id, reseal } => rotate(connection, &source, id, reseal, output).await,
+        KeyringCommand::Reseal => reseal_all(connection, &source.load()?, output).await,
+        KeyringCommand::Drop { id } => drop_key(connection, &source, &id, output).await,
+        KeyringCommand::List => list(connection, &source, output).await,
     }
 }
 
-fn make(
-    place: Option<Source>,
+fn create(
+    source: Option<Source>,
     id: Option<String>,
     patterns: &[String],
     output: &mut Output,
@@ -79,44 +81,43 @@ fn make(
     let id = id.unwrap_or_else(time::today);
     let seals_nothing = patterns.is_empty();
     let keyring = Keyring::generate(&id, patterns).map_err(Failure::invalid)?;
-    let Some(place) = place else {
+    let Some(source) = source else {
         return Ok(output.line(keyring.to_json().trim_end())?);
     };
-    file::create(file::path_of(&place)?, &keyring)?;
+    file::create(file::path_of(&source)?, &keyring)?;
     let hint = if seals_nothing {
-        "; it seals nothing before you add patterns to it"
+        "; it seals nothing until you add patterns to it"
     } else {
         ""
     };
-    say(
-        output,
-        &format!("{place}: made, with key {id}{hint}"),
+    output.print(
+        format!("{source}: created with key {id}{hint}"),
         json!({ "primary": id }),
     )
 }
 
 async fn rotate(
     connection: &Connection,
-    place: &Source,
+    source: &Source,
     id: Option<String>,
     reseal: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let mut file = KeyringFile::open(place)?;
+    let mut file = KeyringFile::open(source)?;
     let id = id.unwrap_or_else(|| new_id(&file.keyring));
     if !file.keyring.has(&id) {
-        changed(place, file.keyring.add(&id))?;
+        check_change(source, file.keyring.add(&id))?;
     }
-    changed(place, file.keyring.set_primary(&id))?;
+    check_change(source, file.keyring.set_primary(&id))?;
     file.save()?;
     let next = if reseal {
         ""
     } else {
-        "; bring the file to every host, then `cfgctl keys reseal`"
+        "; copy the file to every host, then run `cfgctl keys reseal`"
     };
-    let text = format!("{place}: key {id} seals from now on{next}");
+    let text = format!("{source}: key {id} is now the primary key{next}");
     if !reseal {
-        return say(output, &text, json!({ "primary": id }));
+        return output.print(text, json!({ "primary": id }));
     }
     if !output.is_json() {
         output.line(&text)?;
@@ -128,45 +129,46 @@ async fn reseal_all(connection: &Connection, keyring: &Keyring, output: &mut Out
     let done = values::reseal(&connect(connection)?, keyring, output).await?;
     let id = keyring.primary();
     let text = format!(
-        "key {id}: {} sealed anew, {} sealed that were in clear, {} were sealed with it already",
+        "key {id}: {} resealed, {} newly sealed, {} already up to date",
         done.resealed, done.sealed, done.current
     );
     let counts = json!({
         "primary": id, "resealed": done.resealed, "sealed": done.sealed, "current": done.current, "left": done.left,
     });
-    say(output, &text, counts)?;
+    output.print(text, counts)?;
     match done.left {
         0 => Ok(()),
         left => Err(Failure::new(&format!(
-            "{left} values could not be sealed anew, each for the reason above"
+            "{left} values could not be resealed; see the errors above"
         ))),
     }
 }
 
 async fn drop_key(
     connection: &Connection,
-    place: &Source,
+    source: &Source,
     id: &str,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let mut file = KeyringFile::open(place)?;
-    changed(place, file.keyring.drop_key(id))?;
+    let mut file = KeyringFile::open(source)?;
+    check_change(source, file.keyring.drop_key(id))?;
     let count = values::count(&connect(connection)?, &file.keyring).await?;
     if let Some(values) = count.sealed.get(id) {
         let example = count.example.get(id).map_or("", String::as_str);
         return Err(Failure::new(&format!(
-            "key {id} stays: {values} values are sealed with it, {example} among them; `cfgctl keys reseal` first"
+            "cannot remove key {id}: {values} values are sealed with it, {example} among them; run `cfgctl \
+             keys reseal` first"
         )));
     }
     file.save()?;
     let text = format!(
-        "{place}: key {id} is removed; what the history holds that is sealed with it can't be read any more"
+        "{source}: key {id} removed; old values in the history that are sealed with it are no longer readable"
     );
-    say(output, &text, json!({ "dropped": id }))
+    output.print(text, json!({ "dropped": id }))
 }
 
-async fn list(connection: &Connection, place: &Source, output: &mut Output) -> Result<(), Failure> {
-    let keyring = place.load()?;
+async fn list(connection: &Connection, source: &Source, output: &mut Output) -> Result<(), Failure> {
+    let keyring = source.load()?;
     let count = values::count(&connect(connection)?, &keyring).await?;
     let sealed_with = |id: &str| count.sealed.get(id).copied().unwrap_or(0);
     let unknown: Vec<_> = count.sealed.iter().filter(|(id, _)| !keyring.has(id)).collect();
@@ -205,27 +207,18 @@ async fn list(connection: &Connection, place: &Source, output: &mut Output) -> R
     }
     if count.plain > 0 {
         output.line(&format!(
-            "{} values under the patterns are in clear: `cfgctl keys reseal` seals them",
+            "{} values under the patterns are in plaintext: `cfgctl keys reseal` seals them",
             count.plain
         ))?;
     }
     Ok(())
 }
 
-fn changed(place: &Source, change: Result<(), String>) -> Result<(), Failure> {
-    change.map_err(|problem| Failure::invalid(format!("the keyring {place} stays as it is: {problem}")))
+fn check_change(source: &Source, change: Result<(), String>) -> Result<(), Failure> {
+    change.map_err(|problem| Failure::invalid(format!("the keyring {source} was not changed: {problem}")))
 }
 
-fn say(output: &mut Output, text: &str, json: Value) -> Result<(), Failure> {
-    if output.is_json() {
-        output.json(&json)?;
-    } else {
-        output.line(text)?;
-    }
-    Ok(())
-}
-
-/// Today's date, with a number behind it where that is taken.
+/// Returns today's date, with a numeric suffix if that id is in use.
 fn new_id(keyring: &Keyring) -> String {
     let today = time::today();
     let numbered = (2..).map(|number| format!("{today}-{number}"));

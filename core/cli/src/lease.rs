@@ -7,7 +7,6 @@ use serde_json::json;
 
 use crate::arguments::LeaseCommand;
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::Output;
 use crate::value::{to_line, to_text};
 
@@ -16,8 +15,7 @@ pub async fn run(client: &Client, command: LeaseCommand, output: &mut Output) ->
         LeaseCommand::Grant { ttl } => {
             let (id, ttl) = client.lease_grant_as(0, Duration::from_secs(ttl)).await?;
             let ttl = ttl.as_secs();
-            say(
-                output,
+            output.print(
                 format!("lease {id:016x} granted with TTL({ttl}s)"),
                 json!({ "lease": hex(id), "ttl": ttl }),
             )
@@ -27,8 +25,7 @@ pub async fn run(client: &Client, command: LeaseCommand, output: &mut Output) ->
                 return Err(Failure::no_lease(format!("lease {id:016x} does not exist")));
             }
             client.lease_revoke(id).await?;
-            say(
-                output,
+            output.print(
                 format!("lease {id:016x} revoked"),
                 json!({ "lease": hex(id), "revoked": true }),
             )
@@ -56,8 +53,7 @@ fn hex(id: i64) -> String {
 
 async fn time_to_live(client: &Client, id: i64, keys: bool, output: &mut Output) -> Result<(), Failure> {
     let Some(mut lease) = client.lease_time(id, keys).await? else {
-        return say(
-            output,
+        return output.print(
             format!("lease {id:016x} already expired"),
             json!({ "lease": hex(id), "expired": true }),
         );
@@ -71,7 +67,7 @@ async fn time_to_live(client: &Client, id: i64, keys: bool, output: &mut Output)
         text += &format!(", attached keys([{}])", names.join(" "));
         json["keys"] = lease.keys.iter().map(|key| to_text(key).0).collect();
     }
-    say(output, text, json)
+    output.print(text, json)
 }
 
 async fn keep_alive(client: &Client, id: i64, once: bool, output: &mut Output) -> Result<(), Failure> {
@@ -80,8 +76,7 @@ async fn keep_alive(client: &Client, id: i64, once: bool, output: &mut Output) -
             return Err(Failure::no_lease(format!("lease {id:016x} expired or revoked.")));
         };
         let seconds = ttl.as_secs();
-        say(
-            output,
+        output.print(
             format!("lease {id:016x} keepalived with TTL({seconds})"),
             json!({ "lease": hex(id), "ttl": seconds }),
         )?;

@@ -1,4 +1,4 @@
-//! `cfgctl lock`: a program that runs while the lock is held, and not a moment longer.
+//! `cfgctl lock`: runs a program only while a lock is held.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -16,10 +16,10 @@ use crate::signals::Signals;
 use crate::sys;
 use crate::value::to_text;
 
-/// How soon a lost lock is noticed.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Interval for checking that the lock is still held.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a program that has lost its lock is given to end by itself.
+/// Time between SIGTERM and SIGKILL after the lock is lost.
 const GRACE: Duration = Duration::from_secs(5);
 
 pub async fn run(
@@ -29,7 +29,7 @@ pub async fn run(
     command: &[OsString],
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    // From here on they end the program, not the lock under it.
+    // Catch signals, so that they stop the program before the lock is released.
     let mut signals = Signals::new()?;
     let mut lock = tokio::select! {
         lock = client.lock(name, options) => lock.map_err(Failure::of_lock)?,
@@ -59,7 +59,7 @@ async fn hold_for_program(
         .args(arguments)
         .env("CFGSTORE_LOCK_TOKEN", lock.token().to_string())
         .env("CFGSTORE_LOCK_KEY", to_text(lock.key()).0.as_ref());
-    sys::end_with_parent(&mut command);
+    sys::terminate_with_parent(&mut command);
     let mut child = command
         .spawn()
         .map_err(|error| Failure::invalid(format!("cannot run {}: {error}", program.display())))?;
@@ -69,10 +69,10 @@ async fn hold_for_program(
                 let ended = ended.map_err(|error| Failure::new(&format!("cannot wait for the program: {error}")))?;
                 return Ok(exit_code(ended));
             }
-            // The terminal's own goes to the program too, as to every process in front.
+            // The terminal already sends SIGINT to the whole foreground process group.
             number = signals.next() => if number != libc::SIGINT { send(&child, number) },
-            () = sleep(LOOK_EVERY) => if let Err(error) = lock.check() {
-                end(&mut child).await;
+            () = sleep(CHECK_INTERVAL) => if let Err(error) = lock.check() {
+                terminate(&mut child).await;
                 return Err(Failure::of_lock(error));
             },
         }
@@ -81,7 +81,7 @@ async fn hold_for_program(
 
 async fn hold_for_input(lock: &mut Lock, signals: &mut Signals) -> Result<ExitCode, Failure> {
     let (ended, mut has_ended) = tokio::sync::oneshot::channel();
-    // A read of standard input cannot be given up, so it gets a thread, which ends with the process.
+    // A read of stdin cannot be canceled, so it runs on a detached thread.
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut std::io::stdin().lock().take(u64::MAX), &mut std::io::sink());
         let _ = ended.send(());
@@ -90,7 +90,7 @@ async fn hold_for_input(lock: &mut Lock, signals: &mut Signals) -> Result<ExitCo
         tokio::select! {
             _ = &mut has_ended => return Ok(ExitCode::SUCCESS),
             _ = signals.next() => return Ok(ExitCode::SUCCESS),
-            () = sleep(LOOK_EVERY) => lock.check().map_err(Failure::of_lock)?,
+            () = sleep(CHECK_INTERVAL) => lock.check().map_err(Failure::of_lock)?,
         }
     }
 }
@@ -103,10 +103,10 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-async fn end(child: &mut Child) {
+async fn terminate(child: &mut Child) {
     send(child, libc::SIGTERM);
     if tokio::time::timeout(GRACE, child.wait()).await.is_err() {
-        // It may have ended in this moment.
+        // This fails harmlessly if the program has just exited.
         let _ = child.kill().await;
     }
 }

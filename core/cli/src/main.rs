@@ -176,12 +176,12 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
     Ok(ExitCode::SUCCESS)
 }
 
-/// A client of the server of --endpoints. The embedded store is started if it is not running.
+/// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
 fn connect(connection: &Connection) -> Result<Client, Failure> {
     with_address(connection, &connection.endpoints, !connection.no_start)
 }
 
-/// The same, for what applications do with values.
+/// Like `connect`, with the keyring for sealing and decrypting values.
 fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, &connection.endpoints, !connection.no_start)?;
     Ok(Client::new(Options {
@@ -190,7 +190,7 @@ fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
     })?)
 }
 
-/// The same, but nothing is started: what is asked for is about a server that runs.
+/// Like `connect`, but never starts a server.
 fn connect_running(connection: &Connection) -> Result<Client, Failure> {
     with_address(connection, &connection.endpoints, false)
 }
@@ -210,7 +210,7 @@ fn options(connection: &Connection, address: &str, autostart: bool) -> Result<Op
     })
 }
 
-/// Arguments are checked to be finite and not negative.
+/// The argument parser has already rejected negative and non-finite values.
 fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
 }

@@ -1,6 +1,7 @@
 //! `cfgctl migrate`: keys and leases from an etcd, or from a snapshot file, to the server.
 //!
-//! Source and target are read page by page, each at one revision, and walked side by side; only what differs is written.
+//! Source and target are each read at one revision, in pages, and compared in key order. Only keys that
+//! differ are written.
 
 mod leases;
 mod source;
@@ -11,7 +12,6 @@ use serde_json::json;
 
 use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::{connect, with_address};
@@ -19,14 +19,14 @@ use leases::Leases;
 use source::{Pages, Source};
 use target::Writer;
 
-/// What was done, or with --dry-run would be.
+/// Numbers of keys by outcome.
 #[derive(Default)]
 struct Counts {
     copied: u64,
     unchanged: u64,
-    /// Their lease ended while they were copied.
+    /// Keys skipped because their lease expired during the copy.
     expired: u64,
-    /// Only at the target, where they stay.
+    /// Keys that exist only at the target.
     kept: u64,
 }
 
@@ -39,20 +39,20 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
             "--follow needs a server to follow, not a file".to_owned(),
         ));
     }
-    if source.is_store_of(&target).await? {
+    if source.is_same_cluster(&target).await? {
         return Err(Failure::invalid(format!(
-            "{} is a member of the cluster that would be copied to: name another cluster with --from, or with --endpoints",
+            "{} is a member of the target cluster: choose another cluster with --from, or with --endpoints",
             migrate.from
         )));
     }
     if !migrate.force && !migrate.dry_run {
-        refuse_if_taken(&target, &migrate.prefix).await?;
+        check_target_is_empty(&target, &migrate.prefix).await?;
     }
     let mut writer = Writer::new(target.clone(), migrate.dry_run);
     let mut leases = Leases::new(&source, &target, migrate);
     let counts = tokio::select! {
         copied = copy(&source, &target, migrate, &mut leases, &mut writer) => copied?,
-        _ = signals.next() => return Err(Failure::new("ended before everything was copied; run it again with --force to go on")),
+        _ = signals.next() => return Err(Failure::new("interrupted before all keys were copied; run it again with --force to continue")),
     };
     report(&source, &counts, &leases, migrate, output)?;
     if !migrate.follow || migrate.dry_run {
@@ -60,14 +60,13 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
     }
     let followed = follow(&source, migrate, &mut leases, &mut writer, &mut signals).await?;
     let (changes, revision) = followed;
-    say(
-        output,
-        format!("followed {changes} changes, up to revision {revision} there"),
+    output.print(
+        format!("followed {changes} changes, up to source revision {revision}"),
         json!({ "followed": changes, "source_revision": revision }),
     )
 }
 
-async fn refuse_if_taken(target: &Client, prefix: &str) -> Result<(), Failure> {
+async fn check_target_is_empty(target: &Client, prefix: &str) -> Result<(), Failure> {
     let found = target
         .range(&cfgstore_client::Range::prefix(prefix).keys_only().limit(1))
         .await?;
@@ -76,8 +75,8 @@ async fn refuse_if_taken(target: &Client, prefix: &str) -> Result<(), Failure> {
     }
     let keys = found.count;
     Err(Failure::invalid(format!(
-        "there are {keys} keys that begin with {prefix:?} already; --force copies over them, and keeps those that are \
-         only there"
+        "the target already has {keys} keys with the prefix {prefix:?}; --force overwrites them, and keeps \
+         those that the source does not have"
     )))
 }
 
@@ -89,18 +88,18 @@ async fn copy(
     writer: &mut Writer,
 ) -> Result<Counts, Failure> {
     let mut counts = Counts::default();
-    let mut theirs = source.pages(&migrate.prefix);
-    let mut ours = Pages::of(target.clone(), &migrate.prefix, 0);
-    let mut there = ours.next().await?;
-    while let Some(kv) = theirs.next().await? {
-        while let Some(other) = there.take_if(|other| other.key < kv.key) {
+    let mut source_keys = source.pages(&migrate.prefix);
+    let mut target_keys = Pages::of(target.clone(), &migrate.prefix, 0);
+    let mut next_target = target_keys.next().await?;
+    while let Some(kv) = source_keys.next().await? {
+        while let Some(other) = next_target.take_if(|other| other.key < kv.key) {
             counts.kept += 1;
             drop(other);
-            there = ours.next().await?;
+            next_target = target_keys.next().await?;
         }
-        let same_key = there.take_if(|other| other.key == kv.key);
+        let same_key = next_target.take_if(|other| other.key == kv.key);
         if same_key.is_some() {
-            there = ours.next().await?;
+            next_target = target_keys.next().await?;
         }
         let Some(lease) = leases.for_key(kv.lease).await? else {
             counts.expired += 1;
@@ -114,9 +113,9 @@ async fn copy(
         counts.copied += 1;
     }
     writer.flush().await?;
-    while there.is_some() {
+    while next_target.is_some() {
         counts.kept += 1;
-        there = ours.next().await?;
+        next_target = target_keys.next().await?;
     }
     Ok(counts)
 }
@@ -137,13 +136,13 @@ fn report(
     let (lease_count, renamed) = (leases.count(), leases.renamed());
     let verb = if migrate.dry_run { "would copy" } else { "copied" };
     let mut text = format!(
-        "{verb} {copied} keys and {lease_count} leases as of revision {} there; {unchanged} were the same already",
+        "{verb} {copied} keys and {lease_count} leases as of source revision {}; {unchanged} were already up to date",
         source.revision()
     );
     for (count, what) in [
-        (expired, "had leases that ended meanwhile and were left out"),
-        (kept, "are only here and were kept"),
-        (renamed, "leases got another id, as theirs was taken"),
+        (expired, "were skipped because their leases expired"),
+        (kept, "exist only at the target and were kept"),
+        (renamed, "leases got a new id because theirs was in use"),
     ] {
         if count > 0 {
             text += &format!("; {count} {what}");
@@ -160,10 +159,10 @@ fn report(
         "only_at_target": kept,
         "source_revision": source.revision(),
     });
-    say(output, text, json)
+    output.print(text, json)
 }
 
-/// Copies changes until asked to end; returns how many, and the last revision copied.
+/// Copies changes until a signal arrives. Returns the number of changes and the last revision copied.
 async fn follow(
     source: &Source,
     migrate: &Migrate,
@@ -186,7 +185,7 @@ async fn follow(
                     match change.kind {
                         cfgstore_client::ChangeKind::Delete => writer.delete(change.key).await?,
                         cfgstore_client::ChangeKind::Put => {
-                            // A lease that is gone deletes its keys: that is one of the next changes.
+                            // If the lease has expired, a later change deletes this key anyway.
                             if let Some(lease) = leases.for_key(change.lease).await? {
                                 writer.put(change.key, change.value, lease).await?;
                             }
@@ -202,7 +201,7 @@ async fn follow(
     }
 }
 
-/// A client of the source, which is never started.
+/// Creates a client for the source, with autostart off.
 fn source_client(connection: &Connection, address: &str) -> Result<Client, Failure> {
     with_address(connection, address, false)
 }

@@ -1,20 +1,19 @@
-//! The host's shared-memory copy.
+//! `cfgctl mirror`: saves the host's mirror as a seed file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{Address, Client, Options};
+use cfgstore_client::{Address, Client};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 use serde_json::json;
 
 use crate::arguments::{Connection, MirrorCommand};
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::Output;
 use crate::seconds;
 
-/// While the copy is being made.
+/// Polling interval while the agent builds the mirror.
 const POLL: Duration = Duration::from_millis(20);
 
 pub async fn run(
@@ -32,23 +31,22 @@ async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Resu
     let copy = newest(connection).await?;
     let target = file.to_path_buf();
     let (revision, keys) = (copy.revision(), copy.len());
-    // It waits for the disk, and nothing else is to be done.
+    // Blocking is fine here, because no other task needs to run.
     copy.save_to(&target)
         .map_err(|error| Failure::new(&error.to_string()))?;
-    say(
-        output,
+    output.print(
         format!("saved revision {revision}, {keys} keys, to {}", file.display()),
         json!({ "file": file.display().to_string(), "revision": revision, "keys": keys }),
     )
 }
 
-/// An older copy is replaced, and an empty file as `mktemp` makes it, but nothing else that a mistyped name may hit.
+/// Allows replacing an older seed or an empty file from `mktemp`, but not an unrelated file.
 fn check_replaceable(file: &Path) -> Result<(), Failure> {
     let has_content = std::fs::metadata(file).is_ok_and(|found| found.len() > 0);
     match Snapshot::open_file(file) {
         Err(ReadError::Foreign { .. } | ReadError::Truncated { .. }) if has_content => {
             Err(Failure::invalid(format!(
-                "{} is not a copy that this command made, and is left as it is; choose another name, or remove it",
+                "{} is not a seed file and was not changed; choose another name, or remove it",
                 file.display()
             )))
         }
@@ -56,14 +54,14 @@ fn check_replaceable(file: &Path) -> Result<(), Failure> {
     }
 }
 
-/// The host's copy, as a member has confirmed it.
+/// Waits for a mirror snapshot that a member has confirmed.
 async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
     let client = host_client(connection)?;
     let deadline = Instant::now() + seconds(connection.timeout);
     loop {
         let Some(agent) = client.agent_status().await? else {
             return Err(Failure::invalid(
-                "what serves there is no agent of this host, and keeps no copy".to_owned(),
+                "the server at this address is not a host agent and has no mirror".to_owned(),
             ));
         };
         let read = read(agent.mirror_dir);
@@ -71,16 +69,18 @@ async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
             Ok(copy) if !copy.is_restored() => return Ok(copy),
             Ok(_) => "no member has confirmed it".to_owned(),
             Err(ReadError::NotFound { .. } | ReadError::NotPublished { .. }) => {
-                "there is none yet".to_owned()
+                "it has not been published yet".to_owned()
             }
             Err(error) => return Err(Failure::new(&error.to_string())),
         };
         if Instant::now() >= deadline {
-            let said = match &agent.last_error[..] {
+            let detail = match &agent.last_error[..] {
                 "" => String::new(),
-                last_error => format!("; its agent says: {last_error}"),
+                last_error => format!("; the agent reports: {last_error}"),
             };
-            return Err(Failure::unreachable(format!("this host's copy: {why}{said}")));
+            return Err(Failure::unreachable(format!(
+                "this host's mirror is not ready: {why}{detail}"
+            )));
         }
         tokio::time::sleep(POLL).await;
     }
@@ -93,18 +93,11 @@ fn read(dir: PathBuf) -> Result<Arc<Snapshot>, ReadError> {
     Reader::open(&dir)?.snapshot()
 }
 
-/// A client of this host's agent, also for members.
+/// Creates a client for this host's agent. Member addresses select the agent for those members.
 fn host_client(connection: &Connection) -> Result<Client, Failure> {
-    let address = match Address::parse(&connection.endpoints)? {
-        Address::Members(members) => Address::Agent(members),
-        other => other,
-    };
-    Ok(Client::new(Options {
-        address,
-        data_dir: connection.data_dir.clone(),
-        autostart: !connection.no_start,
-        call_timeout: seconds(connection.timeout),
-        client_name: "cfgctl".to_owned(),
-        ..Options::default()
-    })?)
+    let mut options = crate::options(connection, &connection.endpoints, !connection.no_start)?;
+    if let Address::Members(members) = options.address {
+        options.address = Address::Agent(members);
+    }
+    Ok(Client::new(options)?)
 }

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::arguments::{NotifyCommand, SetNotify};
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::Output;
 use crate::value::to_line;
 
@@ -17,12 +16,12 @@ pub async fn run(client: &Client, command: NotifyCommand, output: &mut Output) -
             let rule = rule(*set);
             client.set_notification(&rule).await?;
             let text = format!("notification {} set", rule.name);
-            say(output, text, json!({ "name": rule.name, "set": true }))
+            output.print(text, json!({ "name": rule.name, "set": true }))
         }
         NotifyCommand::Remove { name } => {
             client.remove_notification(&name).await?;
             let text = format!("notification {name} removed");
-            say(output, text, json!({ "name": name, "removed": true }))
+            output.print(text, json!({ "name": name, "removed": true }))
         }
         NotifyCommand::List => {
             let rules = client.notifications().await?;
@@ -38,7 +37,7 @@ pub async fn run(client: &Client, command: NotifyCommand, output: &mut Output) -
         }
         NotifyCommand::DeadLetters { name } => {
             for letter in client.dead_letters(&name).await? {
-                say(output, letter_line(&letter), letter_json(&letter))?;
+                output.print(letter_line(&letter), letter_json(&letter))?;
             }
             Ok(())
         }
@@ -73,7 +72,7 @@ fn rule(set: SetNotify) -> NotificationRule {
     }
 }
 
-/// As often as some of them are delivered: one call goes on for some seconds only.
+/// Repeats the call while it makes progress, because each call runs for only a few seconds.
 async fn retry(
     client: &Client,
     name: &str,
@@ -87,12 +86,12 @@ async fn retry(
         total += delivered;
         if delivered == 0 || left == 0 || !ids.is_empty() {
             let text = format!("{total} delivered, {left} dead letters left");
-            return say(output, text, json!({ "delivered": total, "left": left }));
+            return output.print(text, json!({ "delivered": total, "left": left }));
         }
     }
 }
 
-fn words(target: &Target) -> String {
+fn describe_target(target: &Target) -> String {
     match target {
         Target::Webhook { url, secret } if secret.is_empty() => format!("webhook {url}, not signed"),
         Target::Webhook { url, secret } => format!("webhook {url}, signed with {secret}"),
@@ -111,7 +110,11 @@ fn kinds(kinds: &[ChangeKind]) -> Vec<&'static str> {
 
 fn rule_line(status: &NotificationStatus) -> String {
     let what = match &status.rule {
-        Some(rule) => format!("prefix {:?} to {}", to_line(&rule.prefix), words(&rule.target)),
+        Some(rule) => format!(
+            "prefix {:?} to {}",
+            to_line(&rule.prefix),
+            describe_target(&rule.target)
+        ),
         None => "set by a newer version".to_owned(),
     };
     let mut line = format!(
@@ -119,7 +122,7 @@ fn rule_line(status: &NotificationStatus) -> String {
         status.name, status.done_through_revision, status.dead_letters
     );
     if !status.last_error.is_empty() {
-        line += &format!("; in trouble: {}", status.last_error);
+        line += &format!("; last error: {}", status.last_error);
     }
     line
 }

@@ -1,4 +1,4 @@
-//! What an operator does to a cluster: members, alarms, space, leadership.
+//! Cluster administration: members, alarms, compaction and leadership.
 
 use cfgstore_client::{Alarm, Client, Member, Members};
 use serde_json::{Value, json};
@@ -29,24 +29,13 @@ pub async fn run(
         OperateCommand::Defrag { cluster } => defragment(connection, cluster, output).await,
         OperateCommand::Compaction { revision, physical } => {
             connect_running(connection)?.compact(revision, physical).await?;
-            say(
-                output,
+            output.print(
                 format!("compacted revision {revision}"),
                 json!({ "compacted": revision }),
             )
         }
         OperateCommand::MoveLeader { id } => move_leader(connection, id, output).await,
     }
-}
-
-/// A line for people, or an object for machines.
-pub fn say(output: &mut Output, text: String, json: Value) -> Result<(), Failure> {
-    if output.is_json() {
-        output.json(&json)?;
-    } else {
-        output.line(&text)?;
-    }
-    Ok(())
 }
 
 fn member_json(member: &Member) -> Value {
@@ -67,7 +56,7 @@ fn members_json(members: &Members) -> Value {
     })
 }
 
-/// A member tells its name when it starts.
+/// A member has no name until it first starts.
 fn status(member: &Member) -> &'static str {
     if member.name.is_empty() {
         "unstarted"
@@ -94,7 +83,7 @@ async fn member(client: &Client, command: MemberCommand, output: &mut Output) ->
         MemberCommand::Promote { id } => (id, "promoted in", client.promote_member(id).await?),
     };
     let text = format!("Member {id:16x} {done} cluster {:16x}", members.cluster_id);
-    say(output, text, members_json(&members))
+    output.print(text, members_json(&members))
 }
 
 fn print_members(members: &Members, output: &mut Output) -> Result<(), Failure> {
@@ -116,7 +105,7 @@ fn print_members(members: &Members, output: &mut Output) -> Result<(), Failure> 
     Ok(())
 }
 
-/// With the settings that the new member is to be started with.
+/// Prints the new member's id and the settings to start it with.
 async fn print_added(
     client: &Client,
     id: u64,
@@ -126,7 +115,7 @@ async fn print_added(
     output: &mut Output,
 ) -> Result<(), Failure> {
     if members.members.is_empty() {
-        // Old servers do not send them along.
+        // Old servers omit the member list from this response.
         members = client.members().await?;
     }
     let cluster: Vec<String> = members
@@ -180,16 +169,12 @@ fn print_alarms(alarms: &[Alarm], output: &mut Output) -> Result<(), Failure> {
 
 async fn defragment(connection: &Connection, cluster: bool, output: &mut Output) -> Result<(), Failure> {
     let mut failures = Failures::new();
-    // One after the other: an etcd serves nothing meanwhile.
+    // Go one member at a time, because etcd serves no requests while it defragments.
     for endpoint in endpoints::all(connection, cluster).await? {
         match endpoint.client.defragment().await {
             Ok(()) => {
                 let text = format!("Finished defragmenting etcd member[{}]", endpoint.name);
-                say(
-                    output,
-                    text,
-                    json!({ "endpoint": endpoint.name, "defragmented": true }),
-                )?;
+                output.print(text, json!({ "endpoint": endpoint.name, "defragmented": true }))?;
             }
             Err(error) => failures.add(error.into(), output),
         }
@@ -197,7 +182,7 @@ async fn defragment(connection: &Connection, cluster: bool, output: &mut Output)
     failures.result()
 }
 
-/// Only the leader itself takes the call, so it is looked for among --endpoints, then among all members.
+/// The request must go to the leader, so search --endpoints first and then all members.
 async fn move_leader(connection: &Connection, target: u64, output: &mut Output) -> Result<(), Failure> {
     let mut endpoints = endpoints::all(connection, false).await?;
     let mut asked_members = false;
@@ -210,12 +195,12 @@ async fn move_leader(connection: &Connection, target: u64, output: &mut Output) 
                 endpoint.client.move_leader(target).await?;
                 let text = format!("Leadership transferred from {:x} to {target:x}", status.member_id);
                 let json = json!({ "from": format!("{:x}", status.member_id), "to": format!("{target:x}") });
-                return say(output, text, json);
+                return output.print(text, json);
             }
         }
         if asked_members {
             return Err(Failure::unreachable(
-                "none of the members that answer is the leader; try again once one is elected".to_owned(),
+                "no reachable member is the leader; try again once one is elected".to_owned(),
             ));
         }
         asked_members = true;

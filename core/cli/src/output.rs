@@ -1,4 +1,4 @@
-//! What commands print, for people and for machines.
+//! Text and JSON output.
 
 use std::io::{self, StdoutLock, Write};
 
@@ -6,9 +6,10 @@ use cfgstore_client::{Change, ChangeKind, Error, KeyValue, RangeResult, Status};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use crate::failure::Failure;
 use crate::value::{to_json, to_line, to_text};
 
-/// Standard output, in one of two styles. A failed write is the reader's leaving, which ends the command.
+/// Standard output in text or JSON mode. A failed write stops the command.
 pub struct Output {
     json: bool,
     out: StdoutLock<'static>,
@@ -27,7 +28,7 @@ struct JsonValue {
     create_revision: i64,
     version: i64,
     lease: i64,
-    /// Why the value, which is sealed, could not be opened; then it stands as it is stored.
+    /// Set if a sealed value could not be decrypted. `value` is then the stored envelope.
     #[serde(skip_serializing_if = "Option::is_none")]
     unopened: Option<String>,
 }
@@ -82,10 +83,10 @@ impl Output {
         self.json
     }
 
-    /// One key: people get its value alone, byte by byte.
+    /// Prints one key. Text mode prints only the raw value.
     pub fn value(&mut self, kv: &KeyValue, keys_only: bool) -> io::Result<()> {
         if self.json {
-            return self.print_json(&json_value(kv, !keys_only));
+            return self.json(&json_value(kv, !keys_only));
         }
         self.out.write_all(if keys_only { &kv.key } else { &kv.value })?;
         self.end_line()
@@ -100,14 +101,14 @@ impl Output {
                 more: found.more,
                 keys,
             };
-            return self.print_json(&range);
+            return self.json(&range);
         }
         for kv in &found.kvs {
             if keys_only {
                 writeln!(self.out, "{}", to_line(&kv.key))?;
             } else {
                 writeln!(self.out, "{}\t{}", to_line(&kv.key), to_line(&kv.value))?;
-                self.complain_of(kv.unopened.as_deref());
+                self.warn_if_error(kv.unopened.as_deref());
             }
         }
         self.out.flush()
@@ -138,12 +139,12 @@ impl Output {
                 lease: change.lease,
             };
             let value = json_value(&kv, change.kind == ChangeKind::Put);
-            return self.print_json(&JsonChange { change: name, value });
+            return self.json(&JsonChange { change: name, value });
         }
         write!(self.out, "{} {name} {}", change.revision, to_line(&change.key))?;
         if change.kind == ChangeKind::Put {
             write!(self.out, " {}", to_line(&change.value))?;
-            self.complain_of(change.unopened.as_deref());
+            self.warn_if_error(change.unopened.as_deref());
         }
         self.end_line()
     }
@@ -151,7 +152,7 @@ impl Output {
     pub fn lock(&mut self, key: &[u8], token: i64) -> io::Result<()> {
         let key = to_text(key).0;
         if self.json {
-            return self.print_json(&serde_json::json!({ "key": key, "token": token }));
+            return self.json(&serde_json::json!({ "key": key, "token": token }));
         }
         writeln!(self.out, "held: token {token}")?;
         self.out.flush()
@@ -160,7 +161,7 @@ impl Output {
     pub fn status(&mut self, status: &Status) -> io::Result<()> {
         let agent = status.agent.as_ref();
         if self.json {
-            return self.print_json(&JsonStatus {
+            return self.json(&JsonStatus {
                 endpoint: &status.endpoint,
                 version: &status.version,
                 member_id: format!("{:x}", status.member_id),
@@ -179,7 +180,7 @@ impl Output {
             });
         }
         let leader = match status.leader_id {
-            0 => "none known: writes fail".to_owned(),
+            0 => "unknown: writes fail".to_owned(),
             leader if leader == status.member_id => "this member".to_owned(),
             leader => format!("member {leader:x}"),
         };
@@ -210,35 +211,41 @@ impl Output {
         self.out.flush()
     }
 
-    /// On stderr, of something that does not end the command.
-    pub fn complain(&mut self, message: &str) {
+    /// Prints a non-fatal error to stderr.
+    pub fn warn(&mut self, message: &str) {
         let _ = self.out.flush();
         eprintln!("cfgctl: {message}");
     }
 
-    fn complain_of(&mut self, error: Option<&Error>) {
+    fn warn_if_error(&mut self, error: Option<&Error>) {
         if let Some(error) = error {
-            self.complain(&error.message);
+            self.warn(&error.message);
         }
     }
 
-    /// One line, as it is.
+    /// Prints one line of text.
     pub fn line(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())?;
         self.end_line()
     }
 
-    /// Any value, on one line.
-    pub fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
-        self.print_json(value)
+    /// Prints `json` in JSON mode, and `text` otherwise.
+    pub fn print(&mut self, text: String, json: serde_json::Value) -> Result<(), Failure> {
+        if self.json {
+            self.json(&json)?;
+        } else {
+            self.line(&text)?;
+        }
+        Ok(())
     }
 
-    fn print_json(&mut self, value: &impl Serialize) -> io::Result<()> {
+    /// Prints one line of JSON.
+    pub fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
         serde_json::to_writer(&mut self.out, value).map_err(io::Error::from)?;
         self.end_line()
     }
 
-    /// Watchers read line by line, as it happens.
+    /// Flushes after each line, so that consumers of a watch see changes immediately.
     fn end_line(&mut self) -> io::Result<()> {
         self.out.write_all(b"\n")?;
         self.out.flush()
@@ -264,7 +271,7 @@ fn json_value(kv: &KeyValue, with_value: bool) -> JsonValue {
     }
 }
 
-/// A size as etcdctl prints it: in powers of 1000, with two digits where one is not enough.
+/// Formats a size like etcdctl: in powers of 1000, with one decimal below 10.
 pub fn human_bytes(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 10 {

@@ -1,4 +1,4 @@
-//! Schemas: what values may be.
+//! `cfgctl schema`.
 
 use std::ffi::{OsStr, OsString};
 
@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::arguments::SchemaCommand;
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::Output;
 use crate::value;
 
@@ -33,12 +32,11 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
                 true => format!("{pattern} can be bound: no existing value violates it"),
                 false => format!("bound to {pattern}"),
             };
-            say(output, text, json!({ "pattern": pattern, "bound": !dry_run }))
+            output.print(text, json!({ "pattern": pattern, "bound": !dry_run }))
         }
         SchemaCommand::Unbind { pattern } => {
             client.unbind_schema(&pattern).await?;
-            say(
-                output,
+            output.print(
                 format!("unbound from {pattern}"),
                 json!({ "pattern": pattern, "bound": false }),
             )
@@ -47,9 +45,9 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
         SchemaCommand::Check { key, file } => {
             let violations = client.check_value(&key, read(&file)?).await?;
             if violations.count > 0 {
-                return Err(Failure::schema_violation(told(&violations)));
+                return Err(Failure::schema_violation(describe(&violations)));
             }
-            say(output, "valid".to_owned(), json!({ "key": key, "valid": true }))
+            output.print("valid".to_owned(), json!({ "key": key, "valid": true }))
         }
     }
 }
@@ -76,8 +74,8 @@ fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// One line for each violation.
-fn told(violations: &Violations) -> String {
+/// Formats one line per violation.
+fn describe(violations: &Violations) -> String {
     let mut lines: Vec<String> = violations
         .list
         .iter()
@@ -99,7 +97,7 @@ fn told(violations: &Violations) -> String {
     lines.join("\n")
 }
 
-/// The file of that name, or standard input.
+/// Reads a file, or standard input if the name is `-`.
 fn read(file: &OsStr) -> Result<Vec<u8>, Failure> {
     if file == "-" {
         return value::read(file);

@@ -1,10 +1,10 @@
-//! The signals that ask a program to end.
+//! Termination signals.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
-/// The signals that ask a program to end.
+/// A listener for SIGHUP, SIGINT and SIGTERM.
 pub struct Signals {
     hangup: Signal,
     interrupt: Signal,
@@ -12,7 +12,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on they do not end the program.
+    /// Installs the handlers. These signals then no longer terminate the process.
     pub fn new() -> Result<Signals, Failure> {
         let listen =
             |kind| signal(kind).map_err(|error| Failure::new(&format!("cannot watch for signals: {error}")));
@@ -23,7 +23,7 @@ impl Signals {
         })
     }
 
-    /// The number of the next one.
+    /// Waits for a signal and returns its number.
     pub async fn next(&mut self) -> libc::c_int {
         tokio::select! {
             _ = self.hangup.recv() => libc::SIGHUP,

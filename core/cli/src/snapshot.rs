@@ -1,6 +1,6 @@
-//! `cfgctl snapshot`: everything in one file, and a new cluster from it.
+//! `cfgctl snapshot`: backup and restore.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -13,8 +13,8 @@ use serde_json::json;
 use crate::arguments::{Connection, Restore, SnapshotCommand};
 use crate::connect_running;
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::{Output, human_bytes};
+use crate::sys::sync_parent;
 
 pub async fn run(
     connection: &Connection,
@@ -25,7 +25,7 @@ pub async fn run(
         SnapshotCommand::Save { file } => {
             save(&connect_running(connection)?, &file).await?;
             let text = format!("Snapshot saved at {}", file.display());
-            say(output, text, json!({ "saved": file.display().to_string() }))
+            output.print(text, json!({ "saved": file.display().to_string() }))
         }
         SnapshotCommand::Status {
             file,
@@ -34,7 +34,7 @@ pub async fn run(
         SnapshotCommand::Restore(restore) => {
             let data_dir = connection.data_dir.as_deref();
             let data_dir = data_dir.ok_or_else(|| {
-                Failure::invalid("--data-dir is missing: it names the folder to make".to_owned())
+                Failure::invalid("--data-dir is missing: it names the directory to create".to_owned())
             })?;
             self::restore(&restore, data_dir, output)
         }
@@ -45,7 +45,7 @@ fn io_failure<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Fail
     move |error| Failure::new(&format!("cannot {action} {}: {error}", path.display()))
 }
 
-/// Written beside its place, checked, made durable, and only then given its name.
+/// Downloads to a temporary file, which gets its final name only after it is synced and verified.
 async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
     let exists = || {
         Failure::invalid(format!(
@@ -62,14 +62,14 @@ async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
     let written = async {
         receive(client, &part).await?;
         SnapshotFile::open(&part, false)?;
-        // Unlike a rename, a link does not replace what has come there meanwhile.
+        // Unlike a rename, a hard link does not overwrite a file that was created in the meantime.
         match fs::hard_link(&part, path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists()),
             linked => linked
                 .and_then(|()| fs::remove_file(&part))
                 // Not every file system has links.
                 .or_else(|_| fs::rename(&part, path))
-                .map_err(io_failure("name", path)),
+                .map_err(io_failure("rename to", path)),
         }
     };
     let written = written.await;
@@ -77,22 +77,16 @@ async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
         let _ = fs::remove_file(&part);
         return written;
     }
-    let folder = path
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(io_failure("sync", folder))
+    sync_parent(path).map_err(io_failure("sync the directory of", path))
 }
 
 async fn receive(client: &Client, part: &Path) -> Result<(), Failure> {
     let mut snapshot = client.snapshot().await?;
-    // It holds everything: for its owner only.
+    // The snapshot may hold secrets. Reusing an existing file would keep its mode or follow a link.
+    let _ = fs::remove_file(part);
     let mut file = OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .mode(0o600)
         .open(part)
         .map_err(io_failure("create", part))?;
@@ -117,7 +111,7 @@ fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(),
         "total_keys": status.total_keys,
         "total_size_bytes": status.total_bytes,
     });
-    say(output, text, json)
+    output.print(text, json)
 }
 
 fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<(), Failure> {
@@ -162,14 +156,14 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         "member_id": format!("{:x}", member.member_id),
         "cluster_id": format!("{:x}", member.group_id),
     });
-    say(output, text, json)
+    output.print(text, json)
 }
 
 fn trimmed(url: &str) -> String {
     url.trim().trim_end_matches('/').to_owned()
 }
 
-/// `name=url,…`; a member with several URLs is named several times.
+/// Parses `name=url,…`. A member with several URLs appears once per URL.
 fn initial_cluster(list: &str) -> Result<Vec<InitialMember>, Failure> {
     let mut members: Vec<InitialMember> = Vec::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {

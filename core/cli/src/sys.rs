@@ -1,33 +1,41 @@
-//! The only unsafe code of this program: three system calls that `std` lacks.
+//! Operating system helpers. All unsafe code of this program is in this module.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::path::Path;
 
 use tokio::process::Command;
+
+/// Syncs the directory that contains `path`, which makes the file's name durable.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
 
 /// Sends a signal to a process that this one has started and not yet waited for.
 pub fn send_signal(process: u32, signal: libc::c_int) {
     if let Ok(process) = libc::pid_t::try_from(process) {
-        // SAFETY: takes two numbers; a process that has ended in the meantime is still ours to wait for.
+        // SAFETY: the call takes no pointers. The child has not been reaped, so its id cannot have been
+        // reused.
         unsafe { libc::kill(process, signal) };
     }
 }
 
-/// Has the program get SIGTERM when this process dies: a lock that is gone must not be worked under.
-pub fn end_with_parent(command: &mut Command) {
-    let ask = || {
-        // SAFETY: takes two numbers; async-signal-safe.
+/// Makes the child receive SIGTERM when this process dies, so that it does not keep running without the lock.
+pub fn terminate_with_parent(command: &mut Command) {
+    let set_signal = || {
+        // SAFETY: the call takes no pointers and is async-signal-safe.
         match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM) } {
             0 => Ok(()),
             _ => Err(io::Error::last_os_error()),
         }
     };
-    // SAFETY: `ask` makes one async-signal-safe call and allocates nothing.
-    unsafe { command.pre_exec(ask) };
+    // SAFETY: `set_signal` makes one async-signal-safe call and allocates nothing.
+    unsafe { command.pre_exec(set_signal) };
 }
 
-/// Takes the whole-file lock without waiting; false: another process has it.
+/// Acquires an exclusive `flock` without blocking. Returns false if another process holds it.
 pub fn try_lock_exclusive(file: &File) -> io::Result<bool> {
     // SAFETY: `file` is open.
     if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {

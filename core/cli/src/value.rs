@@ -1,4 +1,4 @@
-//! Values: bytes in, and something to look at out.
+//! Reads values from arguments and formats them for output.
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -13,10 +13,10 @@ use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 
-/// Far above any server's limit; keeps `put k @/dev/zero` from eating the machine.
+/// This is far above any server's limit. It keeps `put k @/dev/zero` from exhausting memory.
 const MAX_INPUT_BYTES: u64 = 64 << 20;
 
-/// The value that an argument stands for: itself, `-` for standard input, `@file` for a file.
+/// Reads a value argument: `-` is standard input, `@file` is a file, and anything else is literal.
 pub fn read(argument: &OsStr) -> Result<Vec<u8>, Failure> {
     let bytes = argument.as_bytes();
     match bytes.strip_prefix(b"@") {
@@ -48,7 +48,7 @@ fn unreadable(name: &str, error: &io::Error) -> Failure {
     Failure::invalid(format!("cannot read {name}: {error}"))
 }
 
-/// Bytes as a JSON value, and the name of their encoding if they are not JSON themselves.
+/// Converts bytes to JSON. Also returns the name of the encoding if they were not JSON already.
 pub fn to_json(bytes: &[u8]) -> (Box<RawValue>, Option<&'static str>) {
     if let Some(json) = compact_json(bytes).and_then(|text| RawValue::from_string(text).ok()) {
         return (json, None);
@@ -59,7 +59,7 @@ pub fn to_json(bytes: &[u8]) -> (Box<RawValue>, Option<&'static str>) {
     (json, Some(encoding))
 }
 
-/// Bytes as text, and how: as they are, or in base64.
+/// Returns the bytes as UTF-8 text or as base64, with the name of the encoding.
 pub fn to_text(bytes: &[u8]) -> (Cow<'_, str>, &'static str) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (text.into(), "text"),
@@ -67,7 +67,7 @@ pub fn to_text(bytes: &[u8]) -> (Cow<'_, str>, &'static str) {
     }
 }
 
-/// On one line: JSON without its white space, any other text escaped.
+/// Formats bytes on one line, as compact JSON, escaped text or base64.
 pub fn to_line(bytes: &[u8]) -> String {
     if let Some(json) = compact_json(bytes) {
         return json;
@@ -79,7 +79,7 @@ pub fn to_line(bytes: &[u8]) -> String {
     }
 }
 
-/// The same JSON, digit by digit, without the white space between its parts; `None`: it is not JSON.
+/// Removes insignificant whitespace without reformatting numbers. Returns `None` for invalid JSON.
 fn compact_json(bytes: &[u8]) -> Option<String> {
     let json: &RawValue = serde_json::from_slice(bytes).ok()?;
     let (mut in_string, mut escaped) = (false, false);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_json_says_so() {
+    fn other_values_report_their_encoding() {
         assert_eq!(
             shown(b"plain \"text\""),
             (r#""plain \"text\"""#.into(), Some("text"))
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_line() {
+    fn lines_contain_no_control_characters() {
         assert_eq!(to_line(b"{\n \"a\": 1\n}"), "{\"a\":1}");
         assert_eq!(
             to_line("zwei\nZeilen \u{1b}[31m".as_bytes()),

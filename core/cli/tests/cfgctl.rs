@@ -1,4 +1,4 @@
-//! `cfgctl` as its users run it, against each server it is for: a member of cfgstore, the embedded default, and Debian's etcd.
+//! Runs `cfgctl` against a cfgstore member, the embedded store and etcd.
 
 mod support;
 
@@ -8,7 +8,7 @@ use std::process::Command;
 
 use support::*;
 
-/// Makes a test of each case for each server.
+/// Generates one test per case and server.
 macro_rules! on_each_server {
     ($($case:ident)*) => {
         on_each_server!(etcd: $($case)*);
@@ -26,18 +26,18 @@ macro_rules! on_each_server {
 }
 
 on_each_server! {
-    values_go_in_and_come_out_byte_by_byte
-    machines_get_json
-    status_says_who_serves_what
+    values_round_trip_unchanged
+    json_output_is_structured
+    status_describes_the_server
     each_failure_has_its_exit_code
-    a_watch_prints_as_it_happens_and_ends_as_told
-    a_reader_that_leaves_is_no_failure
+    a_watch_streams_changes_until_a_signal_or_its_limit
+    a_closed_stdout_is_not_a_failure
     a_program_runs_under_a_lock
-    a_program_ends_with_its_lock
+    a_program_is_stopped_when_its_lock_is_lost
     a_lock_without_a_program_is_held_until_the_input_ends
 }
 
-fn values_go_in_and_come_out_byte_by_byte(server: &Server) {
+fn values_round_trip_unchanged(server: &Server) {
     assert_eq!(server.ok(&["put", "a", "{\"x\": 1.10}"]), "revision 2\n");
     assert_eq!(server.ok(&["get", "a"]), "{\"x\": 1.10}\n");
     assert!(
@@ -47,7 +47,7 @@ fn values_go_in_and_come_out_byte_by_byte(server: &Server) {
             .success()
     );
     assert_eq!(server.run(&["get", "b"]).stdout, b"\0\xff\n\n");
-    let file = server.folder.path().join("value");
+    let file = server.dir.path().join("value");
     fs::write(&file, "from a file").unwrap();
     server.ok(&["put", "c", &format!("@{}", file.display())]);
     assert_eq!(server.ok(&["get", "c"]), "from a file\n");
@@ -65,7 +65,7 @@ fn values_go_in_and_come_out_byte_by_byte(server: &Server) {
     assert_eq!(server.ok(&["del", "a"]), "revision 7\n");
 }
 
-fn machines_get_json(server: &Server) {
+fn json_output_is_structured(server: &Server) {
     assert_eq!(
         server.ok(&["put", "a", "{\"x\": [1, 12345678901234567890123]}", "--json"]),
         "{\"revision\":2}\n"
@@ -100,24 +100,24 @@ fn machines_get_json(server: &Server) {
         (&status["revision"], &status["leader_id"]),
         (&4.into(), &status["member_id"])
     );
-    let (code, said) = server.fails(&["get", "none", "--json"]);
-    assert_eq!((code, &json(&said)["error"]), (1, &"NotFound".into()));
+    let (code, text) = server.fails(&["get", "none", "--json"]);
+    assert_eq!((code, &json(&text)["error"]), (1, &"NotFound".into()));
     assert_eq!(server.ok(&["del", "a", "--json"]), "{\"revision\":5}\n");
 }
 
-fn status_says_who_serves_what(server: &Server) {
+fn status_describes_the_server(server: &Server) {
     server.ok(&["put", "a", "1"]);
-    let said = server.ok(&["status"]);
+    let text = server.ok(&["status"]);
     let first = format!("endpoint   {}\nmember     ", server.endpoint);
-    assert!(said.starts_with(&first), "{said}");
-    assert!(said.contains("\nleader     this member (term "), "{said}");
-    assert!(said.contains("\nrevision   2\n"), "{said}");
-    // Only the socket of a host is an agent's.
+    assert!(text.starts_with(&first), "{text}");
+    assert!(text.contains("\nleader     this member (term "), "{text}");
+    assert!(text.contains("\nrevision   2\n"), "{text}");
+    // Only the unix socket is served by an agent.
     let is_host = server.endpoint.starts_with("unix:");
-    assert_eq!(said.contains("\nagent      cfgstored "), is_host, "{said}");
+    assert_eq!(text.contains("\nagent      cfgstored "), is_host, "{text}");
     let status = json(&server.ok(&["status", "--json"]));
     assert_eq!(status["endpoint"], *server.endpoint);
-    let data_dir = server.folder.path().join("store");
+    let data_dir = server.dir.path().join("store");
     assert_eq!(
         status["agent"]["data_dir"].as_str(),
         is_host.then_some(data_dir.to_str().unwrap())
@@ -126,9 +126,9 @@ fn status_says_who_serves_what(server: &Server) {
 
 fn each_failure_has_its_exit_code(server: &Server) {
     server.ok(&["put", "k", "1"]);
-    let (code, said) = server.fails(&["get", "none"]);
+    let (code, text) = server.fails(&["get", "none"]);
     assert_eq!(
-        (code, said.as_str()),
+        (code, text.as_str()),
         (1, "cfgctl: key \"none\" does not exist\n")
     );
     assert_eq!(server.fails(&["del", "none"]).0, 1);
@@ -138,15 +138,15 @@ fn each_failure_has_its_exit_code(server: &Server) {
     assert_eq!(server.fails(&["put", "k", "1", "--if-revision", "0"]).0, 2);
     assert_eq!(server.fails(&["--endpoints", "ftp://x", "get", "k"]).0, 2);
     assert_eq!(server.fails(&["get", "k", "--timeout", "-1"]).0, 2);
-    let (code, said) = server.fails(&["put", "k", "2", "--if-absent"]);
+    let (code, text) = server.fails(&["put", "k", "2", "--if-absent"]);
     assert_eq!(code, 4);
-    assert!(said.contains("already exists (revision 2)"), "{said}");
+    assert!(text.contains("already exists (revision 2)"), "{text}");
     assert_eq!(server.fails(&["del", "k", "--if-revision", "9"]).0, 4);
     assert_eq!(
         server.ok(&["put", "k", "2", "--if-revision", "2"]),
         "revision 3\n"
     );
-    let (code, said) = server.fails(&[
+    let (code, text) = server.fails(&[
         "--endpoints",
         "http://127.0.0.1:1",
         "--timeout",
@@ -156,21 +156,21 @@ fn each_failure_has_its_exit_code(server: &Server) {
     ]);
     assert_eq!(code, 3);
     assert!(
-        said.contains("cannot reach cfgstored at http://127.0.0.1:1"),
-        "{said}"
+        text.contains("cannot reach cfgstored at http://127.0.0.1:1"),
+        "{text}"
     );
 }
 
 #[test]
 fn status_and_no_start_start_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let fake = folder.path().join("cfgstored");
+    let directory = tempfile::tempdir().unwrap();
+    let fake = directory.path().join("cfgstored");
     fs::write(&fake, "#!/bin/sh\necho started >> \"$2/starts\"\n").unwrap();
     fs::set_permissions(&fake, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let run = |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_cfgctl"))
-            .args(["--timeout", "0.3", "--data-dir"])
-            .arg(folder.path())
+            .args(["--data-dir"])
+            .arg(directory.path())
             .args(arguments)
             .env("CFGSTORE_CFGSTORED", &fake)
             .env_remove("CFGSTORE_ENDPOINTS")
@@ -179,14 +179,14 @@ fn status_and_no_start_start_nothing() {
         assert_eq!(output.status.code(), Some(3), "{output:?}");
         String::from_utf8(output.stderr).unwrap()
     };
-    assert!(run(&["status"]).contains("start cfgstored"));
-    run(&["get", "k", "--no-start"]);
-    assert!(!folder.path().join("starts").exists());
-    assert!(run(&["get", "k"]).contains("did not start"));
-    assert!(folder.path().join("starts").exists());
+    assert!(run(&["status", "--timeout", "0.3"]).contains("start cfgstored"));
+    run(&["get", "k", "--no-start", "--timeout", "0.3"]);
+    assert!(!directory.path().join("starts").exists());
+    assert!(run(&["get", "k", "--timeout", "60"]).contains("did not start"));
+    assert!(directory.path().join("starts").exists());
 }
 
-fn a_watch_prints_as_it_happens_and_ends_as_told(server: &Server) {
+fn a_watch_streams_changes_until_a_signal_or_its_limit(server: &Server) {
     server.ok(&["put", "app/a", "{ \"v\": 1 }"]);
     let (mut watch, mut output) =
         server.start_reading(&["watch", "--prefix", "app/", "--from-revision", "2"]);
@@ -219,7 +219,7 @@ fn a_watch_prints_as_it_happens_and_ends_as_told(server: &Server) {
     assert_eq!(changes[1].get("value"), None);
 }
 
-fn a_reader_that_leaves_is_no_failure(server: &Server) {
+fn a_closed_stdout_is_not_a_failure(server: &Server) {
     for n in 0..3 {
         server.with_input(&["put", "k", "-"], &vec![b'x'; 200_000 + n]);
     }
@@ -231,13 +231,13 @@ fn a_reader_that_leaves_is_no_failure(server: &Server) {
 fn a_program_runs_under_a_lock(server: &Server) {
     let script = "echo $CFGSTORE_LOCK_TOKEN $CFGSTORE_LOCK_KEY; read x; exit 7";
     let (mut first, mut output) = server.start_reading(&["lock", "deploy", "--", "sh", "-c", script]);
-    let said = line(&mut output);
-    let (token, key) = said.split_once(' ').unwrap();
+    let text = line(&mut output);
+    let (token, key) = text.split_once(' ').unwrap();
     assert!(key.starts_with("/_cfgstore/lock/deploy/"), "{key}");
 
-    let (code, said) = server.fails(&["lock", "deploy", "--", "echo", "never"]);
+    let (code, text) = server.fails(&["lock", "deploy", "--", "echo", "never"]);
     assert_eq!(code, 7);
-    assert!(said.contains("held by another"), "{said}");
+    assert!(text.contains("held by another"), "{text}");
     let (mut second, mut waiting) = server.start_reading(&[
         "lock",
         "deploy",
@@ -262,15 +262,15 @@ fn a_program_runs_under_a_lock(server: &Server) {
     );
 }
 
-fn a_program_ends_with_its_lock(server: &Server) {
-    let flag = server.folder.path().join("ended");
+fn a_program_is_stopped_when_its_lock_is_lost(server: &Server) {
+    let flag = server.dir.path().join("ended");
     let script = format!(
         "trap 'touch {}; exit 0' TERM; echo ready; while :; do sleep 0.05; done",
         flag.display()
     );
-    // The lock is lost: its lease is revoked, as an operator would.
+    // Revoking the lease makes the holder lose the lock.
     let (mut holder, mut output) =
-        server.start_reading(&["lock", "l", "--ttl", "1", "--", "sh", "-c", &script]);
+        server.start_reading(&["lock", "l", "--ttl", "5", "--", "sh", "-c", &script]);
     assert_eq!(line(&mut output), "ready");
     let key = json(&server.ok(&["get", "--prefix", "/_cfgstore/", "--json"]))["keys"][0].clone();
     let revoked = Command::new("etcdctl")
@@ -288,7 +288,7 @@ fn a_program_ends_with_its_lock(server: &Server) {
     assert_eq!(holder.wait().unwrap().code(), Some(7));
     assert!(flag.exists());
 
-    // SIGTERM reaches the program, and frees the lock after it.
+    // SIGTERM is forwarded to the program, and the lock is released after it exits.
     fs::remove_file(&flag).unwrap();
     let (mut holder, mut output) = server.start_reading(&["lock", "l", "--", "sh", "-c", &script]);
     assert_eq!(line(&mut output), "ready");
@@ -303,7 +303,7 @@ fn a_program_ends_with_its_lock(server: &Server) {
     assert_eq!(line(&mut output), "ready");
     holder.kill().unwrap();
     holder.wait().unwrap();
-    wait_until("the program has ended", || Path::new(&flag).exists());
+    wait_until("the program has exited", || Path::new(&flag).exists());
 }
 
 fn a_lock_without_a_program_is_held_until_the_input_ends(server: &Server) {

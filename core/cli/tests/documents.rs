@@ -1,4 +1,4 @@
-//! `cfgctl apply` and `cfgctl export` as their users run them, against each server they are for.
+//! Tests `cfgctl apply` and `cfgctl export` against cfgstore and etcd.
 
 mod support;
 
@@ -8,22 +8,22 @@ use std::path::{Path, PathBuf};
 
 use support::*;
 
-/// A folder of files, made anew.
-fn folder(server: &Server, name: &str, files: &[(&str, &str)]) -> String {
-    let folder = server.folder.path().join(name);
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(&folder).unwrap();
+/// Creates a directory with these files, replacing any existing one.
+fn create_dir(server: &Server, name: &str, files: &[(&str, &str)]) -> String {
+    let directory = server.dir.path().join(name);
+    let _ = fs::remove_dir_all(&directory);
+    fs::create_dir_all(&directory).unwrap();
     for (path, text) in files {
-        let file = folder.join(path);
+        let file = directory.join(path);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, text).unwrap();
     }
-    folder.to_str().unwrap().to_owned()
+    directory.to_str().unwrap().to_owned()
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(files(&path));
@@ -48,8 +48,8 @@ const FILES: &[(&str, &str)] = &[
     (".git/config.json", "not read"),
 ];
 
-fn a_folder_is_one_revision(server: &Server) {
-    let config = folder(server, "config", FILES);
+fn a_directory_is_applied_in_one_revision(server: &Server) {
+    let config = create_dir(server, "config", FILES);
     let apply = |more: &[&str]| server.run(&[&["apply", "-f", &config, "--prefix", "/shop/"], more].concat());
     server.ok(&["put", "/shop/old", "1"]);
     server.ok(&[
@@ -81,18 +81,22 @@ fn a_folder_is_one_revision(server: &Server) {
         "/shop/database\n/shop/old\n"
     );
 
-    // Without --prune, what no file names stays.
+    // Without --prune, keys that have no file are kept.
     let first = apply(&["--comment", "the first: 100 % größer"]);
     assert!(first.status.success(), "{first:?}");
     let revision = json(&server.ok(&["get", "/shop/features", "--json"]))["revision"].clone();
     let all = json(&server.ok(&["get", "--prefix", "/shop/", "--json"]));
-    let of_it = all["keys"]
+    let at_revision = all["keys"]
         .as_array()
         .unwrap()
         .iter()
         .filter(|key| key["revision"] == revision)
         .count();
-    assert_eq!((of_it, all["keys"].as_array().unwrap().len()), (5, 6), "{all}");
+    assert_eq!(
+        (at_revision, all["keys"].as_array().unwrap().len()),
+        (5, 6),
+        "{all}"
+    );
     assert_eq!(
         server.ok(&["get", "/shop/database"]),
         "{\"host\":\"db1\",\"port\":5432,\"pool\":{\"a.b\":[1,1.10]}}\n"
@@ -109,7 +113,7 @@ fn a_folder_is_one_revision(server: &Server) {
         6
     );
 
-    // Once more, nothing differs, and nothing is written.
+    // A second run finds no differences.
     let again = apply(&["--prune"]);
     assert!(
         String::from_utf8(again.stdout)
@@ -120,7 +124,7 @@ fn a_folder_is_one_revision(server: &Server) {
     assert_eq!(apply(&["--prune", "--dry-run"]).status.code(), Some(0));
 }
 
-fn what_is_exported_changes_nothing_when_applied(server: &Server) {
+fn applying_an_export_changes_nothing(server: &Server) {
     let values = [
         (
             "a",
@@ -135,7 +139,7 @@ fn what_is_exported_changes_nothing_when_applied(server: &Server) {
         server.ok(&["put", &format!("/app/{key}"), value]);
     }
     for format in ["json", "yaml", "php"] {
-        let target = server.folder.path().join(format);
+        let target = server.dir.path().join(format);
         let target = target.to_str().unwrap();
         server.ok(&["export", "-o", target, "--prefix", "/app/", "--format", format]);
         assert_eq!(files(Path::new(target)).len(), values.len());
@@ -144,14 +148,14 @@ fn what_is_exported_changes_nothing_when_applied(server: &Server) {
             applied.starts_with("nothing differs: 5 keys"),
             "{format}: {applied}"
         );
-        // Elsewhere, it makes the same documents.
+        // Applying it under another prefix creates the same documents.
         server.ok(&["apply", "-f", target, "--prefix", &format!("/{format}/")]);
         assert_eq!(
             server.ok(&["get", &format!("/{format}/sealed")]).trim_end(),
             values[3].1
         );
     }
-    let past = server.folder.path().join("past");
+    let past = server.dir.path().join("past");
     server.ok(&["put", "/app/t", "false"]);
     let revision = json(&server.ok(&["get", "/app/t", "--json"]))["revision"]
         .as_i64()
@@ -168,22 +172,22 @@ fn what_is_exported_changes_nothing_when_applied(server: &Server) {
     ]);
     assert_eq!(fs::read_to_string(past.join("t.json")).unwrap(), "true\n");
 
-    // A second time only over what is there, and never through a link.
+    // A second export needs --force, and never writes through a link.
     let past = past.to_str().unwrap();
     let export = ["export", "-o", past, "--prefix", "/app/"];
     assert_eq!(server.fails(&export).0, 2);
     server.ok(&[&export[..], &["--force"]].concat());
     assert_eq!(fs::read_to_string(format!("{past}/t.json")).unwrap(), "false\n");
-    let outside = folder(server, "outside", &[]);
+    let outside = create_dir(server, "outside", &[]);
     fs::remove_dir_all(format!("{past}/b")).unwrap();
     symlink(&outside, format!("{past}/b")).unwrap();
-    let (code, said) = server.fails(&[&export[..], &["--force"]].concat());
-    assert!(code == 2 && said.contains("is no folder"), "{said}");
+    let (code, message) = server.fails(&[&export[..], &["--force"]].concat());
+    assert!(code == 2 && message.contains("is not a directory"), "{message}");
     assert_eq!(files(Path::new(&outside)), [""; 0].map(PathBuf::from));
 }
 
-fn what_has_no_file_is_refused_with_its_key(server: &Server) {
-    let target = server.folder.path().join("target");
+fn export_errors_name_the_key(server: &Server) {
+    let target = server.dir.path().join("target");
     let export = |more: &[&str]| server.fails(&[&["export", "-o", target.to_str().unwrap()], more].concat());
     for (key, value, more) in [
         ("x/../y", "1", &[][..]),
@@ -195,8 +199,8 @@ fn what_has_no_file_is_refused_with_its_key(server: &Server) {
         ("x", "{\"a\":[[1]]}", &["--format", "ini"]),
     ] {
         server.ok(&["put", key, value]);
-        let (code, said) = export(more);
-        assert!(code == 2 && said.contains(key), "{key}: {said}");
+        let (code, message) = export(more);
+        assert!(code == 2 && message.contains(key), "{key}: {message}");
         assert!(!target.exists());
         server.ok(&["del", key]);
     }
@@ -205,13 +209,16 @@ fn what_has_no_file_is_refused_with_its_key(server: &Server) {
     assert!(export(&[]).1.contains("clash"));
 }
 
-fn a_folder_that_is_not_clear_changes_nothing(server: &Server) {
+fn an_invalid_directory_changes_nothing(server: &Server) {
     let refused = |files: &[(&str, &str)], what: &str| {
-        let config = folder(server, "config", &[files, &[("good.json", "1")]].concat());
-        let (code, said) = server.fails(&["apply", "-f", &config]);
-        assert!(code == 2 && said.contains(what), "{files:?}: {said}");
+        let config = create_dir(server, "config", &[files, &[("good.json", "1")]].concat());
+        let (code, message) = server.fails(&["apply", "-f", &config]);
+        assert!(code == 2 && message.contains(what), "{files:?}: {message}");
     };
-    refused(&[("a.json", "1"), ("a.yaml", "1")], "a.json is the key \"a\" too");
+    refused(
+        &[("a.json", "1"), ("a.yaml", "1")],
+        "a.json also maps to the key \"a\"",
+    );
     refused(&[("a/b.json", "{\n\"x\": 1,\n}")], "a/b.json: line 3");
     refused(
         &[("a.php", "<?php return getenv('X');")],
@@ -219,15 +226,15 @@ fn a_folder_that_is_not_clear_changes_nothing(server: &Server) {
     );
     refused(&[("a.yaml", "&a [*a]")], "a.yaml: line 1");
 
-    let config = folder(server, "config", &[("good.json", "1")]);
+    let config = create_dir(server, "config", &[("good.json", "1")]);
     let config = Path::new(&config);
-    fs::write(server.folder.path().join("secret.json"), "1").unwrap();
+    fs::write(server.dir.path().join("secret.json"), "1").unwrap();
     symlink("../secret.json", config.join("link.json")).unwrap();
     let apply = |more: &[&str]| server.fails(&[&["apply", "-f", config.to_str().unwrap()], more].concat());
     assert!(apply(&[]).1.contains("link.json: the link leads out"));
     fs::remove_file(config.join("link.json")).unwrap();
     symlink(".", config.join("loop")).unwrap();
-    assert!(apply(&[]).1.contains("loop: a link to a folder"));
+    assert!(apply(&[]).1.contains("loop: a link to a directory"));
     fs::remove_file(config.join("loop")).unwrap();
     assert_eq!(server.fails(&["apply", "-f", "/nowhere"]).0, 2);
     for prefix in ["", "/", "/_cfgstore/"] {
@@ -239,7 +246,7 @@ fn a_folder_that_is_not_clear_changes_nothing(server: &Server) {
         );
     }
     assert_eq!(server.ok(&["get", "--prefix", ""]), "");
-    // As Kubernetes mounts one: the files are links into a hidden folder.
+    // Kubernetes mounts a ConfigMap as links into a hidden directory.
     fs::create_dir(config.join("..data")).unwrap();
     fs::write(config.join("..data/linked.json"), "2").unwrap();
     symlink("..data/linked.json", config.join("linked.json")).unwrap();
@@ -247,17 +254,17 @@ fn a_folder_that_is_not_clear_changes_nothing(server: &Server) {
     assert_eq!(server.ok(&["get", "--prefix", ""]), "good\t1\nlinked\t2\n");
 }
 
-/// A folder that a failed checkout or mount has left empty, or that is not the one that was meant.
-fn a_folder_that_names_no_key_prunes_nothing_unasked(server: &Server) {
+/// This guards against a wrong directory, or one left empty by a failed checkout or mount.
+fn pruning_all_keys_needs_confirmation(server: &Server) {
     server.ok(&["put", "/shop/a", "1"]);
     server.ok(&["put", "/shop/b", "2"]);
     for files in [&[][..], &[("README.md", "")], &[("shop/a.json", "1")]] {
-        let config = folder(server, "config", files);
+        let config = create_dir(server, "config", files);
         let apply = ["apply", "-f", &config, "--prefix", "/shop/", "--prune"];
-        let (code, said) = server.fails(&apply);
+        let (code, message) = server.fails(&apply);
         assert!(
-            code == 2 && said.contains("deletes all 2 keys") && said.contains("--yes"),
-            "{said}"
+            code == 2 && message.contains("deletes all 2 keys") && message.contains("--yes"),
+            "{message}"
         );
         let dry = server.run(&[&apply[..], &["--dry-run"]].concat());
         assert_eq!(dry.status.code(), Some(1));
@@ -267,10 +274,10 @@ fn a_folder_that_names_no_key_prunes_nothing_unasked(server: &Server) {
         server.ok(&["get", "--prefix", "/shop/"]),
         "/shop/a\t1\n/shop/b\t2\n"
     );
-    let config = folder(server, "config", &[]);
+    let config = create_dir(server, "config", &[]);
     server.ok(&["apply", "-f", &config, "--prefix", "/shop/", "--prune", "--yes"]);
     assert_eq!(server.ok(&["get", "--prefix", "/shop/"]), "");
-    // Nothing is there, so nothing can be lost.
+    // An empty prefix range needs no confirmation.
     server.ok(&["apply", "-f", &config, "--prefix", "/shop/", "--prune"]);
 }
 
@@ -286,21 +293,21 @@ macro_rules! on_each_server {
 }
 
 on_each_server! {
-    cfgstored: a_folder_is_one_revision what_is_exported_changes_nothing_when_applied what_has_no_file_is_refused_with_its_key
-        a_folder_that_is_not_clear_changes_nothing a_folder_that_names_no_key_prunes_nothing_unasked;
-    etcd: a_folder_is_one_revision what_is_exported_changes_nothing_when_applied;
+    cfgstored: a_directory_is_applied_in_one_revision applying_an_export_changes_nothing export_errors_name_the_key
+        an_invalid_directory_changes_nothing pruning_all_keys_needs_confirmation;
+    etcd: a_directory_is_applied_in_one_revision applying_an_export_changes_nothing;
 }
 
 #[test]
-fn an_etcd_takes_as_much_as_one_transaction_does() {
+fn apply_on_etcd_is_limited_to_one_transaction() {
     let server = Server::etcd();
     let files: Vec<(String, String)> = (0..129).map(|i| (format!("{i}.json"), i.to_string())).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&path[..], &text[..])).collect();
-    let config = folder(&server, "config", &files);
-    let (code, said) = server.fails(&["apply", "-f", &config]);
+    let config = create_dir(&server, "config", &files);
+    let (code, message) = server.fails(&["apply", "-f", &config]);
     assert!(
-        code == 2 && said.contains("129 keys differ, more than this etcd takes"),
-        "{said}"
+        code == 2 && message.contains("129 keys differ, more than this etcd accepts"),
+        "{message}"
     );
     assert_eq!(server.ok(&["get", "--prefix", ""]), "");
     fs::remove_file(Path::new(&config).join("0.json")).unwrap();
@@ -312,17 +319,17 @@ fn an_etcd_takes_as_much_as_one_transaction_does() {
 }
 
 #[test]
-fn a_cfgstored_takes_a_whole_folder_as_one_revision_with_its_comment() {
+fn a_large_apply_on_cfgstored_is_one_revision_with_its_comment() {
     let server = Server::cfgstored();
     server.ok(&["put", "/shop/old", "1"]);
     let files: Vec<(String, String)> = (0..300).map(|i| (format!("{i}.json"), i.to_string())).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&path[..], &text[..])).collect();
-    let config = folder(&server, "config", &files);
+    let config = create_dir(&server, "config", &files);
     let apply = ["apply", "-f", &config, "--prefix", "/shop/", "--prune", "--yes"];
-    let said = server.ok(&[&apply[..], &["--comment", "100 % größer"]].concat());
+    let message = server.ok(&[&apply[..], &["--comment", "100 % größer"]].concat());
     assert!(
-        said.ends_with("revision 3: 300 added, 0 changed, 1 deleted\n"),
-        "{said}"
+        message.ends_with("revision 3: 300 added, 0 changed, 1 deleted\n"),
+        "{message}"
     );
     let log = server.ok(&["log", "--prefix", "/shop/", "--json"]);
     let changes: Vec<serde_json::Value> = log.lines().skip(1).map(json).collect();

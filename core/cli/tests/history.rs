@@ -1,11 +1,11 @@
-//! The commands about history as their users run them.
+//! Tests the history commands.
 
 mod support;
 
 use support::*;
 
-/// With each time replaced, and each port.
-fn steady(text: &str) -> String {
+/// Replaces times and ports with placeholders.
+fn normalize(text: &str) -> String {
     let word = |word: &str| {
         let is_time = word.len() == 20 && word.ends_with('Z') && word.as_bytes()[10] == b'T';
         match word.strip_prefix("127.0.0.1:") {
@@ -18,8 +18,8 @@ fn steady(text: &str) -> String {
     text.lines().map(line).collect()
 }
 
-/// The revisions 2 to 7.
-fn a_shop() -> Server {
+/// Starts a server with sample changes at revisions 2 to 7.
+fn sample_server() -> Server {
     let server = Server::cfgstored();
     for arguments in [
         &[
@@ -47,29 +47,29 @@ fn a_shop() -> Server {
 }
 
 #[test]
-fn history_and_log_tell_who_when_why_and_what() {
-    let server = a_shop();
+fn history_and_log_show_author_time_comment_and_difference() {
+    let server = sample_server();
     let newest = "revision 4  TIME  cfgctl (unverified)  127.0.0.1:PORT  größer\n\
                   ~ /shop/db\n    ~ host: \"db1\" → \"db2\"\n    + pool: {\"max\":[8]}\n";
     let first = "revision 2  TIME  cfgctl (unverified)  127.0.0.1:PORT  first: 100 %\n\
                  + /shop/db: {\"host\":\"db1\",\"port\":5432}\n";
     let history = |more: &[&str]| server.ok(&[&["history", "/shop/db"], more].concat());
-    assert_eq!(steady(&history(&[])), format!("{newest}{first}"));
+    assert_eq!(normalize(&history(&[])), format!("{newest}{first}"));
     for more in [
         &["--limit", "1"][..],
         &["--since", "3"],
         &["--since", "1h", "--author", "cfgctl", "--limit", "1"],
     ] {
-        assert_eq!(steady(&history(more)), newest, "{more:?}");
+        assert_eq!(normalize(&history(more)), newest, "{more:?}");
     }
     assert_eq!(
         history(&["--author", "nobody"]) + &history(&["--since", "2999-01-01"]),
         ""
     );
     assert_eq!(server.fails(&["history", "k", "--since", "yesterday"]).0, 2);
-    // A reason that would not be kept is none.
-    let (code, said) = server.fails(&["put", "other", "2", "--comment", &"c".repeat(1_025)]);
-    assert!(code == 2 && said.contains("1025 bytes"), "{said}");
+    // A comment that is too long for the history is rejected.
+    let (code, text) = server.fails(&["put", "other", "2", "--comment", &"c".repeat(1_025)]);
+    assert!(code == 2 && text.contains("1025 bytes"), "{text}");
     server.ok(&["del", "other", "--comment", "tidy"]);
     assert!(
         server
@@ -77,13 +77,13 @@ fn history_and_log_tell_who_when_why_and_what() {
             .ends_with("  tidy\n- other: 1\n")
     );
 
-    let log = steady(&server.ok(&["log", "--prefix", "/shop/"]));
+    let log = normalize(&server.ok(&["log", "--prefix", "/shop/"]));
     let heads = log.lines().filter(|line| line.starts_with("revision"));
     assert_eq!(heads.map(|line| &line[9..10]).collect::<String>(), "23456");
     assert!(log.contains("\n- /shop/old: 1\n"), "{log}");
     assert_eq!(server.ok(&["log", "--to", "2001-01-01"]), "");
-    let told = server.ok(&["history", "/shop/", "--prefix", "--since", "4", "--json"]);
-    let json = json(told.lines().last().unwrap());
+    let lines = server.ok(&["history", "/shop/", "--prefix", "--since", "4", "--json"]);
+    let json = json(lines.lines().last().unwrap());
     assert_eq!(
         (
             &json["change"],
@@ -108,7 +108,7 @@ fn history_and_log_tell_who_when_why_and_what() {
 
 #[test]
 fn a_log_is_followed_across_a_restart() {
-    let mut server = a_shop();
+    let mut server = sample_server();
     let (mut log, mut lines) = server.start_reading(&["log", "--prefix", "/shop/", "--follow", "--json"]);
     let revisions = |lines: &mut std::io::BufReader<_>, count: usize| -> Vec<i64> {
         (0..count)
@@ -128,23 +128,23 @@ fn a_log_is_followed_across_a_restart() {
 
 #[test]
 fn diff_and_blame_compare_revisions() {
-    let server = a_shop();
+    let server = sample_server();
     let diff = |arguments: &[&str]| {
         let output = server.run(&[&["diff"], arguments].concat());
         (output.status.code(), String::from_utf8(output.stdout).unwrap())
     };
-    let (code, said) = diff(&["--prefix", "/shop/", "3"]);
+    let (code, text) = diff(&["--prefix", "/shop/", "3"]);
     assert_eq!(
-        (code, &said[..]),
+        (code, &text[..]),
         (
             Some(1),
             "~ /shop/db\n    ~ host: \"db1\" → \"db2\"\n    + pool: {\"max\":[8]}\n+ /shop/new: true\n- /shop/old: 1\n"
         )
     );
     assert_eq!(diff(&["/shop/db", "4", "7"]), (Some(0), String::new()));
-    let (code, said) = diff(&["/shop/db", "2", "1", "--json"]);
+    let (code, text) = diff(&["/shop/db", "2", "1", "--json"]);
     assert_eq!(
-        (code, &json(&said)["changes"][0]["change"]),
+        (code, &json(&text)["changes"][0]["change"]),
         (Some(1), &"deleted".into())
     );
 
@@ -153,13 +153,13 @@ fn diff_and_blame_compare_revisions() {
         "/shop/db",
         "{\"port\":5433,\"host\":\"db2\",\"pool\":{\"max\":[8,9]}}",
     ]);
-    let said = server.ok(&["history", "/shop/db", "--limit", "1", "--json"]);
+    let text = server.ok(&["history", "/shop/db", "--limit", "1", "--json"]);
     assert!(
-        said.contains(r#""after":{"port":5433,"host":"db2","#),
-        "as it is stored: {said}"
+        text.contains(r#""after":{"port":5433,"host":"db2","#),
+        "the stored field order should be kept: {text}"
     );
     assert_eq!(
-        steady(&server.ok(&["blame", "/shop/db"])),
+        normalize(&server.ok(&["blame", "/shop/db"])),
         "8  TIME  cfgctl (unverified)  port: 5433\n\
          4  TIME  cfgctl (unverified)  host: \"db2\"\n\
          4  TIME  cfgctl (unverified)  pool.max.0: 8\n\
@@ -168,8 +168,8 @@ fn diff_and_blame_compare_revisions() {
     assert_eq!(server.fails(&["blame", "/shop/old"]).0, 1);
     assert_eq!(server.fails(&["blame", "never"]).0, 1);
     server.ok(&["retention", "set", "/shop/", "--count", "1"]);
-    let said = server.ok(&["blame", "/shop/db"]);
-    assert!(said.contains("?  no longer kept"), "{said}");
+    let text = server.ok(&["blame", "/shop/db"]);
+    assert!(text.contains("?  no longer kept"), "{text}");
     assert_eq!(
         json(&server.ok(&["blame", "/shop/db", "--json"]))
             .as_array()
@@ -181,7 +181,7 @@ fn diff_and_blame_compare_revisions() {
 
 #[test]
 fn a_prefix_is_rolled_back() {
-    let server = a_shop();
+    let server = sample_server();
     let rollback =
         |more: &[&str]| server.run(&[&["rollback", "--prefix", "/shop/", "--to", "3"], more].concat());
     let dry = rollback(&["--dry-run"]);
@@ -213,13 +213,13 @@ fn a_prefix_is_rolled_back() {
             .contains("cfgstore's own")
     );
 
-    // What is no longer kept.
+    // A rollback to a pruned revision fails.
     server.ok(&["compaction", "8"]);
     server.ok(&["retention", "set", "/shop/", "--count", "1", "--max-age", "90d"]);
-    let (code, said) = server.fails(&["rollback", "/shop/db", "--to", "4"]);
+    let (code, text) = server.fails(&["rollback", "/shop/db", "--to", "4"]);
     assert!(
-        code == 10 && said.contains("at revision 4 is no longer kept"),
-        "{said}"
+        code == 10 && text.contains("at revision 4 is no longer kept"),
+        "{text}"
     );
     let listed = server.ok(&["retention", "list"]);
     assert!(
@@ -231,12 +231,12 @@ fn a_prefix_is_rolled_back() {
 }
 
 #[test]
-fn history_is_not_forgotten_by_a_slip() {
-    let server = a_shop();
+fn a_short_retention_needs_confirmation() {
+    let server = sample_server();
     let before = server.ok(&["log"]);
     for rule in [&["--count", "1000", "--max-age", "3m"][..], &["--count", "0"]] {
-        let (code, said) = server.fails(&[&["retention", "set", ""], rule].concat());
-        assert!(code == 2 && said.contains("--yes"), "{said}");
+        let (code, text) = server.fails(&[&["retention", "set", ""], rule].concat());
+        assert!(code == 2 && text.contains("--yes"), "{text}");
     }
     assert_eq!(server.ok(&["log"]), before);
     server.ok(&["retention", "set", "", "--count", "0", "--yes"]);
@@ -244,20 +244,20 @@ fn history_is_not_forgotten_by_a_slip() {
 }
 
 #[test]
-fn history_goes_along_in_a_snapshot() {
-    let server = a_shop();
-    let (before, folder) = (server.ok(&["log"]), tempfile::tempdir().unwrap());
-    let file = server.folder.path().join("backup.db");
+fn a_snapshot_includes_the_history() {
+    let server = sample_server();
+    let (before, directory) = (server.ok(&["log"]), tempfile::tempdir().unwrap());
+    let file = server.dir.path().join("backup.db");
     let file = file.to_str().unwrap();
     server.ok(&["snapshot", "save", file]);
-    let data = folder.path().join("store");
+    let data = directory.path().join("store");
     server.ok(&["snapshot", "restore", file, "--data-dir", data.to_str().unwrap()]);
-    let restored = Server::cfgstored_in(folder, &free_url());
+    let restored = Server::cfgstored_in(directory, &free_url());
     assert_eq!(restored.ok(&["log"]), before);
 }
 
 #[test]
-fn an_etcd_says_that_it_has_no_history() {
+fn history_commands_are_unsupported_on_etcd() {
     let server = Server::etcd();
     for arguments in [
         &["history", "k"][..],
@@ -267,10 +267,10 @@ fn an_etcd_says_that_it_has_no_history() {
         &["rollback", "k", "--to", "1"],
         &["retention", "list"],
     ] {
-        let (code, said) = server.fails(arguments);
+        let (code, text) = server.fails(arguments);
         assert!(
-            code == 10 && said.contains("the server does not offer this"),
-            "{arguments:?}: {said}"
+            code == 10 && text.contains("the server does not offer this"),
+            "{arguments:?}: {text}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Moving in: keys and leases from one etcd to another server, or from a snapshot file.
+//! Tests migration from etcd and from snapshot files.
 
 mod support;
 
@@ -13,7 +13,8 @@ fn grant(etcd: &Server, ttl: &str) -> String {
     granted.split_whitespace().nth(1).unwrap().to_owned()
 }
 
-/// More than a page of keys, some of them with leases, and some outside of the prefix `app/`.
+/// Writes more than a page of keys under `app/`, some with a lease, and one key outside it. Returns the
+/// lease.
 fn fill(etcd: &Server) -> String {
     let lease = grant(etcd, "5000");
     for number in 0..450 {
@@ -24,7 +25,7 @@ fn fill(etcd: &Server) -> String {
             etcd.etcdctl(&["put", &key, &format!("value {number}")]);
         }
     }
-    // The rest at once: one process for each would take long.
+    // Write the rest in transactions, because one process per key would be slow.
     let puts: String = (0..450)
         .filter(|number| number % 100 != 7 && number % 5 != 0)
         .map(|number| format!("put app/{number:03} v{number}\n"))
@@ -94,7 +95,7 @@ fn keys_and_leases_are_copied_and_copying_again_changes_nothing() {
     let now = json(&to.ok(&["endpoint", "status", "--json"]))["revision"]
         .as_i64()
         .unwrap();
-    assert_eq!(now, revision + 1, "what is the same is not written again");
+    assert_eq!(now, revision + 1, "unchanged keys should not be rewritten");
     assert_eq!(to.ok(&["get", "app/mine"]), "kept\n");
 }
 
@@ -123,7 +124,7 @@ fn a_lease_whose_id_is_taken_gets_another() {
 fn a_snapshot_file_is_copied_into_a_running_server() {
     let (from, to) = (Server::etcd(), Server::etcd());
     let lease = fill(&from);
-    let file = from.folder.path().join("backup.db");
+    let file = from.dir.path().join("backup.db");
     let path = file.to_str().unwrap();
     from.ok(&["snapshot", "save", path]);
     let done = json(&to.ok(&["migrate", "--from", path, "--json"]));
@@ -138,12 +139,12 @@ fn a_snapshot_file_is_copied_into_a_running_server() {
 }
 
 #[test]
-fn changes_are_followed_until_told_to_end() {
+fn changes_are_followed_until_a_signal() {
     let (from, to) = (Server::etcd(), Server::etcd());
-    // So short that it would end here if it were not kept alive.
-    let lease = grant(&from, "1");
-    let (mut keeper, mut beats) = from.start_reading(&["lease", "keep-alive", &lease]);
-    line(&mut beats);
+    // The lease would expire during the test unless it is renewed.
+    let lease = grant(&from, "5");
+    let (mut keeper, mut renewals) = from.start_reading(&["lease", "keep-alive", &lease]);
+    line(&mut renewals);
     from.etcdctl(&["put", "app/leased", "v", "--lease", &lease]);
     from.ok(&["put", "app/old", "v"]);
     let (mut follower, mut lines) =
@@ -155,32 +156,36 @@ fn changes_are_followed_until_told_to_end() {
     wait_until("the changes are copied", || {
         keys(&to, "app/") == keys(&from, "app/")
     });
-    // Longer than the lease lives: it is alive only as both are kept so.
-    let beats_wanted = 6;
-    for _ in 0..beats_wanted {
-        line(&mut beats);
+    // Wait for longer than the time to live, to prove that the target's lease is renewed too.
+    let renewals_wanted = 6;
+    for _ in 0..renewals_wanted {
+        line(&mut renewals);
     }
     assert_eq!(to.ok(&["get", "app/leased"]), "v\n");
     from.ok(&["lease", "revoke", &lease]);
     keeper.wait().unwrap();
-    wait_until("its end is copied", || {
+    wait_until("the revocation is copied", || {
         to.run(&["get", "app/leased"]).status.code() == Some(1)
     });
 
     signal("-TERM", &follower);
     assert!(follower.wait().unwrap().success());
-    let said = json(&line(&mut lines));
-    assert_eq!(said["followed"], 3);
+    let summary = json(&line(&mut lines));
+    assert_eq!(summary["followed"], 3);
 }
 
 #[test]
-fn sources_that_are_none_are_refused() {
+fn invalid_sources_are_rejected() {
     let to = Server::etcd();
     let (code, message) = to.fails(&["migrate", "--from", "/missing.db"]);
     assert!(
         code == 2 && message.contains("cannot read /missing.db"),
         "{code} {message}"
     );
-    let nobody = free_url();
-    assert_eq!(to.fails(&["migrate", "--from", &nobody, "--timeout", "0.3"]).0, 3);
+    let unreachable = free_url();
+    assert_eq!(
+        to.fails(&["migrate", "--from", &unreachable, "--timeout", "0.3"])
+            .0,
+        3
+    );
 }

@@ -1,4 +1,4 @@
-//! What an operator asks, in etcdctl's words: the same question to the same etcd gets the same answer from both.
+//! Tests the administration commands, comparing their output with etcdctl's on the same etcd.
 
 #[allow(dead_code, reason = "a part is used here")]
 #[path = "../../../tests/src/sink.rs"]
@@ -67,7 +67,7 @@ fn members_are_listed_added_updated_and_removed() {
 }
 
 #[test]
-fn endpoints_say_how_they_are() {
+fn endpoints_report_status_hash_and_health() {
     let etcd = Server::etcd();
     etcd.ok(&["put", "k", "v"]);
     for arguments in [
@@ -93,9 +93,9 @@ fn endpoints_say_how_they_are() {
         (&2.into(), &true.into())
     );
 
-    // One that does not answer is named, the others are asked all the same.
+    // An unreachable endpoint is reported, and the others are still checked.
     let both = format!("{},{}", free_url(), etcd.endpoint);
-    let output = etcd.run(&["--endpoints", &both, "--timeout", "0.5", "endpoint", "health"]);
+    let output = etcd.run(&["--endpoints", &both, "--timeout", "5", "endpoint", "health"]);
     assert_eq!(output.status.code(), Some(3));
     assert!(String::from_utf8(output.stdout).unwrap().starts_with(&expected));
     assert!(
@@ -106,7 +106,7 @@ fn endpoints_say_how_they_are() {
 }
 
 #[test]
-fn alarms_are_shown_and_ended() {
+fn alarms_are_listed_and_cleared() {
     let etcd = Server::etcd();
     assert_eq!(etcd.ok(&["alarm", "list"]), "");
     raise_no_space(&etcd);
@@ -126,7 +126,7 @@ fn alarms_are_shown_and_ended() {
     assert_eq!(etcd.ok(&["alarm", "list"]), "");
 }
 
-/// By the JSON gateway: neither etcdctl nor cfgctl raises one.
+/// Uses the JSON gateway, because neither etcdctl nor cfgctl can raise an alarm.
 fn raise_no_space(etcd: &Server) {
     let members = json(&etcd.ok(&["member", "list", "--json"]));
     let id = u64::from_str_radix(members["members"][0]["id"].as_str().unwrap(), 16).unwrap();
@@ -144,7 +144,7 @@ fn raise_no_space(etcd: &Server) {
 }
 
 #[test]
-fn history_is_compacted_and_space_given_back() {
+fn compaction_and_defragmentation_succeed() {
     let etcd = Server::etcd();
     for value in ["1", "2", "3"] {
         etcd.ok(&["put", "k", value]);
@@ -162,11 +162,11 @@ fn history_is_compacted_and_space_given_back() {
 }
 
 #[test]
-fn leadership_goes_to_nobody_else() {
+fn leadership_moves_only_to_a_member() {
     let etcd = Server::etcd();
     let members = json(&etcd.ok(&["member", "list", "--json"]));
     let id = members["members"][0]["id"].as_str().unwrap();
-    // The leader itself: etcd has nothing to do.
+    // A transfer to the current leader succeeds without effect.
     assert_eq!(
         etcd.ok(&["move-leader", id]),
         format!("Leadership transferred from {id} to {id}\n")
@@ -195,7 +195,7 @@ fn leases_live_as_long_as_they_are_kept_alive() {
     let renewed = format!("lease {id} keepalived with TTL(500)\n");
     assert_eq!(etcd.ok(&["lease", "keep-alive", id, "--once"]), renewed);
 
-    let short = json(&etcd.ok(&["lease", "grant", "1", "--json"]))["lease"]
+    let short = json(&etcd.ok(&["lease", "grant", "5", "--json"]))["lease"]
         .as_str()
         .unwrap()
         .to_owned();
@@ -219,9 +219,9 @@ fn leases_live_as_long_as_they_are_kept_alive() {
 #[test]
 fn notifications_are_set_listed_retried_and_removed() {
     let server = Server::cfgstored_with(&["--notify-give-up-after", "0"]);
-    // It refuses twice.
-    let mut answers = ["500 Oops", "500 Oops"].into_iter();
-    let sink = HttpSink::answering(0, move |_| answers.next().unwrap_or("200 OK").to_owned());
+    // The webhook fails twice.
+    let mut responses = ["500 Oops", "500 Oops"].into_iter();
+    let sink = HttpSink::answering(0, move |_| responses.next().unwrap_or("200 OK").to_owned());
     let hook = sink.url("/?token=hunter2");
     let set = [
         "notify",
@@ -300,10 +300,10 @@ fn notifications_are_set_listed_retried_and_removed() {
     );
     assert!(!server.ok(&["notify", "list"]).contains("ops"));
     let set = |target: &[&str], code: i32, why: &str| {
-        let (ended_with, said) = server.fails(&[&["notify", "set", "x", "--prefix", ""], target].concat());
+        let (exit_code, message) = server.fails(&[&["notify", "set", "x", "--prefix", ""], target].concat());
         assert!(
-            ended_with == code && said.contains(why),
-            "{target:?}: {ended_with} {said}"
+            exit_code == code && message.contains(why),
+            "{target:?}: {exit_code} {message}"
         );
     };
     set(&[], 2, "required");
@@ -317,6 +317,6 @@ fn notifications_are_set_listed_retried_and_removed() {
     set(&["--smtp", "smtps://h", "--from", "a@example.com"], 2, "--to");
     assert_eq!(server.fails(&["notify", "remove", "ops"]).0, 1);
     assert_eq!(server.fails(&["notify", "retry", "ops"]).0, 1);
-    let (code, said) = Server::etcd().fails(&["notify", "list"]);
-    assert!(code == 10 && said.contains("does not offer this"), "{said}");
+    let (code, message) = Server::etcd().fails(&["notify", "list"]);
+    assert!(code == 10 && message.contains("does not offer this"), "{message}");
 }

@@ -1,4 +1,4 @@
-//! Another store takes the place of the one that is followed: whoever follows it says so, instead of missing changes.
+//! Tests that following commands fail, instead of missing changes, when the store is replaced.
 
 mod support;
 
@@ -8,17 +8,17 @@ use std::process::{Child, ChildStdout, Command};
 
 use support::*;
 
-/// Everything of `cfgctl` that follows a server.
+/// Running instances of all `cfgctl` commands that follow a server.
 struct Followers {
     running: Vec<(&'static str, Child)>,
-    /// Where keys are migrated to.
+    /// Target of the migration.
     _target: Server,
-    /// What is not read of is not written to.
+    /// Kept open, because a command exits when its stdout is closed.
     _outputs: Vec<BufReader<ChildStdout>>,
 }
 
 impl Followers {
-    /// Started, and seen to follow.
+    /// Starts the commands and waits until each has received a live change.
     fn of(server: &Server) -> Followers {
         let target = Server::cfgstored();
         let follow = |of: &Server, arguments: &[&str]| {
@@ -31,12 +31,14 @@ impl Followers {
             let output = BufReader::new(child.stdout.take().unwrap());
             (child, output)
         };
-        let (watch, mut seen) = follow(server, &["watch", "--prefix", ""]);
+        let (mut watch, mut seen) = follow(server, &["watch", "--prefix", "", "--from-revision", "1"]);
         let (log, mut logged) = follow(server, &["log", "--follow", "--json"]);
         let (migrate, mut migrated) = follow(
             &target,
             &["migrate", "--from", &server.endpoint, "--follow", "--json"],
         );
+        // Once the existing key has been printed, later writes can only arrive through the streams.
+        line(&mut logged);
         line(&mut migrated);
         let mut marks = 0;
         wait_until("the migration follows", || {
@@ -44,7 +46,9 @@ impl Followers {
             server.ok(&["put", "mark", &marks.to_string()]);
             target.run(&["get", "mark"]).stdout != b""
         });
-        line(&mut seen);
+        while !line(&mut seen).contains(" put mark ") {
+            assert!(watch.try_wait().unwrap().is_none(), "the watch exited");
+        }
         while json(&line(&mut logged))["key"] != "mark" {}
         Followers {
             running: vec![("watch", watch), ("log", log), ("migrate", migrate)],
@@ -53,12 +57,15 @@ impl Followers {
         }
     }
 
-    fn end_with_an_error(self) {
+    fn assert_all_fail(self) {
         for (name, mut child) in self.running {
             wait_until(name, || child.try_wait().unwrap().is_some());
-            let mut said = String::new();
-            child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-            assert!(said.contains("cannot continue from revision"), "{name}: {said}");
+            let mut message = String::new();
+            child.stderr.take().unwrap().read_to_string(&mut message).unwrap();
+            assert!(
+                message.contains("cannot continue from revision"),
+                "{name}: {message}"
+            );
             assert!(!child.wait().unwrap().success());
         }
     }
@@ -69,9 +76,9 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.success());
 }
 
-/// With the same token, so that the members think of themselves as the same cluster.
+/// The restore uses the same token, so the Raft group keeps its id.
 #[test]
-fn followers_end_when_a_cluster_is_restored_from_a_backup() {
+fn followers_fail_when_a_cluster_is_restored_from_a_backup() {
     let peer = free_url();
     let cluster = ["--name", "m", "--initial-cluster", &format!("m={peer}")];
     let flags = [
@@ -86,7 +93,7 @@ fn followers_end_when_a_cluster_is_restored_from_a_backup() {
     .concat();
     let mut server = Server::cfgstored_with(&flags);
     server.ok(&["put", "k", "saved"]);
-    let file = server.folder.path().join("backup.db");
+    let file = server.dir.path().join("backup.db");
     let backup = file.to_str().unwrap();
     server.ok(&["snapshot", "save", backup]);
     let followers = Followers::of(&server);
@@ -100,40 +107,40 @@ fn followers_end_when_a_cluster_is_restored_from_a_backup() {
             .status();
         assert!(restored.unwrap().success());
     });
-    // More than were missing, as fast as possible.
+    // Advance the restored store beyond the old store's revision.
     for n in 0..30 {
         server.ok(&["put", &format!("new/{n}"), "v"]);
     }
-    followers.end_with_an_error();
+    followers.assert_all_fail();
 }
 
-/// A virtual machine that was set back to an earlier state, for example.
+/// This happens, for example, when a virtual machine is reverted to a snapshot.
 #[test]
-fn followers_end_when_a_data_folder_is_replaced_by_an_older_copy() {
+fn followers_fail_when_a_data_directory_is_replaced_by_an_older_copy() {
     let mut server = Server::cfgstored();
     server.ok(&["put", "k", "saved"]);
-    let folder = tempfile::tempdir().unwrap();
-    let older = folder.path().join("older");
+    let directory = tempfile::tempdir().unwrap();
+    let older = directory.path().join("older");
     server.while_stopped(|store| copy(store, &older));
     let followers = Followers::of(&server);
     server.while_stopped(|store| {
         std::fs::remove_dir_all(store).unwrap();
         copy(&older, store);
     });
-    followers.end_with_an_error();
+    followers.assert_all_fail();
 }
 
 #[test]
 fn a_cluster_is_not_migrated_to_itself() {
     let server = Server::cfgstored();
     server.ok(&["put", "k", "v"]);
-    let (code, said) = server.fails(&["migrate", "--from", &server.endpoint, "--force", "--follow"]);
+    let (code, message) = server.fails(&["migrate", "--from", &server.endpoint, "--force", "--follow"]);
     assert!(
-        code == 2 && said.contains("is a member of the cluster that would be copied to"),
-        "{code} {said}"
+        code == 2 && message.contains("is a member of the target cluster"),
+        "{code} {message}"
     );
 
-    // Two clusters of one member that were given the same settings have the same id, and are two all the same.
+    // Two separate clusters with the same settings have the same id, but can be migrated.
     let advertised = free_url();
     let cluster = format!("m={advertised}");
     let start = || {

@@ -8,7 +8,7 @@ use support::*;
 fn a_schema_is_bound_checked_listed_and_unbound() {
     let server = Server::cfgstored();
     let file = |name: &str, text: &str| {
-        let path = server.folder.path().join(name);
+        let path = server.dir.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     };

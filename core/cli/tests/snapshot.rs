@@ -1,4 +1,4 @@
-//! Snapshots of an etcd, saved by cfgctl: what etcdctl says of them, and clusters made from them.
+//! Tests saving snapshots of etcd and restoring them, and compares the results with etcdctl.
 
 mod support;
 
@@ -11,17 +11,17 @@ use cfgstore_store::{Caller, Put};
 use support::*;
 
 #[test]
-fn a_snapshot_is_saved_once_and_whole() {
+fn a_snapshot_is_complete_private_and_never_overwritten() {
     let etcd = Server::etcd();
     etcd.ok(&["put", "k", "v"]);
-    let file = etcd.folder.path().join("backup.db");
+    let file = etcd.dir.path().join("backup.db");
     let path = file.to_str().unwrap();
     assert_eq!(
         etcd.ok(&["snapshot", "save", path]),
         format!("Snapshot saved at {path}\n")
     );
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(!etcd.folder.path().join("backup.db.part").exists());
+    assert!(!etcd.dir.path().join("backup.db.part").exists());
     let columns = |status: &str| {
         status
             .trim_end()
@@ -38,10 +38,11 @@ fn a_snapshot_is_saved_once_and_whole() {
         code == 2 && message.contains("exists already"),
         "{code} {message}"
     );
-    // What an earlier one that was killed left behind is in nobody's way.
-    let other = etcd.folder.path().join("other.db");
-    fs::write(etcd.folder.path().join("other.db.part"), [0; 1 << 20]).unwrap();
+    // A partial file from a killed run affects neither the content nor the mode.
+    let other = etcd.dir.path().join("other.db");
+    fs::write(etcd.dir.path().join("other.db.part"), [0; 1 << 20]).unwrap();
     etcd.ok(&["snapshot", "save", other.to_str().unwrap()]);
+    assert_eq!(fs::metadata(&other).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(
         fs::metadata(other).unwrap().len(),
         fs::metadata(&file).unwrap().len()
@@ -51,11 +52,11 @@ fn a_snapshot_is_saved_once_and_whole() {
 #[test]
 fn a_snapshot_that_fails_leaves_nothing() {
     let etcd = Server::etcd();
-    let file = etcd.folder.path().join("backup.db");
-    let nobody = free_url();
+    let file = etcd.dir.path().join("backup.db");
+    let unreachable = free_url();
     let output = etcd.run(&[
         "--endpoints",
-        &nobody,
+        &unreachable,
         "--timeout",
         "0.3",
         "snapshot",
@@ -63,9 +64,9 @@ fn a_snapshot_that_fails_leaves_nothing() {
         file.to_str().unwrap(),
     ]);
     assert_eq!(output.status.code(), Some(3));
-    let nowhere = etcd.folder.path().join("missing/backup.db");
+    let nowhere = etcd.dir.path().join("missing/backup.db");
     assert_eq!(etcd.fails(&["snapshot", "save", nowhere.to_str().unwrap()]).0, 10);
-    let left: Vec<_> = fs::read_dir(etcd.folder.path())
+    let left: Vec<_> = fs::read_dir(etcd.dir.path())
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
         .collect();
@@ -75,14 +76,14 @@ fn a_snapshot_that_fails_leaves_nothing() {
 #[test]
 fn damaged_and_foreign_files_are_refused() {
     let etcd = Server::etcd();
-    let file = etcd.folder.path().join("backup.db");
+    let file = etcd.dir.path().join("backup.db");
     let path = file.to_str().unwrap();
     etcd.ok(&["snapshot", "save", path]);
     let good = fs::read(&file).unwrap();
     let mut bad = good.clone();
     bad[good.len() / 2] ^= 1;
     fs::write(&file, &bad).unwrap();
-    let data_dir = etcd.folder.path().join("member");
+    let data_dir = etcd.dir.path().join("member");
     let restore = [
         "snapshot",
         "restore",
@@ -113,7 +114,7 @@ fn damaged_and_foreign_files_are_refused() {
     );
 }
 
-/// As `MemberConfig`s of the members that the restored folders are for.
+/// Returns the configuration for starting a restored member.
 fn config(data_dir: &std::path::Path, name: &str, list: &[(&str, &str)]) -> MemberConfig {
     let mut config = MemberConfig::new(data_dir);
     config.name = name.to_owned();
@@ -136,7 +137,7 @@ fn config(data_dir: &std::path::Path, name: &str, list: &[(&str, &str)]) -> Memb
 }
 
 #[tokio::test]
-async fn a_restored_member_has_what_etcd_had() {
+async fn a_restored_member_has_the_data_of_etcd() {
     let etcd = Server::etcd();
     etcd.etcdctl(&["put", "k", "1"]);
     etcd.etcdctl(&["put", "k", "2"]);
@@ -144,11 +145,11 @@ async fn a_restored_member_has_what_etcd_had() {
     let granted = etcd.etcdctl(&["lease", "grant", "5000"]);
     let lease = granted.split_whitespace().nth(1).unwrap();
     etcd.etcdctl(&["put", "leased", "v", "--lease", lease]);
-    let file = etcd.folder.path().join("backup.db");
+    let file = etcd.dir.path().join("backup.db");
     let path = file.to_str().unwrap();
     etcd.ok(&["snapshot", "save", path]);
 
-    let data_dir = etcd.folder.path().join("member");
+    let data_dir = etcd.dir.path().join("member");
     let data = data_dir.to_str().unwrap();
     let url = "http://127.0.0.1:2380";
     let cluster = [
@@ -196,7 +197,7 @@ async fn a_restored_member_has_what_etcd_had() {
 #[test]
 fn ids_are_those_that_etcdctl_computes() {
     let etcd = Server::etcd();
-    let file = etcd.folder.path().join("backup.db");
+    let file = etcd.dir.path().join("backup.db");
     let path = file.to_str().unwrap();
     etcd.ok(&["snapshot", "save", path]);
     let list = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,b=http://127.0.0.1:3";
@@ -219,25 +220,25 @@ fn ids_are_those_that_etcdctl_computes() {
         .chain([data_dir.to_str().unwrap().to_owned()])
         .collect::<Vec<String>>()
     };
-    let ours = etcd.folder.path().join("ours");
+    let ours = etcd.dir.path().join("ours");
     let arguments = options(&ours);
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let restored = json(&etcd.ok(&[&["--json", "snapshot", "restore", path], &arguments[..]].concat()));
     let output = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")
         .args(["snapshot", "restore", path])
-        .args(options(&etcd.folder.path().join("theirs")))
+        .args(options(&etcd.dir.path().join("theirs")))
         .output()
         .unwrap();
-    let said = format!("{output:?}");
-    assert!(output.status.success(), "{said}");
+    let text = format!("{output:?}");
+    assert!(output.status.success(), "{text}");
     for id in ["cluster_id", "member_id"] {
-        assert!(said.contains(restored[id].as_str().unwrap()), "{restored} {said}");
+        assert!(text.contains(restored[id].as_str().unwrap()), "{restored} {text}");
     }
 
     let missing = etcd.fails(&["snapshot", "restore", path]);
     assert!(missing.0 == 2 && missing.1.contains("--data-dir"), "{missing:?}");
-    let other = etcd.folder.path().join("other");
+    let other = etcd.dir.path().join("other");
     let unlisted = etcd.fails(&[
         "snapshot",
         "restore",

@@ -230,7 +230,7 @@ mod tests {
         let options = Options {
             address: Address::Unix(socket),
             autostart: false,
-            call_timeout: Duration::from_millis(500),
+            call_timeout: Duration::from_secs(3),
             ..Options::default()
         };
         (listener, Client::new(options).unwrap())

@@ -1,20 +1,20 @@
-//! The wire of cfgstore: messages, clients and servers generated from the `.proto` files in `proto/`.
+//! The wire protocol of cfgstore: messages, clients and servers generated from the `.proto` files in `proto/`.
 //!
-//! The etcd packages carry etcd's names and field numbers (those of etcd 3.6, and `RangeStream` of 3.7),
-//! so that any etcd v3 client can talk to a cfgstore server and the other way round. The files are written
-//! from the published numbers; `tests/golden.rs` holds encodings written by hand to prove them.
-//! [`cfgstore::v1`] is what etcd has no word for.
+//! The etcd packages use the names and field numbers of etcd 3.6, plus `RangeStream` from 3.7, so clients and
+//! servers of both projects interoperate. The files were written from the published numbers, and
+//! `tests/golden.rs` checks them against hand-written encodings. [`cfgstore::v1`] contains cfgstore's
+//! extensions.
 //!
-//! `bytes` fields are [`bytes::Bytes`], which share the buffer of the request they came in: whoever keeps one
-//! for long should copy it, or it keeps the whole request alive.
+//! `bytes` fields are [`bytes::Bytes`] that share the buffer of their message. Copy a field before storing it
+//! for long, or it keeps the whole buffer alive.
 //!
-//! Each service `X` of a package comes as two modules beside its messages: `x_client` and `x_server`.
+//! Each service `X` generates the modules `x_client` and `x_server`.
 
-// What the generator writes has docs only where the .proto files have comments.
+// Generated items have documentation only where the .proto files have comments.
 #![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 
-/// What the `.proto` files say, as an encoded `google.protobuf.FileDescriptorSet`: for whoever handles messages without
-/// knowing their types, such as the JSON gateway.
+/// The encoded `google.protobuf.FileDescriptorSet` of all `.proto` files, for code that uses reflection, such
+/// as the JSON gateway.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 /// etcd's key-value messages: a key with its revisions, and an event on it.
@@ -42,9 +42,9 @@ pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
 
-/// gRPC's own services that etcd serves too.
+/// Standard gRPC services that etcd also provides.
 pub mod grpc {
-    /// Whether a server serves.
+    /// Health checks.
     pub mod health {
         /// Version 1.
         pub mod v1 {
@@ -53,13 +53,13 @@ pub mod grpc {
     }
 }
 
-/// What etcd has no word for.
+/// cfgstore's extensions to the etcd API.
 pub mod cfgstore {
     /// Version 1: the host agent, history, schemas and notifications.
     pub mod v1 {
         tonic::include_proto!("cfgstore.v1");
     }
-    /// What members say to each other.
+    /// The protocol between members.
     pub mod peer {
         /// Version 1.
         pub mod v1 {

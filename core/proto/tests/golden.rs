@@ -1,5 +1,5 @@
-//! Encodings written by hand from etcd's published field numbers: a wrong number in a `.proto` file cannot
-//! agree with itself here, as it would in a round trip.
+//! Checks messages against encodings written by hand from etcd's published field numbers. A round-trip test
+//! would not detect a wrong number in a `.proto` file.
 //!
 //! A field's tag is `number << 3 | wire type`; wire type 0 is a varint, 2 is length-delimited.
 

@@ -1,4 +1,4 @@
-//! Snapshots, and moving in.
+//! Arguments of `snapshot` and `migrate`.
 
 use std::path::PathBuf;
 
@@ -6,24 +6,24 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Save everything to a file, in etcd's format
+    /// Save the whole store to a file in etcd's snapshot format
     Save {
         /// The file; it must not exist
         file: PathBuf,
     },
-    /// Print what a snapshot file holds
+    /// Print a snapshot file's hash, revision, key count and size
     Status {
         /// The file
         file: PathBuf,
-        /// Also a file without a checksum, such as one from etcd's data folder
+        /// Accept a file without a checksum, such as one from etcd's data directory
         #[arg(long)]
         skip_hash_check: bool,
     },
-    /// Make the data folder (--data-dir) of a member of a new cluster from a snapshot file
+    /// Create the data directory (--data-dir) of a new cluster's member from a snapshot file
     ///
-    /// Each member of the new cluster is made so, from the same file, with the same --initial-cluster and its own
-    /// --name. Then start cfgstored with the same settings. Without --initial-cluster, the new cluster is a store of its
-    /// own, such as the embedded one.
+    /// Run this for each member, with the same file and --initial-cluster and the member's own --name. Then
+    /// start cfgstored with the same settings. Without --initial-cluster, the result is a standalone store,
+    /// such as the embedded one.
     Restore(Restore),
 }
 
@@ -34,13 +34,13 @@ pub struct Restore {
     /// Name of the member
     #[arg(long, default_value = "default")]
     pub name: String,
-    /// All first members: name=http://host:port, separated by commas
+    /// All initial members: name=http://host:port, separated by commas
     #[arg(long, value_name = "MEMBERS")]
     pub initial_cluster: Option<String>,
-    /// Tells the new cluster from others that were given the same addresses
+    /// Token that distinguishes the new cluster from others with the same addresses
     #[arg(long, default_value = "etcd-cluster", value_name = "TOKEN")]
     pub initial_cluster_token: String,
-    /// Where other members reach this one [default: as --initial-cluster says]
+    /// URLs at which other members reach this one [default: from --initial-cluster]
     #[arg(
         long,
         value_delimiter = ',',
@@ -48,26 +48,26 @@ pub struct Restore {
         requires = "initial_cluster"
     )]
     pub initial_advertise_peer_urls: Vec<String>,
-    /// Also a file without a checksum, such as one from etcd's data folder
+    /// Accept a file without a checksum, such as one from etcd's data directory
     #[arg(long)]
     pub skip_hash_check: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct Migrate {
-    /// Where from: http://host:port[,…] of an etcd or cfgstore, or a snapshot file
+    /// Source: http://host:port[,…] of an etcd or cfgstore cluster, or a snapshot file
     #[arg(long, value_name = "SOURCE")]
     pub from: String,
-    /// Only keys that begin so [default: all]
+    /// Copy only keys with this prefix [default: all]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub prefix: String,
     /// Write nothing, only print what would be written
     #[arg(long)]
     pub dry_run: bool,
-    /// Also where there are such keys already; keys that are only there are kept
+    /// Copy even if the target has keys with the prefix; keys that exist only at the target are kept
     #[arg(long)]
     pub force: bool,
-    /// Go on copying changes until this program is ended, and keep leases alive for as long as they live there
+    /// Keep copying changes until stopped, and renew leases while they exist at the source
     #[arg(long)]
     pub follow: bool,
 }

@@ -1,4 +1,4 @@
-//! Arguments of the commands that bring a folder of files into the store, and back.
+//! Arguments of `apply` and `export`.
 
 use std::path::PathBuf;
 
@@ -7,53 +7,53 @@ use clap::{Args, Subcommand, ValueEnum};
 
 #[derive(Debug, Subcommand)]
 pub enum DocumentsCommand {
-    /// Make keys what the files of a folder say, as one revision
+    /// Set keys from the files in a directory, in one revision
     ///
-    /// Each .json, .yaml, .yml, .ini, .env or .php file below the folder is the value of one key: payment/limits.json is
-    /// that of payment/limits. Other files are named and skipped; hidden ones are ignored, except .env, which is the key
-    /// `env`. Only what differs is written.
+    /// Each .json, .yaml, .yml, .ini, .env or .php file is the value of one key: payment/limits.json sets
+    /// payment/limits. Other files are skipped with a warning. Hidden files are ignored, except .env, which
+    /// sets the key `env`. Only keys that differ are written.
     Apply(Apply),
-    /// Write keys to a folder, one file each, for `apply` to read
+    /// Write keys to a directory, one file each, for `apply` to read
     Export(Export),
 }
 
 #[derive(Debug, Args)]
 pub struct Apply {
-    /// The folder
-    #[arg(short = 'f', long, value_name = "FOLDER")]
-    pub folder: PathBuf,
-    /// Put before each key, for example /shop/
+    /// Directory to read
+    #[arg(short = 'f', long = "folder", value_name = "DIR")]
+    pub directory: PathBuf,
+    /// Prefix to prepend to each key, for example /shop/
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
-    /// Delete the keys with the prefix that no file names
+    /// Delete keys under the prefix that have no file
     #[arg(long, requires = "prefix")]
     pub prune: bool,
-    /// With --prune, also if that deletes every key there is with the prefix
+    /// Allow --prune to delete all existing keys under the prefix
     #[arg(long, requires = "prune")]
     pub yes: bool,
-    /// Only show what would be changed; ends with 1 if that is anything, and with 0 if not
+    /// Only show the changes; exit with 1 if there are any, otherwise with 0
     #[arg(long)]
     pub dry_run: bool,
-    /// Why, for the history of the keys
+    /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
 }
 
 #[derive(Debug, Args)]
 pub struct Export {
-    /// The folder; made if it is not there
-    #[arg(short = 'o', long = "output", value_name = "FOLDER")]
-    pub folder: PathBuf,
-    /// The keys with this prefix, which the names of the files leave out
+    /// Directory to write to; created if necessary
+    #[arg(short = 'o', long = "output", value_name = "DIR")]
+    pub directory: PathBuf,
+    /// Export only keys with this prefix, and omit it from the file names
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
-    /// What to write
+    /// File format
     #[arg(long, value_enum, default_value = "json")]
     pub format: FormatName,
-    /// As it was at this revision [default: now]
+    /// Read at this revision [default: current]
     #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
-    /// Also into a folder that holds something: files of the same names are replaced, others stay
+    /// Allow a non-empty directory; files with the same names are replaced
     #[arg(long)]
     pub force: bool,
 }

@@ -1,4 +1,4 @@
-//! Arguments of the commands about the history of keys.
+//! Arguments of the history commands.
 
 use clap::{Args, Subcommand};
 
@@ -6,32 +6,32 @@ use crate::time::{Since, Time, max_age, since, time};
 
 #[derive(Debug, Subcommand)]
 pub enum HistoryCommand {
-    /// Print the changes of a key, the newest first: when, by whom, why, and what
+    /// Print a key's changes with their time, author and comment, newest first
     ///
-    /// A name that a client has only stated is marked as unverified.
+    /// Names of unauthenticated clients are marked as unverified.
     History(History),
     /// Print the changes of all keys, the oldest first
     Log(Log),
-    /// Print what differs between two revisions; ends with 1 if that is anything, and with 0 if not
+    /// Compare two revisions; exit with 1 if they differ, otherwise with 0
     Diff(Diff),
-    /// Print which change each value of a document comes from
+    /// Print the change that last modified each value in a document
     Blame {
         /// The key
         key: String,
     },
-    /// Make keys what they were at a revision, as one new revision
+    /// Restore keys to an earlier revision, as one new revision
     Rollback(Rollback),
-    /// How much history is kept
+    /// Configure how much history is kept
     #[command(subcommand)]
     Retention(RetentionCommand),
 }
 
-/// One key or many.
+/// Selects one key or a prefix.
 #[derive(Debug, Args)]
 pub struct Keys {
-    /// The key; with --prefix the beginning of keys
+    /// The key, or with --prefix a key prefix
     pub key: String,
-    /// Every key that begins with KEY
+    /// Select all keys that start with KEY
     #[arg(long)]
     pub prefix: bool,
 }
@@ -40,32 +40,32 @@ pub struct Keys {
 pub struct History {
     #[command(flatten)]
     pub keys: Keys,
-    /// Only by this user, or by a client that calls itself so
+    /// Show only changes by this user or client name
     #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
     pub author: String,
-    /// Only since then: a revision, 2026-01-31, 2026-01-31T12:00:00Z, or an age such as 90m, 12h, 7d
+    /// Show only changes since a revision, 2026-01-31, 2026-01-31T12:00:00Z, or an age such as 90m, 12h, 7d
     #[arg(long, value_name = "TIME|REVISION", value_parser = since)]
     pub since: Option<Since>,
-    /// At most so many changes [default: all that are kept]
+    /// Maximum number of changes [default: all]
     #[arg(long, value_name = "CHANGES", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
 }
 
 #[derive(Debug, Args)]
 pub struct Log {
-    /// Only of keys that begin so
+    /// Show only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
-    /// Only by this user, or by a client that calls itself so
+    /// Show only changes by this user or client name
     #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
     pub author: String,
-    /// Not before: 2026-01-31, 2026-01-31T12:00:00Z, or an age such as 90m, 12h, 7d
+    /// Earliest time: 2026-01-31, 2026-01-31T12:00:00Z, or an age such as 90m, 12h, 7d
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub from: Option<Time>,
-    /// Not after
+    /// Latest time
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub to: Option<Time>,
-    /// Go on with changes as they are made, until it is ended
+    /// Keep printing new changes until stopped
     #[arg(long, conflicts_with = "to")]
     pub follow: bool,
 }
@@ -86,13 +86,13 @@ pub struct Diff {
 pub struct Rollback {
     #[command(flatten)]
     pub keys: Keys,
-    /// The revision that it was as it is to be
+    /// The revision to restore
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub to: i64,
-    /// Only show what would be changed; ends with 1 if that is anything, and with 0 if not
+    /// Only show the changes; exit with 1 if there are any, otherwise with 0
     #[arg(long)]
     pub dry_run: bool,
-    /// Why, for the history of the keys
+    /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
 }
@@ -101,21 +101,21 @@ pub struct Rollback {
 pub enum RetentionCommand {
     /// Print the rules
     List,
-    /// Say how much is kept of the keys that begin with a prefix; what is beyond that is forgotten at once
+    /// Set the history limits for a prefix; history beyond them is deleted immediately
     Set {
-        /// The prefix; empty: every key. Of several that fit a key, the longest counts
+        /// Key prefix, or empty for all keys; the rule with the longest matching prefix applies
         prefix: String,
-        /// Most changes kept of one key; 0: none
+        /// Maximum number of changes per key; 0 disables history
         #[arg(long, value_name = "CHANGES")]
         count: u32,
-        /// Longest that a change is kept, such as 90d, 12h, 30m, 45s [default: no bound]
+        /// Maximum age of a change, such as 90d, 12h, 30m, 45s [default: no limit]
         #[arg(long, value_name = "AGE", value_parser = max_age)]
         max_age: Option<u64>,
-        /// Also a rule that keeps nothing, or for less than a day
+        /// Confirm a rule that keeps no history, or less than a day of it
         #[arg(long)]
         yes: bool,
     },
-    /// Remove the rule of a prefix; of the empty one, it becomes the default again
+    /// Remove the rule for a prefix; the rule for the empty prefix is reset to the default
     Remove {
         /// The prefix
         prefix: String,

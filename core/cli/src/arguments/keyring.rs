@@ -1,53 +1,54 @@
-//! What there is to do with a keyring.
+//! Arguments of `cfgctl keys`.
 
 use clap::Subcommand;
 
 /// Commands on the keyring of --keyring.
 #[derive(Debug, Subcommand)]
 pub enum KeyringCommand {
-    /// Make a keyring with one new key
+    /// Create a keyring with one new key
     ///
-    /// It is written to the file of --keyring, with mode 0600, or printed if that is not given. A file that is there is left alone.
+    /// The keyring is written to the --keyring file with mode 0600, or printed if that option is missing. An
+    /// existing file is never overwritten.
     New {
         /// The key's id: letters, digits, - and _ [default: today's date]
         #[arg(long)]
         id: Option<String>,
-        /// Values to seal: a key, or the beginning of keys and a *; may be given several times
+        /// Values to seal: a key, or a prefix followed by *; can be repeated
         #[arg(long = "pattern", value_name = "PATTERN")]
         patterns: Vec<String>,
     },
-    /// Add a new key that opens values and seals none yet
+    /// Add a key that is used only for decryption until you rotate to it
     ///
-    /// For several hosts: add the key, bring the file to all of them, then rotate to it.
+    /// With several hosts: add the key, copy the file to all of them, then rotate to the key.
     Add {
         /// The key's id [default: today's date]
         #[arg(long)]
         id: Option<String>,
     },
-    /// Seal with a new key from now on, or with one that is there
+    /// Make a new or existing key the primary key, which seals new values
     ///
-    /// Values that are sealed already stay as they are, and readable, until they are sealed anew: by --reseal, or by
+    /// Existing values stay readable with their old key. To reseal them, use --reseal, or run
     /// `cfgctl keys reseal` once every host has the new file.
     Rotate {
-        /// The key's id; a key that is not there is made [default: a new one with today's date]
+        /// The key's id; the key is created if it does not exist [default: a new key named by today's date]
         #[arg(long)]
         id: Option<String>,
-        /// Then seal all values anew
+        /// Also reseal all values
         #[arg(long)]
         reseal: bool,
     },
-    /// Seal with the primary key what is sealed with another one, or not yet
+    /// Reseal values that use an old key, and seal plaintext values that match a pattern
     ///
-    /// Each value is replaced only if nobody has changed it meanwhile, and is its key's next version. It can be ended and run again at
-    /// any time.
+    /// Each value is written as a new version, without overwriting concurrent changes. The command can be
+    /// interrupted and repeated safely.
     Reseal,
     /// Remove a key, unless a value is sealed with it
     ///
-    /// What the history holds that is sealed with it can't be read any more.
+    /// Old values in the history that are sealed with this key become unreadable.
     Drop {
         /// The key's id
         id: String,
     },
-    /// Print ids, patterns and how many values each key seals; never a secret
+    /// Print key ids, patterns and the number of values per key; secrets are never printed
     List,
 }

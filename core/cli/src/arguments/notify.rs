@@ -13,32 +13,32 @@ fn kind(text: &str) -> Result<ChangeKind, String> {
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
-    /// Set a rule, or replace it: who is told when keys change
+    /// Create or replace a notification rule
     ///
-    /// A new rule begins with the next change; a replaced one goes on where it was. Secrets are not written into a rule, but where
-    /// each member finds them: env:NAME, a variable of cfgstored that begins with CFGSTORE_SECRET_, or file:PATH, a file in the
-    /// folder of its --notify-secrets-dir.
+    /// A new rule starts at the next change, and a replaced rule keeps its progress. A rule contains
+    /// references to secrets, which each member resolves: env:NAME is an environment variable of cfgstored
+    /// that starts with CFGSTORE_SECRET_, and file:PATH is a file in its --notify-secrets-dir.
     Set(Box<SetNotify>),
-    /// Remove a rule; what was not sent never will be
+    /// Remove a rule and discard its pending notifications
     Remove {
         /// The rule
         name: String,
     },
-    /// Print the rules, how far each has got, and what is wrong (which only the leader knows)
+    /// Print the rules, their progress and, if the server is the leader, their last errors
     List,
-    /// Print what could not be delivered
+    /// Print the notifications that could not be delivered
     DeadLetters {
         /// The rule [default: all]
         #[arg(default_value = "", hide_default_value = true)]
         name: String,
     },
-    /// Send dead letters once more, and forget those that were delivered
+    /// Resend dead letters and remove those that are delivered
     Retry {
         /// The rule
         name: String,
         /// The dead letters' ids, as `notify dead-letters` prints them [default: all]
         ids: Vec<u64>,
-        /// Do not send them, only forget them
+        /// Discard the dead letters without sending them
         #[arg(long)]
         forget: bool,
     },
@@ -50,30 +50,30 @@ pub struct TargetArguments {
     /// POST JSON to this URL
     #[arg(long, value_name = "URL")]
     pub webhook: Option<String>,
-    /// POST in Slack's format to this URL, or to the one found there
+    /// POST in Slack's format to this URL, given directly or as a secret reference
     #[arg(long, value_name = "URL|env:NAME|file:PATH")]
     pub slack: Option<String>,
-    /// Send an e-mail by this server: smtps://HOST, smtp+starttls://HOST or, not encrypted, smtp://HOST
+    /// Send e-mail through this server: smtps://HOST, smtp+starttls://HOST or unencrypted smtp://HOST
     #[arg(long, value_name = "URL", requires = "from", requires = "to")]
     pub smtp: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct SetNotify {
-    /// Its name: letters, digits, '-', '_' and '.'
+    /// Rule name: letters, digits, '-', '_' and '.'
     pub name: String,
-    /// The beginning of the keys it tells of; empty: every key
+    /// Report changes to keys with this prefix; empty matches all keys
     #[arg(long, value_name = "PREFIX")]
     pub prefix: String,
-    /// The kinds of change it tells of [default: all]
+    /// Kinds of change to report [default: all]
     #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "put,delete")]
     pub kinds: Vec<ChangeKind>,
-    /// Send the old and the new value along; sealed values never are
+    /// Include the old and new values, except sealed ones
     #[arg(long)]
     pub values: bool,
     #[command(flatten)]
     pub target: TargetArguments,
-    /// Where the secret is found that the webhook is signed with [default: it is not signed]
+    /// Reference to the secret that signs webhook requests [default: unsigned]
     #[arg(
         long,
         value_name = "env:NAME|file:PATH",
@@ -82,7 +82,7 @@ pub struct SetNotify {
     )]
     #[arg(hide_default_value = true)]
     pub secret: String,
-    /// The channel [default: the webhook's own]
+    /// Slack channel [default: the webhook's channel]
     #[arg(long, conflicts_with_all = ["webhook", "smtp"], default_value = "", hide_default_value = true)]
     pub channel: String,
     /// The sender's address
@@ -91,10 +91,10 @@ pub struct SetNotify {
     /// The recipients' addresses, separated by commas
     #[arg(long, conflicts_with_all = ["webhook", "slack"], value_delimiter = ',', value_name = "ADDRESSES")]
     pub to: Vec<String>,
-    /// Name at the mail server [default: without]
+    /// SMTP user name [default: no authentication]
     #[arg(long, conflicts_with_all = ["webhook", "slack"], default_value = "", hide_default_value = true)]
     pub user: String,
-    /// Where its password is found
+    /// Reference to the SMTP password
     #[arg(
         long,
         requires = "user",

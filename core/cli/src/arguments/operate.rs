@@ -1,8 +1,8 @@
-//! What an operator does: in etcdctl's words.
+//! Arguments of the administration commands, which follow etcdctl.
 
 use clap::Subcommand;
 
-/// An id as etcdctl and this program print it.
+/// Parses a hexadecimal member id.
 fn member_id(text: &str) -> Result<u64, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     u64::from_str_radix(digits, 16)
@@ -11,7 +11,7 @@ fn member_id(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected an id in hexadecimal, as `member list` prints it".to_owned())
 }
 
-/// Lease ids are signed on the wire, and printed as if they were not.
+/// Parses a hexadecimal lease id. Lease ids are signed on the wire but printed as unsigned.
 fn lease_id(text: &str) -> Result<i64, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     u64::from_str_radix(digits, 16)
@@ -27,33 +27,33 @@ pub enum MemberCommand {
     List,
     /// Add a member, and print the settings to start it with
     Add {
-        /// The name it will have
+        /// Name of the new member
         name: String,
-        /// Where other members will reach it
+        /// URLs at which other members reach this member
         #[arg(long, required = true, value_delimiter = ',', value_name = "URLS")]
         peer_urls: Vec<String>,
-        /// Without a vote, until it is promoted
+        /// Add it as a learner, which does not vote until it is promoted
         #[arg(long)]
         learner: bool,
     },
     /// Remove a member
     Remove {
-        /// The member
+        /// Member id, in hexadecimal
         #[arg(value_parser = member_id)]
         id: u64,
     },
-    /// Change where other members reach a member
+    /// Change a member's peer URLs
     Update {
-        /// The member
+        /// Member id, in hexadecimal
         #[arg(value_parser = member_id)]
         id: u64,
-        /// Where other members will reach it
+        /// URLs at which other members reach this member
         #[arg(long, required = true, value_delimiter = ',', value_name = "URLS")]
         peer_urls: Vec<String>,
     },
-    /// Give a learner a vote
+    /// Promote a learner to a voter
     Promote {
-        /// The learner
+        /// Member id, in hexadecimal
         #[arg(value_parser = member_id)]
         id: u64,
     },
@@ -61,24 +61,24 @@ pub enum MemberCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum EndpointCommand {
-    /// Print what each endpoint says of itself
+    /// Print the status of each endpoint
     Status {
-        /// Every member of the cluster, not only those of --endpoints
+        /// Use all members of the cluster instead of only --endpoints
         #[arg(long)]
         cluster: bool,
     },
-    /// Ask each endpoint for a read that needs the cluster's agreement
+    /// Check that each endpoint can serve a linearizable read and has no alarms
     Health {
-        /// Every member of the cluster, not only those of --endpoints
+        /// Use all members of the cluster instead of only --endpoints
         #[arg(long)]
         cluster: bool,
     },
-    /// Print the hash of each endpoint's keys; equal on all members that hold the same
+    /// Print a hash of each endpoint's keys; members with the same data have the same hash
     Hashkv {
-        /// Every member of the cluster, not only those of --endpoints
+        /// Use all members of the cluster instead of only --endpoints
         #[arg(long)]
         cluster: bool,
-        /// Up to this revision [default: each endpoint's current one]
+        /// Hash up to this revision [default: each endpoint's current one]
         #[arg(long, default_value = "0", hide_default_value = true, value_name = "REVISION")]
         #[arg(value_parser = clap::value_parser!(i64).range(0..))]
         rev: i64,
@@ -87,81 +87,81 @@ pub enum EndpointCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum AlarmCommand {
-    /// Print the alarms that are raised
+    /// Print the active alarms
     List,
-    /// End all alarms, and print those it ended
+    /// Clear all alarms and print them
     Disarm,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum LeaseCommand {
-    /// Make a lease
+    /// Create a lease
     Grant {
-        /// How long it lives without a keep-alive, in seconds
+        /// Time to live, in seconds
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         ttl: u64,
     },
-    /// End a lease; the keys attached to it are deleted
+    /// Revoke a lease and delete its keys
     Revoke {
-        /// The lease
+        /// Lease id, in hexadecimal
         #[arg(value_parser = lease_id)]
         id: i64,
     },
-    /// Print what is left of a lease
+    /// Print a lease's remaining time to live
     Timetolive {
-        /// The lease
+        /// Lease id, in hexadecimal
         #[arg(value_parser = lease_id)]
         id: i64,
-        /// With the keys attached to it
+        /// Also print the attached keys
         #[arg(long)]
         keys: bool,
     },
     /// Print all leases
     List,
-    /// Keep a lease alive until this program is ended
+    /// Renew a lease until stopped
     KeepAlive {
-        /// The lease
+        /// Lease id, in hexadecimal
         #[arg(value_parser = lease_id)]
         id: i64,
-        /// Once only
+        /// Renew it once and exit
         #[arg(long)]
         once: bool,
     },
 }
 
-/// The commands of an operator that have no subcommands are here too, so that the list of all commands stays readable.
+/// Administration commands.
 #[derive(Debug, Subcommand)]
 pub enum OperateCommand {
     /// Show or change the members of the cluster
     #[command(subcommand)]
     Member(MemberCommand),
-    /// Ask endpoints about themselves
+    /// Check the status, health or hash of endpoints
     #[command(subcommand)]
     Endpoint(EndpointCommand),
-    /// Show or end alarms
+    /// Show or clear alarms
     #[command(subcommand)]
     Alarm(AlarmCommand),
-    /// Make, show and end leases
+    /// Create, show and revoke leases
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Have endpoints give unused space back
+    /// Release unused disk space on endpoints
     Defrag {
-        /// Every member of the cluster, not only those of --endpoints
+        /// Use all members of the cluster instead of only --endpoints
         #[arg(long)]
         cluster: bool,
     },
-    /// Forget what was before a revision
+    /// Discard the watch history before a revision
     Compaction {
-        /// It becomes the oldest that can be read
+        /// The oldest revision that stays readable
         #[arg(value_parser = clap::value_parser!(i64).range(1..))]
         revision: i64,
-        /// Wait until the space is free to be used again
+        /// Wait until the space can be reused
         #[arg(long)]
         physical: bool,
     },
     /// Make another member the leader
     MoveLeader {
-        /// The member
+        /// Member id, in hexadecimal
         #[arg(value_parser = member_id)]
         id: u64,
     },

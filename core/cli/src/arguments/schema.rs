@@ -1,4 +1,4 @@
-//! What values may be.
+//! Arguments of `cfgctl schema`.
 
 use std::ffi::OsString;
 
@@ -8,18 +8,18 @@ use clap::Subcommand;
 pub enum SchemaCommand {
     /// Bind a JSON Schema (2020-12) to keys
     ///
-    /// From then on every put of a value that violates it is refused, whoever sends it. It replaces the schema bound to the
-    /// same pattern. If existing values violate it, they are named and nothing is bound.
+    /// The server then rejects values that violate the schema, from any client. An earlier schema for the
+    /// same pattern is replaced. If existing values violate the schema, the command lists them and fails.
     Bind {
         /// A key, or a prefix followed by *
         pattern: String,
         /// The file with the schema; - reads it from standard input
         #[arg(required_unless_present = "sealed", conflicts_with = "sealed")]
         file: Option<OsString>,
-        /// No schema: only sealed values may be put
+        /// Require sealed values instead of a schema
         #[arg(long)]
         sealed: bool,
-        /// Only say what would be refused
+        /// Only check the schema and the existing values
         #[arg(long)]
         dry_run: bool,
     },
@@ -30,7 +30,7 @@ pub enum SchemaCommand {
     },
     /// Print the patterns and their schemas
     List,
-    /// Say what a put would be refused for, without writing
+    /// Validate a value without writing it
     Check {
         /// The key
         key: String,

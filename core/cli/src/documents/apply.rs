@@ -8,7 +8,7 @@ use cfgstore_client::{Applied, Client, ErrorKind, KeyDifference, KeyValue, Range
 use cfgstore_documents::Value;
 use serde::Serialize;
 
-use super::folder::{self, Folder};
+use super::directory::{self, Directory};
 use super::show::Style;
 use super::{JsonDifference, counts};
 use crate::arguments::Apply;
@@ -16,20 +16,19 @@ use crate::failure::Failure;
 use crate::history::check_prefix;
 use crate::output::Output;
 
-/// A key that differs from what the folder says.
+/// A key whose stored value differs from its file.
 struct Change<'a> {
     key: &'a [u8],
     before: Option<&'a KeyValue>,
     after: Option<Bytes>,
 }
 
-/// What the keys are to be, beside what they are.
+/// The desired values and the changes needed to reach them.
 struct Plan<'a> {
     wanted: BTreeMap<&'a [u8], Bytes>,
     changes: Vec<Change<'a>>,
 }
 
-/// For machines.
 #[derive(Serialize)]
 struct Report {
     revision: i64,
@@ -39,7 +38,7 @@ struct Report {
 }
 
 impl Plan<'_> {
-    /// As with an empty folder, or with another one than was meant.
+    /// Returns whether the plan deletes every stored key, which suggests an empty or wrong directory.
     fn deletes_all(&self, stored: &[KeyValue]) -> bool {
         let deleted = self.changes.iter().filter(|change| change.after.is_none());
         !stored.is_empty() && deleted.count() == stored.len()
@@ -48,9 +47,10 @@ impl Plan<'_> {
 
 fn deletes_all_text(arguments: &Apply, keys: usize) -> String {
     format!(
-        "--prune deletes all {keys} keys with the prefix {:?}, as {} has a file for none of them; if that is what you want, add --yes",
+        "--prune deletes all {keys} keys with the prefix {:?}, because {} has no file for any of them; add \
+         --yes to confirm",
         arguments.prefix,
-        arguments.folder.display()
+        arguments.directory.display()
     )
 }
 
@@ -58,14 +58,14 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if arguments.prune {
         check_prefix("--prune", &arguments.prefix)?;
     }
-    let folder = folder::read(&arguments.folder)?;
+    let directory = directory::read(&arguments.directory)?;
     let stored = client.range(&Range::prefix(&arguments.prefix)).await?;
-    let keys: Vec<String> = folder
+    let keys: Vec<String> = directory
         .documents
         .keys()
         .map(|key| format!("{}{key}", arguments.prefix))
         .collect();
-    let plan = plan(&keys, &folder, &stored.kvs, arguments.prune);
+    let plan = plan(&keys, &directory, &stored.kvs, arguments.prune);
     let is_refused = !arguments.yes && plan.deletes_all(&stored.kvs);
     if is_refused && !arguments.dry_run {
         return Err(Failure::invalid(format!(
@@ -78,7 +78,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     } else {
         commit(client, arguments, &plan, stored.revision).await?
     };
-    report(arguments, &folder, &plan, revision, output)?;
+    report(arguments, &directory, &plan, revision, output)?;
     if is_refused && !output.is_json() {
         eprintln!("cfgctl: {}", deletes_all_text(arguments, stored.kvs.len()));
     }
@@ -90,16 +90,16 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     })
 }
 
-fn plan<'a>(keys: &'a [String], folder: &Folder, stored: &'a [KeyValue], prune: bool) -> Plan<'a> {
+fn plan<'a>(keys: &'a [String], directory: &Directory, stored: &'a [KeyValue], prune: bool) -> Plan<'a> {
     let mut left: HashMap<&[u8], &KeyValue> = stored.iter().map(|kv| (&kv.key[..], kv)).collect();
     let mut plan = Plan {
         wanted: BTreeMap::new(),
         changes: Vec::new(),
     };
-    for (key, document) in keys.iter().zip(folder.documents.values()) {
+    for (key, document) in keys.iter().zip(directory.documents.values()) {
         let key = key.as_bytes();
         let before = left.remove(key);
-        // Another way to write the same document is no change.
+        // A difference in formatting alone is not a change.
         let same = before.filter(|kv| Value::of_stored(&kv.value).as_ref() == Ok(&document.value));
         let value = same.map_or_else(|| document.value.to_json().into(), |kv| kv.value.clone());
         if same.is_none() {
@@ -123,7 +123,8 @@ fn plan<'a>(keys: &'a [String], folder: &Folder, stored: &'a [KeyValue], prune: 
     plan
 }
 
-/// Writes the plan, if nothing that it changes has been changed since it was made; a dry run asks the server whether it would.
+/// Writes the plan unless an affected key changed after `read_at`. In a dry run, the server only validates
+/// it.
 async fn commit(client: &Client, arguments: &Apply, plan: &Plan<'_>, read_at: i64) -> Result<i64, Failure> {
     let changed = || {
         plan.changes
@@ -152,7 +153,7 @@ async fn commit(client: &Client, arguments: &Apply, plan: &Plan<'_>, read_at: i6
     }
 }
 
-/// The same at an etcd, as far as one of its transactions reaches.
+/// Fallback for etcd, which works only if the plan fits in one transaction.
 async fn commit_as_transaction(client: &Client, plan: &Plan<'_>) -> Result<i64, Failure> {
     let mut txn = Txn::new();
     for change in &plan.changes {
@@ -166,7 +167,7 @@ async fn commit_as_transaction(client: &Client, plan: &Plan<'_>) -> Result<i64, 
         Ok(outcome) => Ok(outcome.revision),
         Err(error) if error.kind == ErrorKind::TooLarge => {
             let why = format!(
-                "nothing is written: {} keys differ, more than this etcd takes in one revision (--max-txn-ops, --max-request-bytes)",
+                "nothing is written: {} keys differ, more than this etcd accepts in one revision (--max-txn-ops, --max-request-bytes)",
                 plan.changes.len()
             );
             Err(Failure::from(error).explained(&why))
@@ -177,7 +178,7 @@ async fn commit_as_transaction(client: &Client, plan: &Plan<'_>) -> Result<i64, 
 
 fn report(
     arguments: &Apply,
-    folder: &Folder,
+    directory: &Directory,
     plan: &Plan<'_>,
     revision: i64,
     output: &mut Output,
@@ -193,7 +194,7 @@ fn report(
         })
         .collect();
     if output.is_json() {
-        let skipped = folder.skipped.iter();
+        let skipped = directory.skipped.iter();
         output.json(&Report {
             revision,
             dry_run: arguments.dry_run,
@@ -202,7 +203,7 @@ fn report(
         })?;
         return Ok(());
     }
-    for file in &folder.skipped {
+    for file in &directory.skipped {
         eprintln!(
             "cfgctl: skipped {}: not .json, .yaml, .yml, .ini, .env or .php",
             file.display()
@@ -216,7 +217,7 @@ fn report(
     output.line(&match () {
         () if plan.changes.is_empty() => format!(
             "nothing differs: {} keys at revision {revision}",
-            folder.documents.len()
+            directory.documents.len()
         ),
         () if arguments.dry_run => format!("dry run, nothing is written: {counts}"),
         () => format!("revision {revision}: {counts}"),

@@ -1,4 +1,4 @@
-//! A key that differs, for machines.
+//! JSON output and summaries of key differences.
 
 use cfgstore_client::{DifferenceKind, KeyDifference};
 use cfgstore_documents::diff;
@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use crate::value::to_json;
 
-/// For machines. Values stand as they are stored, in their order and with their digits.
+/// A key difference as JSON. Values keep their stored field order and number formatting.
 #[derive(Serialize)]
 pub struct JsonDifference {
     pub change: &'static str,
@@ -23,7 +23,7 @@ impl JsonDifference {
         let paths = documents
             .iter()
             .flat_map(|(before, after)| diff(before, after))
-            .map(|place| place.path)
+            .map(|change| change.path)
             .collect();
         let value = |bytes: &Option<_>| bytes.as_deref().map(|bytes| to_json(bytes).0);
         JsonDifference {
@@ -36,7 +36,7 @@ impl JsonDifference {
     }
 }
 
-/// How many of each kind.
+/// Formats the numbers of added, changed and deleted keys.
 pub fn counts(differences: &[KeyDifference]) -> String {
     let of = |kind| {
         let of_kind = differences.iter().filter(|difference| difference.kind() == kind);

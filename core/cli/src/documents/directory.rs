@@ -1,4 +1,4 @@
-//! A folder of files, read.
+//! Reads a directory tree of documents.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -9,7 +9,6 @@ use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 
 use crate::failure::Failure;
 
-/// Bounds of what one folder holds.
 struct Limits {
     files: usize,
     bytes: usize,
@@ -22,12 +21,12 @@ const LIMITS: Limits = Limits {
     levels: 64,
 };
 
-/// What a folder says.
+/// The parsed contents of a directory.
 #[derive(Debug, Default)]
-pub struct Folder {
+pub struct Directory {
     /// The documents by their keys.
     pub documents: BTreeMap<String, Document>,
-    /// Files of other names, which say nothing.
+    /// Files with unsupported extensions.
     pub skipped: Vec<PathBuf>,
     bytes: usize,
 }
@@ -38,17 +37,17 @@ pub struct Document {
     pub value: Value,
 }
 
-pub fn read(root: &Path) -> Result<Folder, Failure> {
+pub fn read(root: &Path) -> Result<Directory, Failure> {
     read_within(root, &LIMITS)
 }
 
-fn read_within(root: &Path, limits: &Limits) -> Result<Folder, Failure> {
+fn read_within(root: &Path, limits: &Limits) -> Result<Directory, Failure> {
     let real_root = fs::canonicalize(root).map_err(|error| bad(root, &error.to_string()))?;
     if !real_root.is_dir() {
-        return Err(bad(root, "not a folder"));
+        return Err(bad(root, "not a directory"));
     }
-    let mut folder = Folder::default();
-    folder.take(
+    let mut dir = Directory::default();
+    dir.scan(
         &Root {
             path: &real_root,
             limits,
@@ -57,21 +56,21 @@ fn read_within(root: &Path, limits: &Limits) -> Result<Folder, Failure> {
         "",
         0,
     )?;
-    Ok(folder)
+    Ok(dir)
 }
 
 struct Root<'a> {
-    /// Without links in it.
+    /// The canonical path.
     path: &'a Path,
     limits: &'a Limits,
 }
 
-impl Folder {
-    fn take(&mut self, root: &Root<'_>, path: &Path, key: &str, level: usize) -> Result<(), Failure> {
+impl Directory {
+    fn scan(&mut self, root: &Root<'_>, path: &Path, key: &str, level: usize) -> Result<(), Failure> {
         if level > root.limits.levels {
             return Err(bad(
                 path,
-                &format!("nested deeper than {} folders", root.limits.levels),
+                &format!("nested deeper than {} directories", root.limits.levels),
             ));
         }
         let failed = |error: std::io::Error| bad(path, &error.to_string());
@@ -91,21 +90,24 @@ impl Folder {
             }
             let link = entry.file_type().map_err(failed)?.is_symlink();
             if link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(root.path)) {
-                return Err(bad(&path, "the link leads out of the folder, or nowhere"));
+                return Err(bad(&path, "the link leads out of the directory, or is broken"));
             }
             let meta = fs::metadata(&path).map_err(|error| bad(&path, &error.to_string()))?;
             if meta.is_dir() {
                 if link {
-                    return Err(bad(&path, "a link to a folder is not followed; copy the folder"));
+                    return Err(bad(
+                        &path,
+                        "a link to a directory is not followed; copy the directory",
+                    ));
                 }
-                self.take(root, &path, &format!("{key}{name}/"), level + 1)?;
+                self.scan(root, &path, &format!("{key}{name}/"), level + 1)?;
                 continue;
             }
             let format = name
                 .rsplit_once('.')
                 .and_then(|(stem, extension)| Some((stem, Format::of_extension(extension)?)));
             match format {
-                _ if !meta.is_file() => return Err(bad(&path, "neither a file nor a folder")),
+                _ if !meta.is_file() => return Err(bad(&path, "neither a file nor a directory")),
                 None => self.skipped.push(path),
                 Some((stem, format)) => {
                     let stem = if stem.is_empty() { "env" } else { stem };
@@ -121,7 +123,7 @@ impl Folder {
             return Err(bad(
                 &file,
                 &format!(
-                    "{} is the key {key:?} too; keep one of them",
+                    "{} also maps to the key {key:?}; keep one of them",
                     other.file.display()
                 ),
             ));
@@ -129,7 +131,7 @@ impl Folder {
         if self.documents.len() >= limits.files {
             return Err(bad(
                 &file,
-                &format!("a folder may have {} documents", limits.files),
+                &format!("a directory may have at most {} documents", limits.files),
             ));
         }
         let bytes = read_file(&file).map_err(|error| bad(&file, &error.to_string()))?;
@@ -137,7 +139,7 @@ impl Folder {
         if self.bytes > limits.bytes {
             return Err(bad(
                 &file,
-                &format!("the files of a folder may have {} bytes", limits.bytes),
+                &format!("the files of a directory may have at most {} bytes", limits.bytes),
             ));
         }
         let value = format
@@ -148,7 +150,7 @@ impl Folder {
     }
 }
 
-/// One byte more than a document may have is enough for it to be refused.
+/// Reads at most one byte more than the limit, which is enough for the parser to reject the file.
 fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?
@@ -166,13 +168,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_bounded() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("a")).unwrap();
+    fn directory_limits_are_enforced() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("a")).unwrap();
         for (path, text) in [("a/b.json", "[1]"), ("c.json", "2"), ("d.txt", "none")] {
-            fs::write(folder.path().join(path), text).unwrap();
+            fs::write(dir.path().join(path), text).unwrap();
         }
-        let read = |files, bytes, levels| read_within(folder.path(), &Limits { files, bytes, levels });
+        let read = |files, bytes, levels| read_within(dir.path(), &Limits { files, bytes, levels });
         let found = read(2, 4, 1).unwrap();
         assert_eq!(found.documents.keys().collect::<Vec<_>>(), ["a/b", "c"]);
         assert_eq!(found.skipped.len(), 1);

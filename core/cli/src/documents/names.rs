@@ -1,22 +1,23 @@
-//! The file that a key is exported to.
+//! Maps keys to file names for an export.
 
 use std::collections::HashMap;
 
 use cfgstore_documents::Format;
 
-/// Longest name of a file, and longest path, in bytes.
+/// Maximum lengths of a file name and of a path, in bytes.
 const MAX_NAME: usize = 255;
 const MAX_PATH: usize = 3000;
 
-/// The names given, and whether a file or a folder has them; without regard to case, as some systems have none.
+/// The paths in use, each with whether it is a directory. They are indexed in lowercase, because some file
+/// systems ignore case.
 #[derive(Default)]
 pub struct Names(HashMap<String, (String, bool)>);
 
 impl Names {
-    /// The path of a key's file, relative to the folder. `Err`: there is none that could be read back as this key.
+    /// Returns the relative path for a key. Fails if `apply` would not map that path back to the key.
     pub fn file_of(&mut self, key: &[u8], format: Format) -> Result<String, String> {
         let key = std::str::from_utf8(key)
-            .map_err(|_| "the key is not UTF-8, as a file's name must be".to_owned())?;
+            .map_err(|_| "the key is not valid UTF-8, which a file name requires".to_owned())?;
         let path = format!("{key}.{}", format.extension());
         if path.len() > MAX_PATH {
             return Err(format!("the key would be a path of more than {MAX_PATH} bytes"));
@@ -31,7 +32,9 @@ impl Names {
                 );
             }
             if part.contains(char::is_control) {
-                return Err("the key has a control character, which no file's name should".to_owned());
+                return Err(
+                    "the key contains a control character, which is not allowed in a file name".to_owned(),
+                );
             }
         }
         if path.split('/').any(|part| part.len() > MAX_NAME) {
@@ -46,8 +49,8 @@ impl Names {
         Ok(path)
     }
 
-    fn claim(&mut self, path: &str, is_folder: bool) -> Result<(), String> {
-        let claim = (path.to_owned(), is_folder);
+    fn claim(&mut self, path: &str, is_dir: bool) -> Result<(), String> {
+        let claim = (path.to_owned(), is_dir);
         let known = self.0.entry(path.to_lowercase()).or_insert_with(|| claim.clone());
         if *known == claim {
             Ok(())
@@ -65,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_stay_in_the_folder_and_apart() {
+    fn paths_stay_inside_the_directory_and_do_not_clash() {
         let file_of = |key: &[u8]| Names::default().file_of(key, Format::Json);
         assert_eq!(file_of(b"a/b.c").unwrap(), "a/b.c.json");
         for bad in [

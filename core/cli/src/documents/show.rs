@@ -1,4 +1,4 @@
-//! What differs, for people: a line for each key, and below it one for each path.
+//! Prints differences as text: one line per key, followed by one line per changed path.
 
 use std::io::{self, IsTerminal};
 
@@ -8,10 +8,10 @@ use cfgstore_documents::{Value, diff};
 use crate::output::Output;
 use crate::value::to_line;
 
-/// Longer values are cut.
+/// Values are truncated to this many characters.
 const MAX_SHOWN: usize = 120;
 
-/// Colours, on a terminal.
+/// Output style. Colours are used only on a terminal.
 pub struct Style {
     colours: bool,
 }
@@ -37,7 +37,7 @@ impl Style {
         }
     }
 
-    /// One key.
+    /// Prints the difference for one key.
     pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let key = to_line(&difference.key);
         match (&difference.before, &difference.after) {
@@ -56,7 +56,7 @@ impl Style {
         }
     }
 
-    /// One key whose value before is not known.
+    /// Prints a key whose previous value is unknown.
     pub fn replaced(&self, output: &mut Output, key: &[u8], after: &[u8]) -> io::Result<()> {
         let text = format!("{}: (no longer kept) → {}", to_line(key), shown_bytes(after));
         self.line(output, "", '~', &text)
@@ -98,19 +98,19 @@ impl Style {
 }
 
 fn shown_bytes(bytes: &[u8]) -> String {
-    Value::of_stored(bytes).map_or_else(|_| cut(&to_line(bytes)), |value| shown(&value))
+    Value::of_stored(bytes).map_or_else(|_| truncate(&to_line(bytes)), |value| shown(&value))
 }
 
-/// One line of a value; what is sealed is not shown.
+/// Formats a value on one line, hiding sealed values.
 pub fn shown(value: &Value) -> String {
     if value.is_sealed() {
         "<sealed>".to_owned()
     } else {
-        cut(&value.to_json())
+        truncate(&value.to_json())
     }
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     let text = printable(text);
     match text.char_indices().nth(MAX_SHOWN) {
         Some((at, _)) => format!("{}…", &text[..at]),
@@ -118,7 +118,7 @@ fn cut(text: &str) -> String {
     }
 }
 
-/// Nothing in it moves the cursor.
+/// Escapes control characters, so that the text cannot manipulate the terminal.
 fn printable(text: &str) -> String {
     let escape = |c: char| {
         if c.is_control() {

@@ -1,4 +1,4 @@
-//! `cfgctl blame`: which change each value of a document comes from.
+//! `cfgctl blame`.
 
 use cfgstore_client::{Blame, Client};
 use serde::Serialize;
@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::time::utc;
 use crate::value::{to_json, to_line};
 
-/// For machines; `change` is null where it is no longer kept.
+/// JSON output for one leaf. `change` is null if the change was pruned.
 #[derive(Serialize)]
 struct JsonLeaf<'a> {
     path: &'a str,

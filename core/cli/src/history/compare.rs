@@ -1,4 +1,4 @@
-//! `cfgctl diff` and `cfgctl rollback`: what differs between two revisions, and undoing it.
+//! `cfgctl diff` and `cfgctl rollback`.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use crate::documents::{JsonDifference, Style, counts};
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// For machines.
+/// JSON output of `diff`.
 #[derive(Serialize)]
 struct Compared {
     from: i64,
@@ -19,13 +19,13 @@ struct Compared {
     changes: Vec<JsonDifference>,
 }
 
-/// For machines.
+/// JSON output of `rollback`.
 #[derive(Serialize)]
 struct RolledBack {
     revision: i64,
     dry_run: bool,
     changes: Vec<JsonDifference>,
-    /// Keys that changed too, and are too many to be listed.
+    /// Number of changed keys that did not fit in `changes`.
     unlisted: u64,
 }
 

@@ -1,4 +1,4 @@
-//! `cfgctl history` and `cfgctl log`: one change after the other.
+//! `cfgctl history` and `cfgctl log`.
 
 use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDifference, Range};
 use serde::Serialize;
@@ -11,7 +11,6 @@ use crate::output::Output;
 use crate::time::{Since, utc};
 use crate::value::to_line;
 
-/// For machines.
 #[derive(Serialize)]
 struct JsonChange<'a> {
     #[serde(flatten)]
@@ -51,7 +50,7 @@ pub async fn log(client: &Client, arguments: &Log, output: &mut Output) -> Resul
     if !arguments.follow {
         return print_all(&client.history(&query).await?, output);
     }
-    // What is kept is read first: a stream refuses to begin where some of the history is gone.
+    // Read the existing history separately, because a follower cannot start in a partly pruned range.
     let present = client.revision().await?;
     query.to_revision = present;
     print_all(&client.history(&query).await?, output)?;
@@ -78,7 +77,7 @@ fn print(change: &HistoryChange, style: &Style, output: &mut Output) -> Result<(
         after: is_put.then(|| change.value.clone()),
         unopened: change.unopened.clone(),
     };
-    // What there was before a creation is known: nothing.
+    // A newly created key is known to have no previous value.
     let before_is_known = difference.before.is_some() || change.version == 1;
     let author = &change.author;
     if output.is_json() {

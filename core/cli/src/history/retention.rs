@@ -6,7 +6,6 @@ use serde_json::json;
 
 use crate::arguments::RetentionCommand;
 use crate::failure::Failure;
-use crate::operate::say;
 use crate::output::Output;
 use crate::time::age_text;
 use crate::value::{to_line, to_text};
@@ -25,20 +24,19 @@ pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output
                 count,
                 max_age_secs: max_age.unwrap_or(0),
             };
-            if !yes && keeps_next_to_nothing(&rule) {
+            if !yes && needs_confirmation(&rule) {
                 return Err(Failure::invalid(format!(
-                    "nothing is changed: the rule \"{}\" forgets the rest of the history at once and for good; if that is what you want, \
-                     add --yes",
+                    "nothing is changed: the rule \"{}\" would immediately and permanently delete the rest \
+                     of the history; add --yes to confirm",
                     text(&rule)
                 )));
             }
             client.set_retention(&rule).await?;
-            say(output, text(&rule), to_json(&rule))
+            output.print(text(&rule), to_json(&rule))
         }
         RetentionCommand::Remove { prefix } => {
             client.remove_retention(&prefix).await?;
-            say(
-                output,
+            output.print(
                 format!("removed the rule of {prefix:?}"),
                 json!({ "removed": prefix }),
             )
@@ -46,8 +44,8 @@ pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output
     }
 }
 
-/// `3m` are three minutes, though who types it may mean months.
-fn keeps_next_to_nothing(rule: &Retention) -> bool {
+/// Detects rules that are probably mistakes. For example, `3m` means three minutes, not months.
+fn needs_confirmation(rule: &Retention) -> bool {
     rule.count == 0 || (1..24 * 3600).contains(&rule.max_age_secs)
 }
 

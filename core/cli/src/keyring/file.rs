@@ -1,4 +1,4 @@
-//! A keyring's file: made once, and replaced in one step.
+//! Creates keyring files and replaces them atomically.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -8,22 +8,23 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::seal::{Keyring, Source};
 
 use crate::failure::Failure;
-use crate::sys;
+use crate::sys::{self, sync_parent};
 
-/// A keyring of a file, for one process to change.
+/// A keyring file that is locked for modification.
 pub struct KeyringFile {
     path: PathBuf,
-    /// Locked.
+    /// Holds the lock.
     file: File,
     pub keyring: Keyring,
 }
 
-/// The path of a keyring that can be changed.
+/// Returns the keyring's path, or an error if it is not stored in a file.
 pub fn path_of(source: &Source) -> Result<&Path, Failure> {
     match source {
         Source::File(path) => Ok(path),
         other => Err(Failure::invalid(format!(
-            "the keyring {other} is no file, so it can't be changed from here: change it where it is kept, then run `cfgctl keys reseal`"
+            "the keyring {other} is not a file, so cfgctl cannot change it: change it at its source, then \
+             run `cfgctl keys reseal`"
         ))),
     }
 }
@@ -32,10 +33,10 @@ pub fn path_of(source: &Source) -> Result<&Path, Failure> {
 pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
     let failed = |error: io::Error| match error.kind() {
         io::ErrorKind::AlreadyExists => Failure::invalid(format!(
-            "{} is there already, and is left as it is; name another file, or `cfgctl keys rotate` this one",
+            "{} already exists and was not changed; choose another file, or use `cfgctl keys rotate`",
             path.display()
         )),
-        _ => Failure::invalid(format!("cannot make {}: {error}", path.display())),
+        _ => Failure::invalid(format!("cannot create {}: {error}", path.display())),
     };
     let mut file = File::options()
         .write(true)
@@ -43,7 +44,7 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         .mode(0o600)
         .open(path)
         .map_err(failed)?;
-    let written = write(&mut file, keyring).and_then(|()| sync_folder(path));
+    let written = write(&mut file, keyring).and_then(|()| sync_parent(path));
     if written.is_err() {
         let _ = fs::remove_file(path);
     }
@@ -51,12 +52,12 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
 }
 
 impl KeyringFile {
-    /// Reads a file, and keeps others from changing it meanwhile.
+    /// Locks and reads the file.
     pub fn open(source: &Source) -> Result<KeyringFile, Failure> {
         let named = path_of(source)?;
         let unusable =
             |error: io::Error| Failure::invalid(format!("cannot open {}: {error}", named.display()));
-        // What a link leads to is replaced, not the link.
+        // Resolve links, so that `save` replaces the target and not the link.
         let path = fs::canonicalize(named).map_err(unusable)?;
         let file = File::open(&path).map_err(unusable)?;
         if !sys::try_lock_exclusive(&file).map_err(unusable)? {
@@ -65,10 +66,10 @@ impl KeyringFile {
                 path.display()
             )));
         }
-        // One that was locked after another process had replaced it is no longer the keyring.
-        let (opened, there) = (file.metadata(), fs::metadata(&path));
-        let (opened, there) = (opened.map_err(unusable)?, there.map_err(unusable)?);
-        if opened.ino() != there.ino() || opened.dev() != there.dev() {
+        // Another process may have replaced the file between the open and the lock.
+        let (opened, current) = (file.metadata(), fs::metadata(&path));
+        let (opened, current) = (opened.map_err(unusable)?, current.map_err(unusable)?);
+        if opened.ino() != current.ino() || opened.dev() != current.dev() {
             return Err(Failure::new(&format!(
                 "{} was changed at the same moment; run it again",
                 path.display()
@@ -78,33 +79,33 @@ impl KeyringFile {
         Ok(KeyringFile { path, file, keyring })
     }
 
-    /// Lets others change the file again.
+    /// Releases the lock and returns the keyring.
     pub fn into_keyring(self) -> Keyring {
         self.keyring
     }
 
-    /// Replaces the file in one step: whoever reads it sees the old keyring or the new one. Owner, group and mode stay.
+    /// Replaces the file atomically, keeping its owner, its group and their permissions.
     pub fn save(&self) -> Result<(), Failure> {
         let mut name = self.path.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.tmp", std::process::id()));
-        let beside = self.path.with_file_name(name);
-        let saved = self.write_beside(&beside);
-        let saved = saved.and_then(|()| fs::rename(&beside, &self.path));
+        let temporary = self.path.with_file_name(name);
+        let saved = self.write_temporary(&temporary);
+        let saved = saved.and_then(|()| fs::rename(&temporary, &self.path));
         if saved.is_err() {
-            let _ = fs::remove_file(&beside);
+            let _ = fs::remove_file(&temporary);
         }
         saved
-            .and_then(|()| sync_folder(&self.path))
+            .and_then(|()| sync_parent(&self.path))
             .map_err(|error| Failure::invalid(format!("cannot replace {}: {error}", self.path.display())))
     }
 
-    fn write_beside(&self, beside: &Path) -> io::Result<()> {
+    fn write_temporary(&self, temporary: &Path) -> io::Result<()> {
         let former = self.file.metadata()?;
         let mut file = File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(beside)?;
+            .open(temporary)?;
         let own = file.metadata()?;
         if (own.uid(), own.gid()) != (former.uid(), former.gid()) {
             fchown(&file, Some(former.uid()), Some(former.gid()))?;
@@ -117,9 +118,4 @@ impl KeyringFile {
 fn write(file: &mut File, keyring: &Keyring) -> io::Result<()> {
     file.write_all(keyring.to_json().as_bytes())?;
     file.sync_all()
-}
-
-fn sync_folder(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -1,4 +1,4 @@
-//! The values of a store as far as keyrings are concerned: what each is sealed with, and sealing them anew.
+//! Counts and reseals the sealed values in a store.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,22 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
 
-/// Keys read at a time: values may be large.
+/// Number of keys per request. It is small because values may be large.
 const PAGE_KEYS: u32 = 100;
-/// A value that changes so often while it is sealed anew is left to the next run.
+/// Maximum attempts to reseal a value that keeps changing.
 const ATTEMPTS: usize = 20;
 
-/// Every key of a store as it is stored, page by page, each page as of when it is read. The client must have no keyring.
+/// Reads all keys in pages, each at the then current revision. The client must have no keyring, so that
+/// values are returned as stored.
 struct Pages<'a> {
     client: &'a Client,
     after: Option<Vec<u8>>,
-    is_over: bool,
+    done: bool,
 }
 
 impl Pages<'_> {
     async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Failure> {
-        if self.is_over {
+        if self.done {
             return Ok(None);
         }
         let mut range = Range::prefix("").limit(PAGE_KEYS);
@@ -31,7 +32,7 @@ impl Pages<'_> {
             range = range.after(after);
         }
         let found = self.client.range(&range).await?;
-        self.is_over = !found.more;
+        self.done = !found.more;
         self.after = found.kvs.last().map(|last| last.key.to_vec());
         Ok(Some(found.kvs))
     }
@@ -41,20 +42,20 @@ fn pages(client: &Client) -> Pages<'_> {
     Pages {
         client,
         after: None,
-        is_over: false,
+        done: false,
     }
 }
 
-/// How many values are sealed with what.
+/// Numbers of values by how they are sealed.
 #[derive(Default)]
 pub struct Count {
-    /// By the id of their key.
+    /// Number of sealed values per key id.
     pub sealed: BTreeMap<String, u64>,
-    /// An example of each.
+    /// One example store key per key id.
     pub example: BTreeMap<String, String>,
-    /// Envelopes that name no key.
+    /// Envelopes without a readable key id.
     pub damaged: u64,
-    /// Under the patterns, and in clear.
+    /// Plaintext values that match a pattern.
     pub plain: u64,
 }
 
@@ -80,21 +81,21 @@ pub async fn count(client: &Client, keyring: &Keyring) -> Result<Count, Failure>
     Ok(count)
 }
 
-/// What became of the values.
+/// Numbers of values by the outcome of resealing.
 #[derive(Default)]
 pub struct Resealed {
-    /// Sealed with another key before.
+    /// Values that were sealed with another key.
     pub resealed: u64,
-    /// In clear before.
+    /// Values that were in plaintext.
     pub sealed: u64,
-    /// Sealed with the primary key already.
+    /// Values that already used the primary key.
     pub current: u64,
-    /// Could not be opened, or changed all the time.
+    /// Values that could not be decrypted or kept changing.
     pub left: u64,
 }
 
-/// Seals every value anew that is sealed with another key than the primary one, and seals what is under the patterns in clear. Each
-/// is written only if it is still what was read.
+/// Seals with the primary key all values that use another key, and all plaintext values that match a pattern.
+/// Each write is conditional on the revision that was read.
 pub async fn reseal(client: &Client, keyring: &Keyring, output: &mut Output) -> Result<Resealed, Failure> {
     let mut done = Resealed::default();
     let mut pages = pages(client);
@@ -131,7 +132,7 @@ async fn reseal_one(
             Ok(sealed) => sealed,
             Err(error) => {
                 done.left += 1;
-                output.complain(&error.to_string());
+                output.warn(&error.to_string());
                 return Ok(());
             }
         };
@@ -143,7 +144,7 @@ async fn reseal_one(
         match client.put(&kv.key, sealed, &options).await {
             Ok(_) => {
                 let (count, how) = if was_sealed {
-                    (&mut done.resealed, "sealed anew")
+                    (&mut done.resealed, "resealed")
                 } else {
                     (&mut done.sealed, "sealed")
                 };
@@ -153,7 +154,7 @@ async fn reseal_one(
                 }
                 return Ok(());
             }
-            // Somebody else wrote it, or its lease has ended: what is there now decides.
+            // Another client wrote the key, or its lease expired. Retry with the current value.
             Err(error) if matches!(error.kind, ErrorKind::Conflict | ErrorKind::NotFound) => {
                 match client.get(&kv.key).await? {
                     Some(now) => kv = now,
@@ -164,8 +165,8 @@ async fn reseal_one(
         }
     }
     done.left += 1;
-    output.complain(&format!(
-        "{} changes too often to be sealed anew; run this again",
+    output.warn(&format!(
+        "{} changes too often to be resealed; run this again",
         to_line(&kv.key)
     ));
     Ok(())

@@ -10,21 +10,21 @@ use super::source::Source;
 use crate::arguments::Migrate;
 use crate::failure::Failure;
 
-/// Leases of copied keys are kept alive at least so often while changes are followed.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Maximum interval between lease renewals while following changes.
+const MAX_RENEW_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Makes a lease at the target for each that a key needs, with the same id where that is free.
+/// Recreates the source's leases at the target, keeping their ids where possible.
 pub struct Leases<'a> {
     source: &'a Source,
     target: Client,
     dry_run: bool,
     follow: bool,
     prefix: String,
-    /// From the source's id to the target's.
-    made: HashMap<i64, i64>,
+    /// Maps source lease ids to target lease ids.
+    copied: HashMap<i64, i64>,
     renamed: u64,
-    /// A third of the shortest time to live.
-    pause: Duration,
+    /// Renewal interval: a third of the shortest time to live.
+    interval: Duration,
     next: Instant,
 }
 
@@ -36,45 +36,46 @@ impl<'a> Leases<'a> {
             dry_run: migrate.dry_run,
             follow: migrate.follow,
             prefix: migrate.prefix.clone(),
-            made: HashMap::new(),
+            copied: HashMap::new(),
             renamed: 0,
-            pause: LONGEST_PAUSE,
-            next: Instant::now() + LONGEST_PAUSE,
+            interval: MAX_RENEW_INTERVAL,
+            next: Instant::now() + MAX_RENEW_INTERVAL,
         }
     }
 
-    /// Leases that keys were attached to.
+    /// Returns the number of leases copied.
     pub fn count(&self) -> u64 {
-        self.made.len() as u64
+        self.copied.len() as u64
     }
 
-    /// Leases that could not keep their id.
+    /// Returns the number of leases that got a new id.
     pub fn renamed(&self) -> u64 {
         self.renamed
     }
 
-    /// The target's lease for a key with this one at the source; 0 for none. `None`: it has ended, and so has the key.
+    /// Returns the target lease for source lease `id`, granting it if necessary. 0 maps to 0. Returns `None`
+    /// if the source lease has expired.
     pub async fn for_key(&mut self, id: i64) -> Result<Option<i64>, Failure> {
         if id == 0 {
             return Ok(Some(0));
         }
-        if let Some(made) = self.made.get(&id) {
-            return Ok(Some(*made));
+        if let Some(copied) = self.copied.get(&id) {
+            return Ok(Some(*copied));
         }
         let Some(ttl) = self.ttl(id).await? else {
             return Ok(None);
         };
-        let made = if self.dry_run {
+        let copied = if self.dry_run {
             id
         } else {
-            self.make(id, ttl).await?
+            self.grant(id, ttl).await?
         };
-        self.made.insert(id, made);
-        Ok(Some(made))
+        self.copied.insert(id, copied);
+        Ok(Some(copied))
     }
 
-    /// How long it is to live: what is left of it, or, as it is kept alive when changes are followed, all of it. A file
-    /// does not say what was left.
+    /// Returns the time to live for the copy. This is normally the remaining time. It is the granted time
+    /// when following, which renews leases, and for a file, which does not record the remaining time.
     async fn ttl(&self, id: i64) -> Result<Option<Duration>, Failure> {
         match self.source {
             Source::Server { client, .. } => {
@@ -94,17 +95,17 @@ impl<'a> Leases<'a> {
         }
     }
 
-    async fn make(&mut self, id: i64, ttl: Duration) -> Result<i64, Failure> {
+    async fn grant(&mut self, id: i64, ttl: Duration) -> Result<i64, Failure> {
         let ttl = ttl.max(Duration::from_secs(1));
-        let made = match self.target.lease_grant_as(id, ttl).await {
+        let copied = match self.target.lease_grant_as(id, ttl).await {
             Ok((id, granted)) => {
                 self.note_ttl(granted);
                 return Ok(id);
             }
-            Err(error) if error.kind == ErrorKind::Conflict => self.is_of_an_earlier_run(id).await?,
+            Err(error) if error.kind == ErrorKind::Conflict => self.ttl_from_earlier_run(id).await?,
             Err(error) => return Err(error.into()),
         };
-        if let Some(remaining) = made {
+        if let Some(remaining) = copied {
             self.note_ttl(remaining);
             return Ok(id);
         }
@@ -114,8 +115,9 @@ impl<'a> Leases<'a> {
         Ok(other)
     }
 
-    /// A lease with this id that holds nothing but keys of this prefix was made by an earlier run; what it lives for.
-    async fn is_of_an_earlier_run(&self, id: i64) -> Result<Option<Duration>, Failure> {
+    /// Returns the time to live of target lease `id` if an earlier run created it. That is assumed if all of
+    /// its keys have the migrated prefix.
+    async fn ttl_from_earlier_run(&self, id: i64) -> Result<Option<Duration>, Failure> {
         let lease = self.target.lease_time(id, true).await?;
         let ours = lease.filter(|lease| {
             let keys = &lease.keys;
@@ -125,31 +127,31 @@ impl<'a> Leases<'a> {
     }
 
     fn note_ttl(&mut self, ttl: Duration) {
-        self.pause = self.pause.min(ttl / 3);
-        self.next = self.next.min(Instant::now() + self.pause);
+        self.interval = self.interval.min(ttl / 3);
+        self.next = self.next.min(Instant::now() + self.interval);
     }
 
-    /// Until leases are to be kept alive.
+    /// Waits until the next renewal is due.
     pub async fn wait(&self) {
         sleep_until(self.next).await;
     }
 
-    /// Renews each lease that still lives at the source. One that does not is left to end, and its keys with it.
+    /// Renews each lease that still exists at the source. The others expire, together with their keys.
     pub async fn keep_alive(&mut self) -> Result<(), Failure> {
-        self.next = Instant::now() + self.pause;
+        self.next = Instant::now() + self.interval;
         let Source::Server { client, .. } = self.source else {
             return Ok(());
         };
-        let mut ended = Vec::new();
-        for (&id, &made) in &self.made {
+        let mut expired = Vec::new();
+        for (&id, &copied) in &self.copied {
             if client.lease_time(id, false).await?.is_none() {
-                ended.push(id);
+                expired.push(id);
             } else {
-                self.target.lease_renew(made).await?;
+                self.target.lease_renew(copied).await?;
             }
         }
-        for id in ended {
-            self.made.remove(&id);
+        for id in expired {
+            self.copied.remove(&id);
         }
         Ok(())
     }

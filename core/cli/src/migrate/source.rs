@@ -1,4 +1,4 @@
-//! Where keys come from.
+//! Reads keys from a server or a snapshot file.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -12,16 +12,16 @@ use super::source_client;
 use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
 
-/// Keys read at once.
+/// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
-/// For how long the lease lives by which a cluster is recognised, if it can't be revoked.
+/// Time to live of the probe lease in `is_same_cluster`, in case it cannot be revoked.
 const PROBE_TTL: Duration = Duration::from_secs(30);
 
-/// Where keys come from, at one revision.
+/// The source of a migration, fixed at one revision.
 pub enum Source {
     Server {
         client: Client,
-        /// Names the store that the revision is of.
+        /// Cluster id that `revision` refers to.
         cluster_id: u64,
         revision: i64,
     },
@@ -53,7 +53,7 @@ impl Source {
         }
     }
 
-    /// The changes after the revision that is copied.
+    /// Returns options for watching the changes after the copied revision.
     pub fn later_changes(&self, prefix: &str) -> WatchOptions {
         let cluster_id = match self {
             Source::Server { cluster_id, .. } => *cluster_id,
@@ -64,9 +64,10 @@ impl Source {
             .of_cluster(cluster_id)
     }
 
-    /// Whether `target` is a member of the source's own cluster. Its id alone does not tell: etcds that were started with the
-    /// same settings, the default ones for example, have the same id. So a lease is made at one and looked for at the other.
-    pub async fn is_store_of(&self, target: &Client) -> Result<bool, Failure> {
+    /// Returns whether `target` belongs to the source cluster. Equal cluster ids do not prove this, because
+    /// clusters started with the same settings have the same id. The check therefore grants a lease at the
+    /// target and looks it up at the source.
+    pub async fn is_same_cluster(&self, target: &Client) -> Result<bool, Failure> {
         let Source::Server {
             client, cluster_id, ..
         } = self
@@ -82,7 +83,7 @@ impl Source {
         Ok(found?.is_some())
     }
 
-    /// The revision that is copied.
+    /// Returns the revision that is copied.
     pub fn revision(&self) -> i64 {
         match self {
             Source::Server { revision, .. } => *revision,
@@ -98,31 +99,31 @@ impl Source {
     }
 }
 
-/// Keys with a prefix in ascending order, at one revision, a page at a time.
+/// Reads the keys with a prefix in ascending order, in pages, at one revision.
 pub struct Pages {
-    from: From,
+    from: Backend,
     prefix: Vec<u8>,
     page: VecDeque<KeyValue>,
     last: Option<bytes::Bytes>,
     ended: bool,
 }
 
-enum From {
+enum Backend {
     Server { client: Client, revision: i64 },
     File(Box<State>),
 }
 
 impl Pages {
-    /// `revision` 0 is that of the first page.
+    /// If `revision` is 0, the revision of the first page is used for all pages.
     pub fn of(client: Client, prefix: &str, revision: i64) -> Pages {
-        Pages::new(From::Server { client, revision }, prefix)
+        Pages::new(Backend::Server { client, revision }, prefix)
     }
 
     fn from_file(state: State, prefix: &str) -> Pages {
-        Pages::new(From::File(Box::new(state)), prefix)
+        Pages::new(Backend::File(Box::new(state)), prefix)
     }
 
-    fn new(from: From, prefix: &str) -> Pages {
+    fn new(from: Backend, prefix: &str) -> Pages {
         Pages {
             from,
             prefix: prefix.into(),
@@ -142,7 +143,7 @@ impl Pages {
 
     async fn fetch(&mut self) -> Result<bool, Failure> {
         let more = match &mut self.from {
-            From::Server { client, revision } => {
+            Backend::Server { client, revision } => {
                 let mut range = Range::prefix(&self.prefix).revision(*revision).limit(PAGE_KEYS);
                 if let Some(last) = &self.last {
                     range = range.after(last);
@@ -154,7 +155,7 @@ impl Pages {
                 self.page = found.kvs.into();
                 found.more
             }
-            From::File(state) => {
+            Backend::File(state) => {
                 let key = match &self.last {
                     Some(last) => [last, &b"\0"[..]].concat(),
                     None if self.prefix.is_empty() => b"\0".to_vec(),

@@ -1,4 +1,4 @@
-//! Writing, a few keys at a time.
+//! Writes to the target in batches.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use cfgstore_client::{Client, Txn};
 
 use crate::failure::Failure;
 
-/// Below the 128 operations and 1.5 MiB that servers take at once by default.
+/// Batches stay below the servers' default limits of 128 operations and 1.5 MiB.
 const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 512 << 10;
 
-/// How often a batch is tried that may or may not have been written. Writing it twice does no harm.
+/// Maximum attempts per batch. Batches are idempotent, so an unknown outcome is retried too.
 const ATTEMPTS: u32 = 10;
 
 /// Collects changes and writes them in batches.
@@ -36,19 +36,20 @@ impl Writer {
     }
 
     pub async fn put(&mut self, key: Bytes, value: Bytes, lease: i64) -> Result<(), Failure> {
-        self.make_room(&key, key.len() + value.len()).await?;
+        self.reserve(&key, key.len() + value.len()).await?;
         self.batch = std::mem::take(&mut self.batch).put_with_lease(key, value, lease);
         Ok(())
     }
 
     pub async fn delete(&mut self, key: Bytes) -> Result<(), Failure> {
-        self.make_room(&key, key.len()).await?;
+        self.reserve(&key, key.len()).await?;
         self.batch = std::mem::take(&mut self.batch).delete(key);
         Ok(())
     }
 
-    /// A key can be changed only once in a batch.
-    async fn make_room(&mut self, key: &Bytes, bytes: usize) -> Result<(), Failure> {
+    /// Flushes the batch if it is full or already has `key`, because a transaction can change a key only
+    /// once.
+    async fn reserve(&mut self, key: &Bytes, bytes: usize) -> Result<(), Failure> {
         let is_full = self.keys.len() >= BATCH_KEYS || self.bytes + bytes > BATCH_BYTES;
         if is_full || self.keys.contains(key) {
             self.flush().await?;
@@ -58,7 +59,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes what was collected.
+    /// Writes the current batch.
     pub async fn flush(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         self.keys.clear();

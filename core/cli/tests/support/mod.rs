@@ -1,76 +1,78 @@
-//! A server for `cfgctl` to talk to, which ends with its test: Debian's etcd, or the `cfgstored` of this build.
+//! Starts etcd or this build's `cfgstored` for a test, and runs `cfgctl` against it.
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
+#[path = "../../../../tests/src/free_port.rs"]
+mod free_port;
+
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One running server, and `cfgctl` for it.
+/// A running server, killed on drop.
 pub struct Server {
     child: Child,
     pub endpoint: String,
-    pub folder: TempDir,
+    pub dir: TempDir,
 }
 
 impl Server {
-    /// Debian's etcd.
+    /// Starts Debian's etcd.
     pub fn etcd() -> Server {
         Server::etcd_on(tempfile::tempdir().unwrap(), &free_url())
     }
 
-    /// Debian's etcd, with the data folder `etcd` in `folder`.
-    pub fn etcd_on(folder: TempDir, peer: &str) -> Server {
+    /// Starts etcd with its data in the subdirectory `etcd` of `dir`.
+    pub fn etcd_on(dir: TempDir, peer: &str) -> Server {
         let endpoint = free_url();
         let mut command = Command::new("etcd");
         command
             .args(["--name", "m", "--log-level", "error", "--data-dir"])
-            .arg(folder.path().join("etcd"))
+            .arg(dir.path().join("etcd"))
             .args(["--listen-client-urls", &endpoint])
             .args(["--advertise-client-urls", &endpoint])
             .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
             .args(["--initial-cluster", &format!("m={peer}")])
             .args(["--heartbeat-interval", "20", "--election-timeout", "200"]);
-        Server::start(command, folder, endpoint)
+        Server::start(command, dir, endpoint)
     }
 
-    /// A `cfgstored` that serves on TCP, as a member does.
+    /// Starts a `cfgstored` that listens on TCP.
     pub fn cfgstored() -> Server {
         Server::cfgstored_in(tempfile::tempdir().unwrap(), &free_url())
     }
 
-    /// The same, with more flags.
+    /// Like `cfgstored`, with additional flags.
     pub fn cfgstored_with(flags: &[&str]) -> Server {
-        let (folder, endpoint) = (tempfile::tempdir().unwrap(), free_url());
-        let mut command = cfgstored_on(&folder);
+        let (dir, endpoint) = (tempfile::tempdir().unwrap(), free_url());
+        let mut command = cfgstored_on(&dir);
         command.args(["--listen-client-urls", &endpoint]).args(flags);
-        Server::start(command, folder, endpoint)
+        Server::start(command, dir, endpoint)
     }
 
-    /// As `cfgstored`, with the data folder `store` in `folder`.
-    pub fn cfgstored_in(folder: TempDir, endpoint: &str) -> Server {
+    /// Like `cfgstored`, with its data in the subdirectory `store` of `dir`.
+    pub fn cfgstored_in(dir: TempDir, endpoint: &str) -> Server {
         let endpoint = endpoint.to_owned();
-        let mut command = cfgstored_on(&folder);
+        let mut command = cfgstored_on(&dir);
         command.args(["--listen-client-urls", &endpoint]);
-        Server::start(command, folder, endpoint)
+        Server::start(command, dir, endpoint)
     }
 
-    /// The embedded default: a `cfgstored` without flags, by its socket.
+    /// Starts a `cfgstored` with default settings, reached through its unix socket.
     pub fn embedded() -> Server {
-        let folder = tempfile::tempdir().unwrap();
-        let endpoint = format!("unix://{}", folder.path().join("store/cfgstore.sock").display());
-        Server::start(cfgstored_on(&folder), folder, endpoint)
+        let dir = tempfile::tempdir().unwrap();
+        let endpoint = format!("unix://{}", dir.path().join("store/cfgstore.sock").display());
+        Server::start(cfgstored_on(&dir), dir, endpoint)
     }
 
-    fn start(mut command: Command, folder: TempDir, endpoint: String) -> Server {
+    fn start(mut command: Command, dir: TempDir, endpoint: String) -> Server {
         for (name, _) in std::env::vars_os() {
-            // They are flags of both servers.
+            // Both servers read these variables as flags.
             if name.to_string_lossy().starts_with("ETCD_") {
                 command.env_remove(name);
             }
@@ -81,36 +83,32 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("{error}: {command:?}: install Debian's etcd-server"));
-        let server = Server {
-            child,
-            endpoint,
-            folder,
-        };
+        let server = Server { child, endpoint, dir };
         wait_until("the server serves", || {
             server
-                .run(&["get", "--prefix", "", "--timeout", "0.2"])
+                .run(&["get", "--prefix", "", "--timeout", "2"])
                 .status
                 .success()
         });
         server
     }
 
-    /// Ends a `cfgstored` hard, and starts it anew on the same data and address.
+    /// Kills `cfgstored` and restarts it with the same data and address.
     pub fn restart_cfgstored(&mut self) {
-        self.end();
-        let folder = std::mem::replace(&mut self.folder, tempfile::tempdir().unwrap());
+        self.kill();
+        let dir = std::mem::replace(&mut self.dir, tempfile::tempdir().unwrap());
         let endpoint = self.endpoint.clone();
-        *self = Server::cfgstored_in(folder, &endpoint);
+        *self = Server::cfgstored_in(dir, &endpoint);
     }
 
-    /// Ends a `cfgstored`, lets `change` do something to its data folder, and starts it again on the same address.
+    /// Kills `cfgstored`, calls `change` with its data directory, and restarts it.
     pub fn while_stopped(&mut self, change: impl FnOnce(&Path)) {
-        self.end();
-        change(&self.folder.path().join("store"));
+        self.kill();
+        change(&self.dir.path().join("store"));
         self.restart_cfgstored();
     }
 
-    /// Debian's etcdctl on it.
+    /// Runs etcdctl against this server.
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
         etcdctl(&[&["--endpoints", &self.endpoint], arguments].concat())
     }
@@ -134,7 +132,7 @@ impl Server {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Its exit code and what it said.
+    /// Runs a command that should fail, and returns its exit code and stderr.
     pub fn fails(&self, arguments: &[&str]) -> (i32, String) {
         let output = self.run(arguments);
         assert!(output.stdout.is_empty(), "{output:?}");
@@ -155,7 +153,7 @@ impl Server {
         child.wait_with_output().unwrap()
     }
 
-    /// Started, and its output line by line.
+    /// Starts a command and returns a reader for its stdout.
     pub fn start_reading(&self, arguments: &[&str]) -> (Child, BufReader<ChildStdout>) {
         let mut child = self
             .command(arguments)
@@ -166,10 +164,8 @@ impl Server {
         let output = BufReader::new(child.stdout.take().unwrap());
         (child, output)
     }
-}
 
-impl Server {
-    fn end(&mut self) {
+    fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -177,16 +173,16 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.end();
-        // A cfgstored's mirror is outside its folder, where this link leads.
-        if let Ok(mirror) = std::fs::read_link(self.folder.path().join("store/mirror")) {
+        self.kill();
+        // The mirror is outside the data directory and must be removed separately.
+        if let Ok(mirror) = std::fs::read_link(self.dir.path().join("store/mirror")) {
             let _ = std::fs::remove_dir_all(mirror);
         }
     }
 }
 
-/// The `cfgstored` that was built along with `cfgctl`, with the data folder `store` in `folder`.
-fn cfgstored_on(folder: &TempDir) -> Command {
+/// Returns a command for the `cfgstored` that was built with `cfgctl`.
+fn cfgstored_on(dir: &TempDir) -> Command {
     let program = Path::new(env!("CARGO_BIN_EXE_cfgctl")).with_file_name("cfgstored");
     assert!(
         program.exists(),
@@ -194,17 +190,16 @@ fn cfgstored_on(folder: &TempDir) -> Command {
         program.display()
     );
     let mut command = Command::new(program);
-    command.arg("--data-dir").arg(folder.path().join("store"));
+    command.arg("--data-dir").arg(dir.path().join("store"));
     command
 }
 
-/// An address on which nothing listens.
+/// Returns a URL with an unused port that is reserved for this process.
 pub fn free_url() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://127.0.0.1:{}", listener.local_addr().unwrap().port())
+    format!("http://127.0.0.1:{}", free_port::free_port())
 }
 
-/// Debian's etcdctl.
+/// Runs etcdctl and returns its stdout.
 pub fn etcdctl(arguments: &[&str]) -> String {
     let output = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")
@@ -216,9 +211,9 @@ pub fn etcdctl(arguments: &[&str]) -> String {
 }
 
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

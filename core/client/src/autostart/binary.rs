@@ -54,10 +54,7 @@ pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
                 .map(|dir| dir.display().to_string())
                 .collect();
             dirs.dedup();
-            Err(missing(&format!(
-                "there is none in {}",
-                dirs.join("not found in {}")
-            )))
+            Err(missing(&format!("not found in {}", dirs.join(", "))))
         }
     }
 }
