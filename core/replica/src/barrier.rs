@@ -6,18 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_proto::cfgstore::peer::v1 as pb;
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 
-use crate::deliver::Deliver;
 use crate::error::ReadError;
 use crate::leadership::Leadership;
 use crate::peer::convert;
 use crate::peer::leader;
 use crate::peer::link::Peers;
+use crate::proposal::deliver::Deliver;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::stats::Counters;
@@ -63,7 +62,6 @@ pub(crate) struct Confirm {
 
 impl Barrier {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        // Nothing panics halfway through a change of it.
         self.waiting.lock().ignore_poison()
     }
 
@@ -212,8 +210,7 @@ impl Confirm {
     }
 
     async fn ask_leader(&self, leader: u64) -> Result<u64, ReadError> {
-        let ask = |mut client: leader::Client, request| async move { client.read_index(request).await };
-        let response = leader::call(&self.peers, leader, self.limit, pb::ReadIndexRequest {}, ask);
+        let response = leader::read_index(&self.peers, leader, self.limit);
         let response = self.leadership.answer(self.limit, response).await;
         let response = response.map_err(|status| ReadError::Unavailable {
             reason: status.message().to_owned(),

@@ -7,16 +7,17 @@ use sha1::{Digest, Sha1};
 use tokio::time::Instant;
 
 use crate::MemberConfig;
+use crate::bootstrap::discovery::Discovery;
 use crate::cluster::{Bootstrap, InitialMember};
-use crate::discovery::Discovery;
 use crate::error::{BootstrapError, OpenError};
-use crate::identity::{Identity, random_u64};
+use crate::identity::Identity;
 use crate::raft::types::MemberNode;
 use crate::wal::log::Owner;
 
-mod ask;
+pub(crate) mod discovery;
+mod query;
 
-use ask::{Answer, Asked};
+use query::{Answer, Asked};
 
 /// How long an existing cluster is looked for.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -86,6 +87,13 @@ impl InitialCluster {
             members: ids.into_iter().zip(members.iter().map(node)).collect(),
         })
     }
+
+    pub(crate) fn owner(&self) -> Owner {
+        Owner {
+            group_id: self.group_id,
+            member_id: self.member_id,
+        }
+    }
 }
 
 /// Names and URLs occur once each, and nobody is without.
@@ -135,19 +143,16 @@ fn find<'a>(
     }
 }
 
-fn draw(since: u64, owner: impl FnOnce() -> std::io::Result<Owner>) -> Result<Identity, OpenError> {
-    let draw = || {
-        Ok(Identity {
-            owner: owner()?,
-            life: random_u64()?,
-            since: Some(since),
-        })
+/// Returns a member list that contains only this member.
+pub(crate) fn single_member(config: &MemberConfig, identity: Identity) -> BTreeMap<u64, MemberNode> {
+    let node = MemberNode {
+        name: config.name.clone(),
+        peer_urls: config.peer_urls.clone(),
+        client_urls: config.client_urls.clone(),
+        life: identity.life,
+        ..MemberNode::default()
     };
-    draw().map_err(|source| OpenError::Io {
-        action: "draw random numbers from",
-        path: "/dev/urandom".into(),
-        source,
-    })
+    BTreeMap::from([(identity.owner.member_id, node)])
 }
 
 /// The first members, once they have found each other.
@@ -164,12 +169,7 @@ async fn discovered(
 /// Who a member is whose folder is empty.
 pub(crate) async fn identity(config: &MemberConfig) -> Result<Identity, OpenError> {
     match &config.bootstrap {
-        Bootstrap::Alone => draw(0, || {
-            Ok(Owner {
-                group_id: random_u64()?,
-                member_id: random_u64()?,
-            })
-        }),
+        Bootstrap::Alone => Identity::random(),
         Bootstrap::New { members, token } => first_identity(config, members, token).await,
         Bootstrap::Discovered(discovery) => {
             let members = discovered(config, discovery).await?;
@@ -179,7 +179,7 @@ pub(crate) async fn identity(config: &MemberConfig) -> Result<Identity, OpenErro
             check_list(members)?;
             find(config, members)?;
             let (owner, since) = join(config, members).await?;
-            draw(since, || Ok(owner))
+            Identity::new(owner, since)
         }
     }
 }
@@ -190,14 +190,9 @@ async fn first_identity(
     token: &str,
 ) -> Result<Identity, OpenError> {
     let cluster = InitialCluster::new(config, members, token)?;
-    let asked = ask::all(config, members).await;
+    let asked = query::all(config, members).await;
     check_not_running(config, &cluster, None, &asked)?;
-    draw(0, || {
-        Ok(Owner {
-            group_id: cluster.group_id,
-            member_id: cluster.member_id,
-        })
-    })
+    Identity::new(cluster.owner(), 0)
 }
 
 /// A new cluster that runs already, and knows this member to have started, has lost nothing; this member has.
@@ -234,7 +229,7 @@ async fn join(config: &MemberConfig, members: &[InitialMember]) -> Result<(Owner
     let started = Instant::now();
     let mut first_answer = None;
     loop {
-        let asked = ask::all(config, members).await;
+        let asked = query::all(config, members).await;
         let newest = asked
             .iter()
             .filter_map(|asked| asked.answer.as_ref().ok())
@@ -288,16 +283,7 @@ pub(crate) async fn first_members(
     asked_already: bool,
 ) -> Result<Option<BTreeMap<u64, MemberNode>>, OpenError> {
     match &config.bootstrap {
-        Bootstrap::Alone => {
-            let node = MemberNode {
-                name: config.name.clone(),
-                peer_urls: config.peer_urls.clone(),
-                client_urls: config.client_urls.clone(),
-                life: identity.life,
-                ..MemberNode::default()
-            };
-            Ok(Some(BTreeMap::from([(identity.owner.member_id, node)])))
-        }
+        Bootstrap::Alone => Ok(Some(single_member(config, identity))),
         Bootstrap::New { members, token } => listed(config, identity, asked_already, members, token)
             .await
             .map(Some),
@@ -320,10 +306,7 @@ async fn listed(
     token: &str,
 ) -> Result<BTreeMap<u64, MemberNode>, OpenError> {
     let cluster = InitialCluster::new(config, members, token)?;
-    let computed = Owner {
-        group_id: cluster.group_id,
-        member_id: cluster.member_id,
-    };
+    let computed = cluster.owner();
     if computed != identity.owner {
         let error = BootstrapError::OtherFolder {
             folder_cluster: identity.owner.group_id,
@@ -334,7 +317,7 @@ async fn listed(
         return Err(error.into());
     }
     if !asked_already {
-        let asked = ask::all(config, members).await;
+        let asked = query::all(config, members).await;
         check_not_running(config, &cluster, Some(identity.life), &asked)?;
     }
     Ok(cluster.members)

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::discovery::Discovery;
+use crate::bootstrap::discovery::Discovery;
 
 /// How a member that has no data yet comes by its cluster. Without effect on a folder that holds a member already.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,11 @@
 //! What can go wrong with a member: what happened, to what, and what to do next.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
+
+use crate::snapshot::SnapshotError;
 
 /// A setting that contradicts another or is out of range.
 #[derive(Clone, Debug, Error)]
@@ -279,6 +281,28 @@ pub enum OpenError {
         /// What it was doing.
         state: String,
     },
+}
+
+impl OpenError {
+    /// Returns a function for `map_err` that adds the action and the path to an I/O error.
+    pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io {
+            action,
+            path: path.to_owned(),
+            source,
+        }
+    }
+
+    pub(crate) fn raft(error: impl ToString) -> Self {
+        Self::Raft(error.to_string())
+    }
+
+    pub(crate) fn snapshot(error: SnapshotError) -> Self {
+        match error {
+            SnapshotError::Io { action, path, source } => Self::Io { action, path, source },
+            other => Self::raft(other),
+        }
+    }
 }
 
 /// Why a proposal failed. [`ProposeError::maybe_committed`] says whether it may have been applied all the same.

@@ -7,7 +7,6 @@ use bytes::{Buf, BufMut};
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 use crate::error::{Damage, OpenError};
-use crate::position::Position;
 use crate::wal::log::Owner;
 
 const FILE_NAME: &str = "identity";
@@ -15,10 +14,6 @@ const MAGIC: [u8; 8] = *b"CFGSIDN\x1a";
 /// Newest format. The first one had no life, the second did not say since when this is a member.
 const FORMAT_VERSION: u32 = 3;
 const FILE_BYTES: usize = 48;
-/// Bytes of the formats before.
-const OLD_FILE_BYTES: usize = 40;
-/// In the file: it is not known since when.
-const UNKNOWN: u64 = u64::MAX;
 
 /// Who this member is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,29 +25,32 @@ pub(crate) struct Identity {
     pub(crate) life: u64,
     /// Index of a log entry after which the membership named this member: in a state that has it, a membership without this
     /// member means that it was removed. `None` in a folder of an older version.
-    pub(crate) since: Option<u64>,
+    pub(crate) since: u64,
 }
 
 impl Identity {
+    /// Creates an identity with a new incarnation.
+    pub(crate) fn new(owner: Owner, since: u64) -> Result<Identity, OpenError> {
+        Ok(Identity {
+            owner,
+            life: random_id()?,
+            since,
+        })
+    }
+
+    /// Creates the identity of a new single-member cluster, with random ids.
+    pub(crate) fn random() -> Result<Identity, OpenError> {
+        let owner = Owner {
+            group_id: random_id()?,
+            member_id: random_id()?,
+        };
+        Identity::new(owner, 0)
+    }
+
     /// Whether a membership that is in force after this entry, and does not name this member, says that it was removed.
     /// One that is older was made before the member was added.
     pub(crate) fn was_member_by(&self, applied_index: u64) -> bool {
-        self.since.is_some_and(|since| since <= applied_index)
-    }
-
-    /// The identity with what a recovered state says of a folder of an older version: since when this is a member.
-    pub(crate) fn named_by(self, position: &Position) -> Identity {
-        let is_named = || {
-            position
-                .membership
-                .membership()
-                .get_node(&self.owner.member_id)
-                .is_some()
-        };
-        Identity {
-            since: self.since.or_else(|| is_named().then(|| position.index())),
-            ..self
-        }
+        self.since <= applied_index
     }
 }
 
@@ -66,38 +64,33 @@ pub(crate) fn random_u64() -> io::Result<u64> {
     }
 }
 
+/// Like [`random_u64`], with the error type of startup.
+pub(crate) fn random_id() -> Result<u64, OpenError> {
+    random_u64().map_err(OpenError::io(
+        "read random numbers from",
+        Path::new("/dev/urandom"),
+    ))
+}
+
 /// Reads the identity; `None` when the folder has none. `has_log` says whether the folder holds a log already, which
 /// is nobody's without an identity. A file of the first format is given a life.
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, has_log: bool) -> Result<Option<Identity>, OpenError> {
     let path = data_dir.join(FILE_NAME);
-    let io_error = |action| {
-        let path = path.clone();
-        move |source| OpenError::Io { action, path, source }
-    };
     let bytes = match disk.open(&path) {
-        Ok(file) => read_file(&*file).map_err(io_error("read"))?,
+        Ok(file) => read_file(&*file).map_err(OpenError::io("read", &path))?,
         Err(error) if error.kind() == io::ErrorKind::NotFound && has_log => {
             return Err(OpenError::IdentityMissing(path));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(io_error("open")(error)),
+        Err(error) => return Err(OpenError::io("open", &path)(error)),
     };
-    let mut identity = decode(&path, &bytes)?;
-    if identity.life != 0 {
-        return Ok(Some(identity));
-    }
-    identity.life = random_u64().map_err(io_error("draw a random number for"))?;
-    write(disk, data_dir, identity)?;
-    Ok(Some(identity))
+    decode(&path, &bytes).map(Some)
 }
 
 /// Writes the identity, durable when this returns.
 pub(crate) fn write(disk: &dyn Disk, data_dir: &Path, identity: Identity) -> Result<(), OpenError> {
-    write_file_atomically(disk, data_dir, FILE_NAME, &encode(identity)).map_err(|source| OpenError::Io {
-        action: "write",
-        path: data_dir.join(FILE_NAME),
-        source,
-    })
+    write_file_atomically(disk, data_dir, FILE_NAME, &encode(identity))
+        .map_err(OpenError::io("write", &data_dir.join(FILE_NAME)))
 }
 
 fn encode(identity: Identity) -> Vec<u8> {
@@ -108,7 +101,7 @@ fn encode(identity: Identity) -> Vec<u8> {
     out.put_u64_le(identity.owner.group_id);
     out.put_u64_le(identity.owner.member_id);
     out.put_u64_le(identity.life);
-    out.put_u64_le(identity.since.unwrap_or(UNKNOWN));
+    out.put_u64_le(identity.since);
     let crc = crc32c::crc32c(&out[16..]);
     out[12..16].copy_from_slice(&crc.to_le_bytes());
     out
@@ -123,8 +116,8 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Identity, OpenError> {
             expected: expected.to_owned(),
         })
     };
-    if bytes.len() < OLD_FILE_BYTES {
-        return Err(damaged("expected 40 bytes, found fewer"));
+    if bytes.len() < FILE_BYTES {
+        return Err(damaged("expected 48 bytes, found fewer"));
     }
     if !bytes.starts_with(&MAGIC) {
         return Err(OpenError::Foreign {
@@ -144,23 +137,21 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Identity, OpenError> {
         });
     }
     let crc = rest.get_u32_le();
-    let expected_bytes = if version > 2 { FILE_BYTES } else { OLD_FILE_BYTES };
-    if version == 0 || bytes.len() != expected_bytes || crc32c::crc32c(rest) != crc {
-        return Err(damaged("expected a valid checksum"));
+    if version != FORMAT_VERSION || bytes.len() != FILE_BYTES || crc32c::crc32c(rest) != crc {
+        return Err(damaged("expected a valid version, length and checksum"));
     }
     let owner = Owner {
         group_id: rest.get_u64_le(),
         member_id: rest.get_u64_le(),
     };
     let life = rest.get_u64_le();
-    if owner.group_id == 0 || owner.member_id == 0 || (version > 1 && life == 0) {
+    if owner.group_id == 0 || owner.member_id == 0 || life == 0 {
         return Err(damaged("expected ids that are not 0"));
     }
-    let since = if version > 2 { rest.get_u64_le() } else { UNKNOWN };
     Ok(Identity {
         owner,
-        life: if version > 1 { life } else { 0 },
-        since: (since != UNKNOWN).then_some(since),
+        life,
+        since: rest.get_u64_le(),
     })
 }
 
@@ -175,18 +166,8 @@ mod tests {
             member_id: 2,
         },
         life: 3,
-        since: Some(4),
+        since: 4,
     };
-
-    /// A file as an older version wrote it.
-    fn old(version: u32, life: u64) -> Vec<u8> {
-        let mut old = encode(Identity { life, ..IDENTITY });
-        old.truncate(OLD_FILE_BYTES);
-        old[8..12].copy_from_slice(&version.to_le_bytes());
-        let crc = crc32c::crc32c(&old[16..]);
-        old[12..16].copy_from_slice(&crc.to_le_bytes());
-        old
-    }
 
     #[test]
     fn identity_is_kept_and_damage_is_refused() {
@@ -235,27 +216,19 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_the_first_format_is_given_a_life_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join(FILE_NAME);
-        std::fs::write(&path, old(1, 0)).unwrap();
-        let first = read(&RealDisk, dir.path(), true).unwrap().unwrap();
-        assert_eq!(first.owner, IDENTITY.owner);
-        assert_ne!(first.life, 0);
-        assert_eq!(read(&RealDisk, dir.path(), true).unwrap(), Some(first));
+    fn older_formats_are_refused() {
+        for version in 0..FORMAT_VERSION {
+            let mut bytes = encode(IDENTITY);
+            bytes[8..12].copy_from_slice(&version.to_le_bytes());
+            assert!(matches!(
+                decode(Path::new(FILE_NAME), &bytes),
+                Err(OpenError::IdentityDamaged(_))
+            ));
+        }
     }
 
     #[test]
-    fn a_file_of_the_second_format_does_not_say_since_when() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(FILE_NAME), old(2, 3)).unwrap();
-        let found = read(&RealDisk, dir.path(), true).unwrap().unwrap();
-        let expected = Identity {
-            since: None,
-            ..IDENTITY
-        };
-        assert_eq!(found, expected);
-        assert!(!found.was_member_by(1_000_000));
+    fn membership_starts_at_the_recorded_index() {
         assert!(IDENTITY.was_member_by(4) && !IDENTITY.was_member_by(3));
     }
 }

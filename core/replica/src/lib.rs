@@ -31,7 +31,6 @@
 //! The formats are described byte by byte in `docs/wal-format.md`, `docs/checkpoint-format.md` and
 //! `docs/snapshot-format.md`.
 
-mod append;
 mod barrier;
 mod bootstrap;
 mod checkpoint;
@@ -39,45 +38,36 @@ mod clock;
 mod cluster;
 mod compaction;
 mod config;
-mod deliver;
-mod discovery;
 mod disk;
 mod error;
-mod expiry;
 mod fatal;
-mod force_new;
-mod forward;
 mod identity;
 mod leadership;
 mod lease;
-mod lease_calls;
 mod maintenance;
 mod member;
 mod membership;
 mod open;
 mod peer;
-mod pending;
 mod platform;
 mod position;
 mod progress;
-mod propose;
+mod proposal;
 mod raft;
 mod raft_thread;
-mod restart;
 mod restore;
-mod room;
 #[cfg(test)]
 mod simulation;
 mod snapshot;
+mod space;
 mod stats;
 mod status;
-mod transfer;
 mod wal;
 
+pub use bootstrap::discovery::Discovery;
 pub use cluster::{Bootstrap, InitialMember, MemberInfo, MembershipError};
 pub use compaction::CompactionHook;
 pub use config::MemberConfig;
-pub use discovery::Discovery;
 pub use error::{BootstrapError, ConfigError, Damage, OpenError, ProposeError, ReadError, ShutdownError};
 pub use fatal::FatalHook;
 pub use leadership::Mandate;

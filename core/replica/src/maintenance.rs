@@ -13,15 +13,15 @@ use tokio::time::timeout;
 
 use crate::MemberConfig;
 use crate::checkpoint::{self, Checkpoint};
+use crate::open::restart::{Attached, Start};
 use crate::platform;
 use crate::position::Position;
 use crate::progress::{self, Progress};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, Raft, TypeConfig};
-use crate::restart::{Attached, Start};
-use crate::room::Room;
 use crate::snapshot::{KEPT, SnapshotDir, SnapshotInfo};
+use crate::space::Room;
 use crate::stats::Counters;
 use crate::status::DiskUsage;
 

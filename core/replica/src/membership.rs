@@ -3,11 +3,10 @@
 //! Two entries make a change of voters: a joint membership, then the one it leads to. A member that is to vote begins as
 //! a learner with a mark, and becomes a voter when it has caught up ([`lead`]): so growth never takes a majority away.
 
+pub(crate) mod forward;
 pub(crate) mod lead;
-pub(crate) mod pass_on;
 mod plan;
 pub(crate) mod publish;
-pub(crate) mod silence;
 pub(crate) mod wire;
 
 use crate::cluster::MemberInfo;

@@ -1,55 +1,59 @@
 //! Opening a member: what is on disk, in the order in which it is trusted.
 
+mod force_new;
+mod monitor;
+mod recover;
+pub(crate) mod restart;
+
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cfgstore_store::Store;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::Fatal;
 use openraft::{Config, LogIdOptionExt, SnapshotPolicy};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
 
-use crate::append::Appender;
 use crate::barrier::{Barrier, Confirm};
-use crate::deliver::Deliver;
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::fatal::FatalHook;
-use crate::forward::Forward;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
-use crate::lease::Lessor;
-use crate::lease_calls::{Asking, LeaseCalls, LeaseDesk};
+use crate::lease::expiry;
+use crate::lease::lessor::Lessor;
+use crate::lease::requests::{Asking, LeaseCalls, LeaseDesk};
 use crate::maintenance::Maintenance;
 use crate::member::Inner;
+use crate::membership::forward::Changes;
 use crate::membership::lead::Lead;
-use crate::membership::pass_on::Changes;
+use crate::membership::publish;
 use crate::membership::publish::Standing;
-use crate::membership::{publish, silence};
+use crate::open::recover::{Recovered, prepare, recover};
 use crate::peer::handshake::Refused;
-use crate::peer::leader_service::Space;
 use crate::peer::link::Peers;
 use crate::peer::server::{Listeners, Services};
-use crate::pending::Pending;
 use crate::position::Position;
-use crate::propose::{Proposer, QueueLimits};
+use crate::proposal::append::Appender;
+use crate::proposal::deliver::Deliver;
+use crate::proposal::forward::Forward;
+use crate::proposal::pending::Pending;
+use crate::proposal::queue::{Proposer, QueueLimits};
 use crate::raft::applier::{Applier, Audience};
 use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
 use crate::raft::state_machine::{Published, StateMachine};
 use crate::raft::types::Raft;
-use crate::room::Room;
-use crate::snapshot::{SnapshotDir, SnapshotError};
+use crate::snapshot::SnapshotDir;
+use crate::snapshot::transfer;
+use crate::space::Room;
+use crate::space::Space;
 use crate::stats::Counters;
+use crate::wal::format::LogId;
 use crate::wal::index::next_index;
-use crate::wal::log::Place;
+use crate::wal::log::Log;
 use crate::wal::writer::Writer;
-use crate::{
-    Bootstrap, MemberConfig, bootstrap, checkpoint, expiry, force_new, identity, peer, platform, restart,
-    transfer, wal,
-};
+use crate::{Bootstrap, MemberConfig, bootstrap, identity, peer, platform};
 
 /// How long a start may take from the moment the log is read until the member serves.
 const READY_TIMEOUT: Duration = Duration::from_secs(600);
@@ -67,15 +71,15 @@ pub(crate) async fn open(
         let _ = bound.send(listeners.addresses());
     }
     let settings = config.clone();
-    let folder = disk.clone();
-    let identity = blocking(move || prepare(&*folder, &settings)).await?;
+    let worker_disk = disk.clone();
+    let identity = blocking(move || prepare(&*worker_disk, &settings)).await?;
     let is_new = identity.is_none();
     let identity = match identity {
         Some(identity) => identity,
         None => {
             let identity = bootstrap::identity(&config).await?;
-            let (folder, dir) = (disk.clone(), config.data_dir.clone());
-            blocking(move || identity::write(&*folder, &dir, identity)).await?;
+            let (worker_disk, dir) = (disk.clone(), config.data_dir.clone());
+            blocking(move || identity::write(&*worker_disk, &dir, identity)).await?;
             identity
         }
     };
@@ -87,362 +91,392 @@ pub(crate) async fn open(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, OpenError> + Send + 'static,
 ) -> Result<T, OpenError> {
-    platform::blocking(work)
-        .await
-        .map_err(|error| OpenError::Raft(error.to_string()))?
+    platform::blocking(work).await.map_err(OpenError::raft)?
 }
 
-/// Everything the disk had to say.
-struct Recovered {
-    identity: Identity,
-    /// The folder was empty.
-    is_new: bool,
-    place: Place,
-    log: wal::log::Log,
-    snapshots: SnapshotDir,
-    store: Store,
-    position: Position,
-    maintenance: restart::Start,
-}
-
-/// Creates the folders, and reads who this member is; `None` when that is not settled yet.
-fn prepare(disk: &dyn Disk, config: &MemberConfig) -> Result<Option<Identity>, OpenError> {
-    let wal_dir = config.data_dir.join("wal");
-    for (dir, private) in [(&config.data_dir, false), (&wal_dir, true)] {
-        disk.create_dir(dir, private).map_err(|source| OpenError::Io {
-            action: "create",
-            path: dir.clone(),
-            source,
-        })?;
-    }
-    // A cheap way to notice another process in the same folder before anything is changed. It only helps once that one has
-    // opened its checkpoint; keeping others out for good is the caller's duty.
-    checkpoint::wait_unlocked(&config.data_dir.join("checkpoint"))
-        .map_err(|_| OpenError::InUse(config.data_dir.clone()))?;
-    let has_log = wal::recover::has_segments(disk, &wal_dir)?;
-    identity::read(disk, &config.data_dir, has_log)
-}
-
-fn recover(
-    disk: Arc<dyn Disk>,
-    config: &MemberConfig,
-    mut identity: Identity,
-    is_new: bool,
-) -> Result<Recovered, OpenError> {
-    let wal_dir = config.data_dir.join("wal");
-    let owner = identity.owner;
-    let place = Place {
-        disk: disk.clone(),
-        dir: wal_dir,
-        owner,
-        segment_size_bytes: config.segment_size_bytes,
-    };
-    let (mut log, cut) = wal::recover::open(place.clone())?;
-    if let Some(cut) = cut {
-        tracing::warn!(
-            file = %cut.file.display(),
-            offset = cut.offset,
-            bytes = cut.bytes,
-            "cut off an unfinished write at the end of the log; nothing in it was acknowledged"
-        );
-    }
-    let snapshots =
-        SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.group_id).map_err(snapshot_error)?;
-    let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log)?;
-    // Only a cluster's member may be ahead of its log: it has installed a leader's snapshot. Alone, its log has lost its
-    // end. A member that joins may have a snapshot from when the leader was alone.
-    let members = position.membership.membership();
-    let alone = members.nodes().count() == 1 && members.get_node(&owner.member_id).is_some();
-    let applied = position.log_id.max(maintenance.progress.applied);
-    if alone && next_index(applied) > next_index(log.state.last) {
-        return Err(OpenError::LogTooShort {
-            applied_index: applied.map_or(0, |log_id| log_id.index),
-            last_index: log.state.last.map_or(0, |log_id| log_id.index),
-        });
-    }
-    let noted = maintenance.progress.next_frame;
-    if log.next_sequence < noted {
-        return Err(OpenError::LogEndLost {
-            folder: place.dir,
-            found_frames: log.next_sequence - 1,
-            written_frames: noted - 1,
-        });
-    }
-    if config.force_new_cluster && !is_new {
-        let applied = maintenance.progress.applied;
-        identity = force_new::force(&*place.disk, config, identity, &mut log, &position, applied)?;
-    }
-    Ok(Recovered {
-        identity: identity.named_by(&position),
-        is_new,
-        place,
-        log,
-        snapshots,
-        store,
-        position,
-        maintenance,
-    })
-}
-
-pub(crate) fn snapshot_error(error: SnapshotError) -> OpenError {
-    match error {
-        SnapshotError::Io { action, path, source } => OpenError::Io { action, path, source },
-        other => OpenError::Raft(other.to_string()),
-    }
-}
-
+/// Starts the parts of the member. Each step depends on the steps before it.
 async fn start(
     config: MemberConfig,
     recovered: Recovered,
     listeners: Listeners,
     deliver: Deliver,
 ) -> Result<Arc<Inner>, OpenError> {
-    let Recovered {
-        identity,
-        is_new,
-        place,
-        mut log,
-        snapshots,
-        store,
-        position,
-        maintenance,
-    } = recovered;
-    let owner = place.owner;
-    // What was applied once is committed, though the log may not say so yet: no state goes back in time by a restart.
-    let mut wal_state = log.state;
-    let applied = maintenance.progress.applied;
-    if next_index(applied) <= next_index(wal_state.last) {
-        wal_state.committed = wal_state.committed.max(applied);
-    }
-    let room = Room::look(
-        &*place.disk,
-        &place.dir,
-        &position.state,
-        place.segment_size_bytes,
-    );
-    log.reserve_bytes = room.reserve_bytes();
-    let counters = Arc::new(Counters::default());
-    let threads = |source| OpenError::Io {
-        action: "start the threads for",
-        path: config.data_dir.clone(),
-        source,
-    };
-    let writer = Writer::start(log, counters.clone(), config.fatal.clone()).map_err(threads)?;
-    let log = LogStore::new(writer, wal_state, config.entry_cache_bytes);
-    let published = Published::new(position);
-    let lessor = Lessor::new(owner.member_id);
-    let limits = QueueLimits {
-        request_bytes: config.max_request_bytes,
-        batch_commands: config.max_batch_commands,
-        batch_bytes: config.max_batch_bytes,
-        queued_commands: config.max_queued_commands,
-        queued_bytes: config.max_queued_bytes,
-    };
-    let proposer = Proposer::new(limits, config.clock);
-    let session = identity::random_u64().map_err(|source| OpenError::Io {
-        action: "draw random numbers from",
-        path: "/dev/urandom".into(),
-        source,
-    })?;
-    let pending = Pending::new(owner.member_id, session, proposer.clone(), deliver.clone());
-    let audience = Audience {
-        published: published.clone(),
-        lessor: lessor.clone(),
-        pending: Some(pending.clone()),
-        counters: counters.clone(),
-        fatal: config.fatal.clone(),
-        on_compaction: config.on_compaction.clone(),
-    };
-    let state_machine = StateMachine {
-        applier: Applier::start(store, audience).map_err(threads)?,
-        published: published.clone(),
-        snapshots: snapshots.clone(),
-        log: Some(log.clone()),
-        counters: counters.clone(),
-        fatal: config.fatal.clone(),
-    };
-    let raft_config = raft_config(&config, owner.group_id)?;
+    let (is_new, log_end) = (recovered.is_new, next_index(recovered.log.state.last));
+    let (parts, store, maintenance) = Parts::start(config, recovered, deliver)?;
+    let state_machine = parts.start_applier(store)?;
     let (refused, refusals) = mpsc::unbounded_channel();
-    let peers = Peers::new(&config, identity, published.clone(), counters.clone(), refused);
     let (keep_from, kept_from) = watch::channel(0);
-    let network = Network {
-        peers: peers.clone(),
-        kept_from,
-        snapshots: transfer::Sender {
-            peers: peers.clone(),
-            snapshots: snapshots.clone(),
-            published: published.clone(),
-        },
-        backoff: Duration::from_millis(config.heartbeat_interval_ms),
-    };
-    let raft = Raft::new(owner.member_id, raft_config, network, log.clone(), state_machine)
-        .await
-        .map_err(|error| OpenError::Raft(error.to_string()))?;
-    let appender = Appender::new(config.max_batch_bytes);
-    let space = Space {
-        log: log.clone(),
-        reserve_bytes: (config.max_request_bytes + config.max_batch_bytes) as u64 + (32 << 10),
-    };
-    let lead = Lead::new(
-        &config,
-        raft.clone(),
-        appender.clone(),
-        peers.clone(),
-        counters.clone(),
-        space.clone(),
-    );
-    let changes = Changes::new(
-        &config,
-        lead.clone(),
-        raft.clone(),
-        peers.clone(),
-        published.clone(),
-        Handle::current(),
-    );
+    let (raft, peers) = parts.start_raft(state_machine, refused, kept_from).await?;
+    parts.initialize_membership(&raft, is_new).await?;
+    let services = parts.services(raft, peers);
     let listening = listeners.addresses();
-    if !raft
-        .is_initialized()
-        .await
-        .map_err(|error| OpenError::Raft(error.to_string()))?
-    {
-        let members = bootstrap::first_members(&config, identity, is_new).await?;
-        if let Some(members) = members {
-            raft.initialize(members)
-                .await
-                .map_err(|error| OpenError::Raft(error.to_string()))?;
-        }
+    let mut tasks = parts.serve_peers(listeners, &services, log_end, is_new).await?;
+    let maintenance = parts.start_maintenance(maintenance, keep_from)?;
+    let mut member = parts.assemble(&services, listening, maintenance);
+    tasks.push(tokio::spawn(monitor::obey_refusals(
+        refusals,
+        member.standing.removed.clone(),
+        member.config.fatal.clone(),
+    )));
+    tasks.extend(parts.spawn_write_tasks(&services));
+    tasks.extend(parts.spawn_read_tasks(&services, &member));
+    tasks.extend(parts.spawn_cluster_tasks(&services, &member));
+    tasks.extend(parts.spawn_background_tasks(&member));
+    member.tasks = tasks.into();
+    Ok(Arc::new(member))
+}
+
+fn thread_error(config: &MemberConfig) -> impl FnOnce(std::io::Error) -> OpenError {
+    OpenError::io("start the threads for", &config.data_dir)
+}
+
+/// Starts the log writer. `applied` is the last entry known to have been applied before the restart.
+fn start_log(
+    config: &MemberConfig,
+    mut log: Log,
+    position: &Position,
+    applied: Option<LogId>,
+    counters: Arc<Counters>,
+) -> Result<LogStore, OpenError> {
+    // An applied entry is committed, even if the log has not recorded that yet. This keeps a restart from
+    // moving the state backwards.
+    let mut state = log.state;
+    if next_index(applied) <= next_index(state.last) {
+        state.committed = state.committed.max(applied);
     }
-    let timing = Timing::new(&config);
-    let contact = Contact::new();
-    let leadership = Leadership::new(raft.clone(), owner.member_id, contact.clone(), timing.silence);
-    let barrier = Barrier::default();
-    let desk = LeaseDesk {
-        barrier: barrier.clone(),
-        lessor: lessor.clone(),
-        published: published.clone(),
-        counters: counters.clone(),
-    };
-    let services = Services {
-        identity,
-        raft: raft.clone(),
-        published: published.clone(),
-        contact,
-        leadership: leadership.clone(),
-        proposer: proposer.clone(),
-        appender: appender.clone(),
-        desk: desk.clone(),
-        space: space.clone(),
-        lead: lead.clone(),
-        peers: peers.clone(),
-        snapshots: snapshots.clone(),
-        counters: counters.clone(),
-        keep_alive: timing.keep_alive,
-    };
-    if wal_state.last.is_some() {
-        // Before others can call. The log may say that this member is alone, as it was forced to be, while the state that was saved
-        // last still knows them as members.
-        become_ready(&raft, owner.member_id, next_index(wal_state.last)).await?;
-    }
-    // Not before the first membership is in the log: a vote that comes earlier would take its place.
-    let mut tasks = peer::server::serve(listeners, &services)?;
-    become_ready(&raft, owner.member_id, next_index(wal_state.last)).await?;
-    if is_new && matches!(config.bootstrap, Bootstrap::Existing { .. }) {
-        joined(&published, owner.member_id).await?;
+    let space = Room::look(
+        &*log.place.disk,
+        &log.place.dir,
+        &position.state,
+        config.segment_size_bytes,
+    );
+    log.reserve_bytes = space.reserve_bytes();
+    let writer = Writer::start(log, counters, config.fatal.clone()).map_err(thread_error(config))?;
+    Ok(LogStore::new(writer, state, config.entry_cache_bytes))
+}
+
+/// The parts that exist before Raft starts. All later steps share them.
+struct Parts {
+    config: MemberConfig,
+    timing: Timing,
+    identity: Identity,
+    counters: Arc<Counters>,
+    log: LogStore,
+    snapshots: SnapshotDir,
+    published: Published,
+    lessor: Lessor,
+    proposer: Proposer,
+    pending: Pending,
+    deliver: Deliver,
+}
+
+impl Parts {
+    /// Starts the log and creates the proposal queue. Also returns the inputs of the applier and of the
+    /// maintenance worker.
+    fn start(
+        config: MemberConfig,
+        recovered: Recovered,
+        deliver: Deliver,
+    ) -> Result<(Parts, Store, restart::Start), OpenError> {
+        let member_id = recovered.identity.owner.member_id;
+        let counters = Arc::new(Counters::default());
+        let applied = recovered.maintenance.progress.applied;
+        let log = start_log(
+            &config,
+            recovered.log,
+            &recovered.position,
+            applied,
+            counters.clone(),
+        )?;
+        let limits = QueueLimits {
+            request_bytes: config.max_request_bytes,
+            batch_commands: config.max_batch_commands,
+            batch_bytes: config.max_batch_bytes,
+            queued_commands: config.max_queued_commands,
+            queued_bytes: config.max_queued_bytes,
+        };
+        let proposer = Proposer::new(limits, config.clock);
+        let session = identity::random_id()?;
+        let parts = Parts {
+            timing: Timing::new(&config),
+            config,
+            identity: recovered.identity,
+            counters,
+            log,
+            snapshots: recovered.snapshots,
+            published: Published::new(recovered.position),
+            lessor: Lessor::new(member_id),
+            pending: Pending::new(member_id, session, proposer.clone(), deliver.clone()),
+            proposer,
+            deliver,
+        };
+        Ok((parts, recovered.store, recovered.maintenance))
     }
 
-    let maintenance = Maintenance::start(
-        &config,
-        maintenance,
-        snapshots,
-        published.clone(),
-        log.clone(),
-        counters.clone(),
-        keep_from,
-    )
-    .map_err(threads)?;
-    let lease_calls = LeaseCalls::default();
-    let forward = Forward {
-        leadership: leadership.clone(),
-        peers: peers.clone(),
-        proposer: proposer.clone(),
-        appender: appender.clone(),
-        pending,
-        published: published.clone(),
-        deliver: deliver.clone(),
-        patience: timing.patience,
-        backoff: timing.backoff,
-    };
-    let confirm = Confirm {
-        leadership: leadership.clone(),
-        peers: peers.clone(),
-        published: published.clone(),
-        deliver: deliver.clone(),
-        counters: counters.clone(),
-        limit: timing.call,
-        backoff: timing.backoff,
-    };
-    let asking = Asking {
-        leadership: leadership.clone(),
-        peers: peers.clone(),
-        desk,
-        deliver,
-        limit: timing.call,
-        backoff: timing.backoff,
-    };
-    let standing = Standing::default();
-    tasks.extend([
-        tokio::spawn(obey_refusals(
-            refusals,
-            standing.removed.clone(),
-            config.fatal.clone(),
-        )),
-        tokio::spawn(forward.run()),
-        tokio::spawn(appender.run(raft.clone())),
-        tokio::spawn(barrier.clone().run(confirm)),
-        tokio::spawn(lease_calls.clone().run(asking)),
-        tokio::spawn(count_leaders(leadership.clone(), counters.clone())),
-        tokio::spawn(leadership.clone().send_heartbeats(
-            Duration::from_millis(config.heartbeat_interval_ms),
-            counters.clone(),
-        )),
-        tokio::spawn(lead.keep_up(Duration::from_millis(config.heartbeat_interval_ms))),
-        tokio::spawn(silence::run(
+    fn start_applier(&self, store: Store) -> Result<StateMachine, OpenError> {
+        let audience = Audience {
+            published: self.published.clone(),
+            lessor: self.lessor.clone(),
+            pending: Some(self.pending.clone()),
+            counters: self.counters.clone(),
+            fatal: self.config.fatal.clone(),
+            on_compaction: self.config.on_compaction.clone(),
+        };
+        Ok(StateMachine {
+            applier: Applier::start(store, audience).map_err(thread_error(&self.config))?,
+            published: self.published.clone(),
+            snapshots: self.snapshots.clone(),
+            log: Some(self.log.clone()),
+            counters: self.counters.clone(),
+            fatal: self.config.fatal.clone(),
+        })
+    }
+
+    async fn start_raft(
+        &self,
+        state_machine: StateMachine,
+        refused: mpsc::UnboundedSender<Refused>,
+        kept_from: watch::Receiver<u64>,
+    ) -> Result<(Raft, Peers), OpenError> {
+        let owner = self.identity.owner;
+        let config = raft_config(&self.config, owner.group_id)?;
+        let peers = Peers::new(
+            &self.config,
+            self.identity,
+            self.published.clone(),
+            self.counters.clone(),
+            refused,
+        );
+        let network = Network {
+            peers: peers.clone(),
+            kept_from,
+            snapshots: transfer::Sender {
+                peers: peers.clone(),
+                snapshots: self.snapshots.clone(),
+                published: self.published.clone(),
+            },
+            backoff: Duration::from_millis(self.config.heartbeat_interval_ms),
+        };
+        let raft = Raft::new(owner.member_id, config, network, self.log.clone(), state_machine).await;
+        Ok((raft.map_err(OpenError::raft)?, peers))
+    }
+
+    /// Writes the first membership to an empty log, unless this member joins an existing cluster.
+    async fn initialize_membership(&self, raft: &Raft, is_new: bool) -> Result<(), OpenError> {
+        if !raft.is_initialized().await.map_err(OpenError::raft)?
+            && let Some(members) = bootstrap::first_members(&self.config, self.identity, is_new).await?
+        {
+            raft.initialize(members).await.map_err(OpenError::raft)?;
+        }
+        Ok(())
+    }
+
+    /// Creates the parts that serve other members.
+    fn services(&self, raft: Raft, peers: Peers) -> Services {
+        let (config, member_id) = (&self.config, self.identity.owner.member_id);
+        let appender = Appender::new(config.max_batch_bytes);
+        let space = Space {
+            log: self.log.clone(),
+            reserve_bytes: (config.max_request_bytes + config.max_batch_bytes) as u64 + (32 << 10),
+        };
+        let lead = Lead::new(
+            config,
+            raft.clone(),
+            appender.clone(),
             peers.clone(),
-            leadership.clone(),
-            published.clone(),
-            timing.silence,
-        )),
-        tokio::spawn(peer::ping::run(peers.clone(), timing.silence, timing.call)),
-        tokio::spawn(publish::run(
-            config.clone(),
-            identity,
-            published.clone(),
-            changes.clone(),
-            standing.clone(),
-        )),
-        tokio::spawn(expiry::run(lessor, published.clone(), proposer.clone())),
-        tokio::spawn(maintenance.clone().run(raft.clone())),
-        tokio::spawn(watch_raft(raft.clone(), config.fatal.clone())),
-    ]);
-    Ok(Arc::new(Inner {
-        config,
-        owner,
-        counters,
-        listening,
-        standing,
-        changes,
-        raft,
-        log,
-        published,
-        proposer,
-        barrier,
-        maintenance,
-        tasks: tasks.into(),
-        ended: tokio::sync::Mutex::new(None),
-        space,
-        leadership,
-        lease_calls,
-    }))
+            self.counters.clone(),
+            space.clone(),
+        );
+        let contact = Contact::new();
+        let leadership = Leadership::new(raft.clone(), member_id, contact.clone(), self.timing.silence);
+        let desk = LeaseDesk {
+            barrier: Barrier::default(),
+            lessor: self.lessor.clone(),
+            published: self.published.clone(),
+            counters: self.counters.clone(),
+        };
+        Services {
+            identity: self.identity,
+            raft,
+            published: self.published.clone(),
+            contact,
+            leadership,
+            proposer: self.proposer.clone(),
+            appender,
+            desk,
+            space,
+            lead,
+            peers,
+            snapshots: self.snapshots.clone(),
+            counters: self.counters.clone(),
+            keep_alive: self.timing.keep_alive,
+        }
+    }
+
+    /// Starts the peer server and waits until the member is ready. `log_end` is the index after the last
+    /// recovered entry.
+    ///
+    /// The first membership must already be in the log: an earlier vote would prevent its initialization.
+    async fn serve_peers(
+        &self,
+        listeners: Listeners,
+        services: &Services,
+        log_end: u64,
+        is_new: bool,
+    ) -> Result<Vec<JoinHandle<()>>, OpenError> {
+        let member_id = self.identity.owner.member_id;
+        if log_end > 0 {
+            // This must finish before peers can call. After `--force-new-cluster` the log lists only this member,
+            // while the last saved state still accepts the former members.
+            become_ready(&services.raft, member_id, log_end).await?;
+        }
+        let tasks = peer::server::serve(listeners, services)?;
+        become_ready(&services.raft, member_id, log_end).await?;
+        if is_new && matches!(self.config.bootstrap, Bootstrap::Existing { .. }) {
+            joined(&self.published, member_id).await?;
+        }
+        Ok(tasks)
+    }
+
+    fn start_maintenance(
+        &self,
+        start: restart::Start,
+        keep_from: watch::Sender<u64>,
+    ) -> Result<Maintenance, OpenError> {
+        Maintenance::start(
+            &self.config,
+            start,
+            self.snapshots.clone(),
+            self.published.clone(),
+            self.log.clone(),
+            self.counters.clone(),
+            keep_from,
+        )
+        .map_err(thread_error(&self.config))
+    }
+
+    /// Builds the member, still without its tasks.
+    fn assemble(
+        &self,
+        services: &Services,
+        listening: Vec<std::net::SocketAddr>,
+        maintenance: Maintenance,
+    ) -> Inner {
+        let changes = Changes::new(
+            &self.config,
+            services.lead.clone(),
+            services.raft.clone(),
+            services.peers.clone(),
+            self.published.clone(),
+            Handle::current(),
+        );
+        Inner {
+            config: self.config.clone(),
+            owner: self.identity.owner,
+            counters: self.counters.clone(),
+            listening,
+            standing: Standing::default(),
+            changes,
+            raft: services.raft.clone(),
+            log: self.log.clone(),
+            published: self.published.clone(),
+            proposer: self.proposer.clone(),
+            barrier: services.desk.barrier.clone(),
+            maintenance,
+            tasks: Default::default(),
+            ended: tokio::sync::Mutex::new(None),
+            space: services.space.clone(),
+            leadership: services.leadership.clone(),
+            lease_calls: LeaseCalls::default(),
+        }
+    }
+
+    fn spawn_write_tasks(&self, services: &Services) -> Vec<JoinHandle<()>> {
+        let forward = Forward {
+            leadership: services.leadership.clone(),
+            peers: services.peers.clone(),
+            proposer: self.proposer.clone(),
+            appender: services.appender.clone(),
+            pending: self.pending.clone(),
+            published: self.published.clone(),
+            deliver: self.deliver.clone(),
+            patience: self.timing.patience,
+            backoff: self.timing.backoff,
+        };
+        vec![
+            tokio::spawn(forward.run()),
+            tokio::spawn(services.appender.clone().run(services.raft.clone())),
+        ]
+    }
+
+    /// Spawns the tasks that serve read barriers and lease requests.
+    fn spawn_read_tasks(&self, services: &Services, member: &Inner) -> Vec<JoinHandle<()>> {
+        let reads = Confirm {
+            leadership: services.leadership.clone(),
+            peers: services.peers.clone(),
+            published: self.published.clone(),
+            deliver: self.deliver.clone(),
+            counters: self.counters.clone(),
+            limit: self.timing.call,
+            backoff: self.timing.backoff,
+        };
+        let leases = Asking {
+            leadership: services.leadership.clone(),
+            peers: services.peers.clone(),
+            desk: services.desk.clone(),
+            deliver: self.deliver.clone(),
+            limit: self.timing.call,
+            backoff: self.timing.backoff,
+        };
+        vec![
+            tokio::spawn(member.barrier.clone().run(reads)),
+            tokio::spawn(member.lease_calls.clone().run(leases)),
+        ]
+    }
+
+    /// Spawns the tasks that maintain leadership and membership.
+    fn spawn_cluster_tasks(&self, services: &Services, member: &Inner) -> Vec<JoinHandle<()>> {
+        let (leadership, peers, timing) = (&services.leadership, &services.peers, &self.timing);
+        let heartbeat = Duration::from_millis(self.config.heartbeat_interval_ms);
+        vec![
+            tokio::spawn(monitor::count_leaders(leadership.clone(), self.counters.clone())),
+            tokio::spawn(
+                leadership
+                    .clone()
+                    .send_heartbeats(heartbeat, self.counters.clone()),
+            ),
+            tokio::spawn(services.lead.clone().keep_up(heartbeat)),
+            tokio::spawn(peer::removal::probe_while_leaderless(
+                peers.clone(),
+                leadership.clone(),
+                self.published.clone(),
+                timing.silence,
+            )),
+            tokio::spawn(peer::ping::run(peers.clone(), timing.silence, timing.call)),
+            tokio::spawn(publish::run(
+                self.config.clone(),
+                self.identity,
+                self.published.clone(),
+                member.changes.clone(),
+                member.standing.clone(),
+            )),
+        ]
+    }
+
+    fn spawn_background_tasks(&self, member: &Inner) -> Vec<JoinHandle<()>> {
+        vec![
+            tokio::spawn(expiry::run(
+                self.lessor.clone(),
+                self.published.clone(),
+                self.proposer.clone(),
+            )),
+            tokio::spawn(member.maintenance.clone().run(member.raft.clone())),
+            tokio::spawn(monitor::watch_raft(
+                member.raft.clone(),
+                self.config.fatal.clone(),
+            )),
+        ]
+    }
 }
 
 /// Times that follow from the settings.
@@ -496,21 +530,18 @@ fn raft_config(config: &MemberConfig, group_id: u64) -> Result<Arc<Config>, Open
         enable_leader_restore: Some(false),
         ..Config::default()
     };
-    raft.validate()
-        .map(Arc::new)
-        .map_err(|error| OpenError::Raft(error.to_string()))
+    raft.validate().map(Arc::new).map_err(OpenError::raft)
 }
 
 /// Waits until everything in the log when it was opened is applied. A group of one also elects itself, at once.
 async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<(), OpenError> {
-    let fatal = |error: &dyn std::fmt::Display| OpenError::Raft(error.to_string());
     let mut receiver = raft.metrics();
     let mut elected = false;
     let ready = async {
         loop {
             let (known, alone, leader, applied) = {
                 let metrics = receiver.borrow_watched();
-                metrics.running_state.as_ref().map_err(|error| fatal(error))?;
+                metrics.running_state.as_ref().map_err(OpenError::raft)?;
                 let mut voters = metrics.membership_config.voter_ids();
                 let first = voters.next();
                 let alone = first == Some(member_id) && voters.next().is_none();
@@ -529,9 +560,9 @@ async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<()
             }
             if alone && !leader && !elected {
                 elected = true;
-                raft.trigger().elect(false).await.map_err(|error| fatal(&error))?;
+                raft.trigger().elect(false).await.map_err(OpenError::raft)?;
             }
-            receiver.changed().await.map_err(|error| fatal(&error))?;
+            receiver.changed().await.map_err(OpenError::raft)?;
         }
     };
     match tokio::time::timeout(READY_TIMEOUT, ready).await {
@@ -540,24 +571,6 @@ async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<()
             waited_ms: READY_TIMEOUT.as_millis() as u64,
             state: raft.metrics().borrow_watched().to_string(),
         }),
-    }
-}
-
-/// Ends this member's part in the cluster when the others say that it has none any more.
-async fn obey_refusals(
-    mut refusals: mpsc::UnboundedReceiver<Refused>,
-    removed: watch::Sender<bool>,
-    fatal: FatalHook,
-) {
-    while let Some(refused) = refusals.recv().await {
-        match refused {
-            Refused::Removed => {
-                if !removed.send_replace(true) {
-                    tracing::warn!("this member was removed from the cluster");
-                }
-            }
-            Refused::AnotherLife(reason) => return fatal.call(&reason),
-        }
     }
 }
 
@@ -574,37 +587,5 @@ async fn joined(published: &Published, member_id: u64) -> Result<(), OpenError> 
             waited_ms: READY_TIMEOUT.as_millis() as u64,
             state: "the leader has not brought it in".to_owned(),
         }),
-    }
-}
-
-/// Raft's own task ends only when the member does; otherwise it has met a broken invariant, or storage that failed.
-async fn watch_raft(raft: Raft, fatal: FatalHook) {
-    let mut receiver = raft.metrics();
-    loop {
-        let state = receiver.borrow_watched().running_state.clone();
-        match state {
-            Ok(()) => {}
-            Err(Fatal::Stopped) => return,
-            Err(error) => return fatal.call(&format!("Raft cannot go on: {error}")),
-        }
-        if receiver.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Counts leaders, for the metrics.
-async fn count_leaders(leadership: Leadership, counters: Arc<Counters>) {
-    let mut changes = leadership.raft().server_metrics();
-    let mut last = None;
-    loop {
-        let newest = leadership.newest();
-        if newest.is_some() && newest != last {
-            last = newest;
-            counters.leader_changes.fetch_add(1, Relaxed);
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
     }
 }

@@ -18,6 +18,15 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Returns the position of a state to which no log entry has been applied.
+    pub(crate) fn initial(state: State) -> Self {
+        Self {
+            log_id: None,
+            membership: Arc::default(),
+            state: Arc::new(state),
+        }
+    }
+
     /// Index of the last entry applied; 0 also when there is none.
     pub(crate) fn index(&self) -> u64 {
         self.log_id.map_or(0, |log_id| log_id.index)
@@ -55,4 +64,25 @@ pub(crate) fn put_membership(membership: &StoredMembership, out: &mut BytesMut) 
 pub(crate) fn take_membership(bytes: &mut Bytes) -> Option<StoredMembership> {
     let log_id = take_log_id(bytes)?.map(from_wal_id);
     Some(StoredMembership::new(log_id, decode_membership(bytes).ok()?))
+}
+
+/// Encodes the leases, alarms and records of a state, so that tests can compare states.
+#[cfg(test)]
+pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>) {
+    use cfgstore_store::{StateHeader, codec};
+
+    let mut items = Vec::new();
+    for lease in state.leases() {
+        items.push(Vec::new());
+        codec::encode_lease(lease, items.last_mut().unwrap());
+    }
+    for alarm in state.alarms() {
+        items.push(Vec::new());
+        codec::encode_alarm(alarm, items.last_mut().unwrap());
+    }
+    for record in state.records_in_seq_order() {
+        items.push(Vec::new());
+        codec::encode_record(&record, items.last_mut().unwrap());
+    }
+    (StateHeader::of(state), items)
 }

@@ -7,11 +7,11 @@ use cfgstore_common::IgnorePoison;
 use tokio::sync::oneshot;
 
 use crate::MemberConfig;
-use crate::deliver::Deliver;
 use crate::disk::Disk;
 use crate::error::{OpenError, ShutdownError};
 use crate::member::Inner;
 use crate::platform::Worker;
+use crate::proposal::deliver::Deliver;
 
 type Ended = oneshot::Sender<Result<(), ShutdownError>>;
 
@@ -36,13 +36,8 @@ impl Running {
         let (opened, opening) = oneshot::channel();
         let (end, ending) = oneshot::channel();
         let dir = config.data_dir.clone();
-        Worker::start_with_network("cfgstore-raft", run(disk, config, deliver, opened, ending)).map_err(
-            |source| OpenError::Io {
-                action: "start the Raft thread for",
-                path: dir,
-                source,
-            },
-        )?;
+        Worker::start_with_network("cfgstore-raft", run(disk, config, deliver, opened, ending))
+            .map_err(OpenError::io("start the Raft thread for", &dir))?;
         let inner = opening
             .await
             .unwrap_or_else(|_| Err(OpenError::Raft("the Raft thread panicked".to_owned())))?;

@@ -6,24 +6,22 @@
 //! the state from the others. Members that began with different states refuse each other: see `peer/handshake.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use cfgstore_store::Store;
 
-use crate::bootstrap::InitialCluster;
+use crate::bootstrap::{InitialCluster, single_member};
 use crate::cluster::Bootstrap;
 use crate::config::MemberConfig;
 use crate::disk::{Disk, RealDisk};
 use crate::error::{ConfigError, OpenError};
-use crate::identity::{self, Identity, random_u64};
-use crate::open::snapshot_error;
+use crate::identity::{self, Identity};
 use crate::position::Position;
 use crate::raft::types::{MemberNode, Membership, StoredMembership, from_wal_id};
 use crate::snapshot::SnapshotDir;
 use crate::wal;
 use crate::wal::format::{LogId, Record};
-use crate::wal::log::{Owner, Place};
+use crate::wal::log::Place;
 
 /// The entry that the restored state stands for. In the order of log ids it comes after the first entry of a member that
 /// began without data, which has term 0 and the member's own id as leader, and before every entry that an elected leader made.
@@ -64,17 +62,15 @@ pub(crate) fn restore_on(
     let (identity, members) = first_members(config)?;
     let owner = identity.owner;
     let dir = &config.data_dir;
-    let io_error = |action, path: &Path| {
-        let path = path.to_owned();
-        move |source| OpenError::Io { action, path, source }
-    };
+
     let wal_dir = dir.join("wal");
-    disk.create_dir(dir, false).map_err(io_error("create", dir))?;
-    if !disk.list(dir).map_err(io_error("list", dir))?.is_empty() {
+    disk.create_dir(dir, false)
+        .map_err(OpenError::io("create", dir))?;
+    if !disk.list(dir).map_err(OpenError::io("list", dir))?.is_empty() {
         return Err(OpenError::NotEmpty(dir.clone()));
     }
     disk.create_dir(&wal_dir, true)
-        .map_err(io_error("create", &wal_dir))?;
+        .map_err(OpenError::io("create", &wal_dir))?;
 
     let place = Place {
         disk: disk.clone(),
@@ -84,11 +80,10 @@ pub(crate) fn restore_on(
     };
     let (mut log, _) = wal::recover::open(place)?;
     log.commit_without_writer(&[Record::Purge(RESTORED)])
-        .map_err(io_error("write the log in", &wal_dir))?;
+        .map_err(OpenError::io("write the log in", &wal_dir))?;
 
     let voters = BTreeSet::from_iter(members.keys().copied());
-    let membership =
-        Membership::new(vec![voters], members).map_err(|error| OpenError::Raft(error.to_string()))?;
+    let membership = Membership::new(vec![voters], members).map_err(OpenError::raft)?;
     let position = Position {
         log_id: Some(RESTORED),
         membership: Arc::new(StoredMembership::new(Some(from_wal_id(RESTORED)), membership)),
@@ -96,7 +91,7 @@ pub(crate) fn restore_on(
     };
     SnapshotDir::open(disk.clone(), dir.join("snapshot"), owner.group_id)
         .and_then(|snapshots| snapshots.write(&position))
-        .map_err(snapshot_error)?;
+        .map_err(OpenError::snapshot)?;
     // Last: without it, a folder that holds a log is refused.
     identity::write(&*disk, dir, identity)?;
     Ok(RestoredMember {
@@ -107,42 +102,14 @@ pub(crate) fn restore_on(
 
 /// Who this member is, and all first members.
 fn first_members(config: &MemberConfig) -> Result<(Identity, BTreeMap<u64, MemberNode>), OpenError> {
-    let random = || {
-        random_u64().map_err(|source| OpenError::Io {
-            action: "draw random numbers from",
-            path: "/dev/urandom".into(),
-            source,
-        })
-    };
-    let life = random()?;
-    // A restored state begins with a membership that names this member.
-    let identity = |owner| Identity {
-        owner,
-        life,
-        since: Some(0),
-    };
     match &config.bootstrap {
         Bootstrap::Alone => {
-            let owner = Owner {
-                group_id: random()?,
-                member_id: random()?,
-            };
-            let node = MemberNode {
-                name: config.name.clone(),
-                peer_urls: config.peer_urls.clone(),
-                client_urls: config.client_urls.clone(),
-                life,
-                ..MemberNode::default()
-            };
-            Ok((identity(owner), BTreeMap::from([(owner.member_id, node)])))
+            let identity = Identity::random()?;
+            Ok((identity, single_member(config, identity)))
         }
         Bootstrap::New { members, token } => {
             let cluster = InitialCluster::new(config, members, token)?;
-            let owner = Owner {
-                group_id: cluster.group_id,
-                member_id: cluster.member_id,
-            };
-            Ok((identity(owner), cluster.members))
+            Ok((Identity::new(cluster.owner(), 0)?, cluster.members))
         }
         Bootstrap::Discovered(_) => Err(OpenError::Config(ConfigError {
             setting: "bootstrap",

@@ -4,8 +4,11 @@
 //! snapshot fits any more: nothing that the member could do by itself would help then.
 
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use cfgstore_store::State;
+use cfgstore_store::{Command, State};
+use tokio::time::Instant;
 
 use crate::disk::Disk;
 
@@ -57,6 +60,48 @@ impl Room {
     /// What the log must leave free.
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.least_snapshot
+    }
+}
+
+/// Whether the log has room for more.
+#[derive(Clone)]
+pub(crate) struct Space {
+    pub(crate) log: crate::raft::log_store::LogStore,
+    /// What one more entry, and the one on its way, may take.
+    pub(crate) reserve_bytes: u64,
+}
+
+/// How long a command waits for room that the member may be making for itself, and how often it looks.
+const ROOM_WAIT: Duration = Duration::from_secs(2);
+const ROOM_LOOK: Duration = Duration::from_millis(100);
+
+impl Space {
+    /// Whether there is room for a command, perhaps after a moment.
+    pub(crate) async fn has_room_for(&self, command: &Command) -> bool {
+        let started = Instant::now();
+        while self.is_short_for(command) {
+            if started.elapsed() >= ROOM_WAIT {
+                return false;
+            }
+            tokio::time::sleep(ROOM_LOOK).await;
+        }
+        true
+    }
+
+    /// Whether the disk has no room for more of the log than was prepared.
+    pub(crate) fn is_full(&self) -> bool {
+        self.log.writer().stats().no_space.load(Relaxed)
+    }
+
+    /// Whether there is too little for a command. What makes the data no larger, such as a compaction, gives space back, and is
+    /// taken for longer.
+    pub(crate) fn is_short_for(&self, command: &Command) -> bool {
+        let reserve = if command.grows() {
+            2 * self.reserve_bytes
+        } else {
+            self.reserve_bytes
+        };
+        self.is_full() && self.log.writer().stats().remaining.load(Relaxed) < reserve
     }
 }
 

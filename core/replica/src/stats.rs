@@ -365,7 +365,6 @@ impl Counters {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<PeerCounters>>> {
-        // Nothing panics halfway through a change of it.
         self.peers.lock().ignore_poison()
     }
 

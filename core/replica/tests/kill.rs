@@ -98,6 +98,8 @@ async fn nothing_acknowledged_is_lost_by_kills_under_load() {
                 "round {round}: {revision} after {last_revision}"
             );
         }
+        // Waiting for some writes first ensures that the test has data to lose, even on a slow machine.
+        let first_writes: Vec<_> = events.by_ref().take(if early { 0 } else { 40 }).collect();
         let pid = child.id();
         let delay = Duration::from_micros(rng.random_range(if early { 0..40_000 } else { 5_000..250_000 }));
         let killer = std::thread::spawn(move || {
@@ -105,7 +107,7 @@ async fn nothing_acknowledged_is_lost_by_kills_under_load() {
             // SAFETY: kill takes numbers only; the child has not been waited for yet, so the id is still its own.
             assert_eq!(unsafe { libc::kill(pid as i32, libc::SIGKILL) }, 0);
         });
-        for event in events {
+        for event in first_writes.into_iter().chain(events) {
             let mut words = event.split(' ');
             match words.next().unwrap() {
                 "ack" => {

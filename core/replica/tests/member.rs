@@ -1,22 +1,21 @@
 //! A member as its callers see it: what it acknowledges, serves, keeps over a restart and refuses.
 
-use std::time::Duration;
+mod support;
+
+use std::time::{Duration, Instant};
 
 use cfgstore_replica::{Member, MemberConfig, OpenError, ProposeError, ReadError};
 use cfgstore_store::{Caller, Command, CommandError, Compact, LeaseGrant, Put};
+use support::{apply, put};
 
-fn put(key: impl Into<String>, value: impl Into<Vec<u8>>) -> Command {
-    Command::Put(Put {
-        key: key.into().into(),
-        value: value.into().into(),
-        ..Put::default()
-    })
-}
-
-async fn apply(member: &Member, command: Command) -> i64 {
-    let applied = member.propose(Caller::default(), command).await.unwrap();
-    applied.result.unwrap();
-    applied.revision
+/// Asserts that lease 2 was given its full 1,000 seconds after `since`, however slowly the test runs.
+async fn assert_full_ttl(member: &Member, since: Instant) {
+    let times = member.lease_times(&[2, 3]).await.unwrap();
+    let least = 1000 - since.elapsed().as_secs() as i64;
+    assert!(
+        matches!(times[..], [Some(left), None] if (least..=1000).contains(&left)),
+        "{times:?}"
+    );
 }
 
 fn config(dir: &tempfile::TempDir) -> MemberConfig {
@@ -199,11 +198,15 @@ fn put_leased(key: &str, lease: i64) -> Command {
 async fn a_lease_expires_unless_it_is_kept_alive() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
-    apply(&member, grant(1, 1)).await;
+    // The commands are queued together, so that the lease cannot expire between them.
+    tokio::join!(
+        apply(&member, grant(1, 1)),
+        apply(&member, put_leased("short", 1))
+    );
+    let granted = Instant::now();
     apply(&member, grant(2, 1000)).await;
-    apply(&member, put_leased("short", 1)).await;
     apply(&member, put_leased("long", 2)).await;
-    assert_eq!(member.lease_times(&[2, 3]).await.unwrap(), [Some(1000), None]);
+    assert_full_ttl(&member, granted).await;
     assert_eq!(member.lease_keep_alive(2).await.unwrap(), 1000);
     assert_eq!(member.lease_keep_alive(3).await.unwrap(), 0);
     let mut revisions = member.applied();
@@ -220,12 +223,9 @@ async fn a_lease_expires_unless_it_is_kept_alive() {
     // Through a restart: by the log, then, since the member ended cleanly, by the checkpoint.
     for _ in 0..2 {
         member.shutdown().await.unwrap();
+        let opened = Instant::now();
         let member = Member::open(config(&dir)).await.unwrap();
-        assert_eq!(
-            member.lease_times(&[2]).await.unwrap(),
-            [Some(1000)],
-            "it has its full time again"
-        );
+        assert_full_ttl(&member, opened).await;
         assert_eq!(member.state().lease(2).unwrap().key_count(), 1);
         member.shutdown().await.unwrap();
     }
@@ -235,8 +235,8 @@ async fn a_lease_expires_unless_it_is_kept_alive() {
 async fn an_expired_lease_is_revoked_by_the_next_process() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
-    apply(&member, grant(7, 1)).await;
-    apply(&member, put_leased("lock", 7)).await;
+    // The commands are queued together, so that the lease cannot expire between them.
+    tokio::join!(apply(&member, grant(7, 1)), apply(&member, put_leased("lock", 7)));
     member.shutdown().await.unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     let mut revisions = member.applied();

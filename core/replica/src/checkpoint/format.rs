@@ -98,12 +98,12 @@ impl Manifest {
         if version > FORMAT_VERSION {
             return Err(ManifestError::Newer(version));
         }
-        Self::decode_fields(&mut bytes, version)
-            .filter(|_| bytes.is_empty())
+        Self::decode_fields(&mut bytes)
+            .filter(|_| version == FORMAT_VERSION && bytes.is_empty())
             .ok_or(ManifestError::Damaged)
     }
 
-    fn decode_fields(bytes: &mut Bytes, version: u32) -> Option<Manifest> {
+    fn decode_fields(bytes: &mut Bytes) -> Option<Manifest> {
         let incomplete = match bytes.get_u32_le() {
             0 => false,
             1 => true,
@@ -128,11 +128,7 @@ impl Manifest {
         let items = bytes.get_u64_le();
         let sum = bytes.get_u64_le();
         let membership = take_membership(bytes)?;
-        let alarms = if version >= 2 {
-            take_alarms(bytes)?
-        } else {
-            Vec::new()
-        };
+        let alarms = take_alarms(bytes)?;
         Some(Manifest {
             owner,
             incomplete,

@@ -4,6 +4,7 @@ use cfgstore_store::codec::{self, RecordView};
 
 use super::CheckpointError;
 use super::format::{parse_record_key, take_item, unseal};
+use crate::checkpoint::load::damaged;
 
 /// A page: records one after the other, as bytes.
 pub(super) struct Page {
@@ -13,10 +14,6 @@ pub(super) struct Page {
     pub(super) bytes: Vec<u8>,
     /// Keys and values it was read from.
     pub(super) parts: Vec<(sled::IVec, sled::IVec)>,
-}
-
-fn damaged<T>(reason: impl ToString) -> Result<T, CheckpointError> {
-    Err(CheckpointError::Damaged(reason.to_string()))
 }
 
 impl Page {

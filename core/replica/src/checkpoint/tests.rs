@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use cfgstore_store::{
-    Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put,
-    State, Store,
+    Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Store,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::format::{LEASE_PREFIX, RECORD_PREFIX};
 use super::*;
+use crate::position::items;
 use crate::raft::types::StoredMembership;
 
 const OWNER: Owner = Owner {
@@ -28,23 +28,6 @@ fn position(store: &Store, index: u64) -> Position {
         membership: Arc::new(StoredMembership::default()),
         state: Arc::new(store.state()),
     }
-}
-
-fn items(state: &State) -> (StateHeader, Vec<Vec<u8>>) {
-    let mut items = Vec::new();
-    for lease in state.leases() {
-        items.push(Vec::new());
-        codec::encode_lease(lease, items.last_mut().unwrap());
-    }
-    for alarm in state.alarms() {
-        items.push(Vec::new());
-        codec::encode_alarm(alarm, items.last_mut().unwrap());
-    }
-    for record in state.records_in_seq_order() {
-        items.push(Vec::new());
-        codec::encode_record(&record, items.last_mut().unwrap());
-    }
-    (StateHeader::of(state), items)
 }
 
 fn apply(store: &mut Store, command: Command) {
@@ -231,19 +214,17 @@ fn another_members_and_a_newer_one_are_not_used() {
 }
 
 #[test]
-fn version_1_is_read() {
+fn older_formats_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
-    let store = small(&path);
+    small(&path);
     change(&path, |db| {
         let manifest = db.get(MANIFEST_KEY).unwrap().unwrap();
         let mut content = manifest[4..].to_vec();
-        content[0] = 1;
-        content.truncate(content.len() - 4);
+        content[0] -= 1;
         db.insert(MANIFEST_KEY, seal(MANIFEST_KEY, &content)).unwrap();
     });
-    let loaded = load(&path, OWNER).unwrap().unwrap();
-    assert!(items(&loaded.store.state()) == items(&store.state()));
+    assert!(matches!(load(&path, OWNER), Err(CheckpointError::Damaged(_))));
 }
 
 #[test]

@@ -35,6 +35,14 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None
     }
+
+    /// Removes a file. A missing file is not an error.
+    fn remove_if_exists(&self, path: &Path) -> io::Result<()> {
+        match self.remove(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
 }
 
 /// An open file. Offsets and lengths in bytes; methods may be called from several threads.
@@ -78,10 +86,7 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
 /// Writes a whole file so that after a crash either the old or the new content is there, whole.
 pub(crate) fn write_file_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let tmp = dir.join(format!("{name}.tmp"));
-    match disk.remove(&tmp) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    disk.remove_if_exists(&tmp)?;
     let file = disk.create(&tmp)?;
     file.write_all_at(bytes, 0)?;
     file.sync()?;

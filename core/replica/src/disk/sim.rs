@@ -28,6 +28,20 @@ pub(crate) enum Survival {
     Coins,
 }
 
+impl Survival {
+    pub(crate) const ALL: [Survival; 4] = [Self::Nothing, Self::Everything, Self::Prefix, Self::Coins];
+
+    /// Decides whether the unsynced change at `position` survives.
+    fn keeps(self, position: usize, prefix: usize, rng: &mut StdRng) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Everything => true,
+            Self::Prefix => position < prefix,
+            Self::Coins => rng.random(),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Write {
     Bytes { offset: usize, bytes: Vec<u8> },
@@ -250,13 +264,7 @@ impl SimDisk {
             let parts: Vec<Write> = inode.unsynced.iter().flat_map(sectors).collect();
             let prefix = rng.random_range(0..=parts.len());
             for (position, part) in parts.iter().enumerate() {
-                let kept = match survival {
-                    Survival::Nothing => false,
-                    Survival::Everything => true,
-                    Survival::Prefix => position < prefix,
-                    Survival::Coins => rng.random(),
-                };
-                if kept {
+                if survival.keeps(position, prefix, rng) {
                     apply(&mut content, part);
                 }
             }
@@ -269,13 +277,7 @@ impl SimDisk {
         let mut names = state.durable_names.clone();
         let prefix = rng.random_range(0..=state.unsynced_names.len());
         for (position, change) in state.unsynced_names.iter().enumerate() {
-            let kept = match survival {
-                Survival::Nothing => false,
-                Survival::Everything => true,
-                Survival::Prefix => position < prefix,
-                Survival::Coins => rng.random(),
-            };
-            if kept {
+            if survival.keeps(position, prefix, rng) {
                 change_names(&mut names, change);
             }
         }

@@ -2,8 +2,8 @@
 
 use cfgstore_store::{AlarmKind, Caller, Command, CommandError, LeaseRevoke};
 
-use crate::lease::{Lessor, RETRY};
-use crate::propose::{Origin, Proposer};
+use crate::lease::lessor::{Lessor, RETRY};
+use crate::proposal::queue::{Origin, Proposer};
 use crate::raft::state_machine::Published;
 
 /// Proposes the end of leases that have expired, each until it is gone or this member no longer leads. Runs as a task.
@@ -51,7 +51,7 @@ pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+
     use std::time::Duration;
 
     use cfgstore_store::Store;
@@ -60,8 +60,7 @@ mod tests {
     use crate::clock::Clock;
     use crate::leadership::Leader;
     use crate::position::Position;
-    use crate::propose::QueueLimits;
-    use crate::raft::types::StoredMembership;
+    use crate::proposal::queue::QueueLimits;
 
     #[tokio::test(start_paused = true)]
     async fn leases_that_expire_together_do_not_fill_the_queue() {
@@ -79,11 +78,7 @@ mod tests {
             queued_bytes: usize::MAX,
         };
         let proposer = Proposer::new(limits, Clock::default());
-        let published = Published::new(Position {
-            log_id: None,
-            membership: Arc::new(StoredMembership::default()),
-            state: Arc::new(state),
-        });
+        let published = Published::new(Position::initial(state));
         tokio::spawn(run(lessor, published, proposer.clone()));
         tokio::time::sleep(Duration::from_secs(5)).await;
         let (proposal, _in_flight) = proposer.take().expect("some are proposed");

@@ -86,7 +86,6 @@ impl Lessor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Deadlines> {
-        // Nothing panics halfway through a change of it.
         self.deadlines.lock().ignore_poison()
     }
 

@@ -10,12 +10,12 @@ use tokio::sync::{Notify, oneshot};
 use tonic::Status;
 
 use crate::barrier::Barrier;
-use crate::deliver::Deliver;
 use crate::error::ReadError;
 use crate::leadership::{Leader, Leadership};
-use crate::lease::Lessor;
+use crate::lease::lessor::Lessor;
 use crate::peer::leader;
 use crate::peer::link::Peers;
+use crate::proposal::deliver::Deliver;
 use crate::raft::state_machine::Published;
 use crate::stats::Counters;
 
@@ -139,7 +139,6 @@ pub(crate) struct Asking {
 
 impl LeaseCalls {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        // Nothing panics halfway through a change of it.
         self.queue.lock().ignore_poison()
     }
 
@@ -266,7 +265,7 @@ mod tests {
 
     use super::*;
     use crate::position::Position;
-    use crate::raft::types::{StoredMembership, from_wal_id};
+    use crate::raft::types::from_wal_id;
     use crate::wal::format::LogId;
 
     const OWN: Leader = Leader { term: 3, id: 1 };
@@ -279,11 +278,7 @@ mod tests {
         LeaseDesk {
             barrier: Barrier::default(),
             lessor,
-            published: Published::new(Position {
-                log_id: None,
-                membership: Arc::new(StoredMembership::default()),
-                state: Arc::new(Store::new().state()),
-            }),
+            published: Published::new(Position::initial(Store::new().state())),
             counters: Arc::default(),
         }
     }

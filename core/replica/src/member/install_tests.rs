@@ -23,16 +23,10 @@ use crate::raft::types::{
     Batch, BatchOrigin, Entry, Membership, StoredMembership, from_wal_id, from_wal_vote, new_entry,
 };
 use crate::snapshot::SnapshotDir;
-use crate::transfer;
+use crate::snapshot::transfer;
 use crate::wal::format::{LogId, Vote};
 use crate::{Bootstrap, InitialMember};
 
-const SURVIVALS: [Survival; 4] = [
-    Survival::Nothing,
-    Survival::Everything,
-    Survival::Prefix,
-    Survival::Coins,
-];
 /// What the follower has applied before. Its log also holds entries of a leader that could not commit them.
 const OLD: u64 = 10;
 const UNCOMMITTED: u64 = 14;
@@ -173,7 +167,7 @@ impl Leader {
                 member_id: self.id,
             },
             life: 1,
-            since: Some(0),
+            since: 0,
         };
         let mut config = member.0.config.clone();
         let address = member.peer_addresses()[0];
@@ -377,7 +371,7 @@ impl Follower {
 
 async fn cut_everywhere(new: u64, was_alone: bool) {
     let follower = Follower::new(was_alone).await;
-    for survival in SURVIVALS {
+    for survival in Survival::ALL {
         let mut cut = 1;
         while follower.life(new, cut, survival).await {
             cut += 1;

@@ -332,12 +332,7 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
             }
             // Power is off: this only ends threads and tasks.
             let _ = member.shutdown().await;
-            let survival = [
-                Survival::Nothing,
-                Survival::Everything,
-                Survival::Prefix,
-                Survival::Coins,
-            ];
+            let survival = Survival::ALL;
             disk = disk.crash(survival[rng.random_range(0..4)], &mut rng);
             // The final checkpoint went to the real disk, which power loss does not reach here.
             let _ = std::fs::remove_dir_all(dir.path().join("data/checkpoint"));

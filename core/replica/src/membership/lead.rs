@@ -16,12 +16,12 @@ use tokio::sync::Mutex;
 use super::Change;
 use super::plan::{Circumstances, Plan, plan, promotion};
 use crate::MemberConfig;
-use crate::append::Appender;
 use crate::cluster::MembershipError;
-use crate::peer::leader_service::Space;
 use crate::peer::link::Peers;
 use crate::peer::removal;
+use crate::proposal::append::Appender;
 use crate::raft::types::{LogId, MemberNode, Raft, TypeConfig};
+use crate::space::Space;
 use crate::stats::Counters;
 
 /// Entries that a learner may lag behind the leader when it becomes a voter: what may be under way under load.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::pass_on::Changes;
+use super::forward::Changes;
 use super::{Change, Published};
 use crate::MemberConfig;
 use crate::cluster::MembershipError;

@@ -4,17 +4,18 @@
 //! not know to be committed, since it may have been acknowledged by members that are gone. The member also gets a new life: should
 //! others come back, they refuse it, so that it never is part of two clusters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use openraft::EntryPayload;
 
 use crate::MemberConfig;
+use crate::bootstrap::single_member;
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity::{self, Identity};
 use crate::position::Position;
 use crate::raft::log_store::encode_entry;
-use crate::raft::types::{MemberNode, Membership, new_entry};
+use crate::raft::types::{Membership, new_entry};
 use crate::wal::format::{LogId, Record, Vote};
 use crate::wal::index::next_index;
 use crate::wal::log::Log;
@@ -52,26 +53,11 @@ pub(crate) fn force(
         leader: own_id,
         index: next_index(last),
     };
-    let io_error = |action| {
-        let path = config.data_dir.clone();
-        move |source| OpenError::Io { action, path, source }
-    };
-    let identity = Identity {
-        life: identity::random_u64().map_err(io_error("draw a random number for"))?,
-        since: Some(entry.index),
-        ..identity
-    };
+    let identity = Identity::new(identity.owner, entry.index)?;
     identity::write(disk, &config.data_dir, identity)?;
 
-    let node = MemberNode {
-        name: config.name.clone(),
-        peer_urls: config.peer_urls.clone(),
-        client_urls: config.client_urls.clone(),
-        life: identity.life,
-        ..MemberNode::default()
-    };
-    let membership = Membership::new(vec![BTreeSet::from([own_id])], BTreeMap::from([(own_id, node)]))
-        .map_err(|error| OpenError::Raft(error.to_string()))?;
+    let membership = Membership::new(vec![BTreeSet::from([own_id])], single_member(config, identity))
+        .map_err(OpenError::raft)?;
     let mut records = Vec::new();
     records.extend(last.filter(|_| is_behind).map(Record::Purge));
     records.push(Record::Vote(Vote {
@@ -82,7 +68,7 @@ pub(crate) fn force(
     let entry = new_entry(entry, EntryPayload::Membership(membership));
     records.push(Record::Entry(encode_entry(&entry)));
     log.commit_without_writer(&records)
-        .map_err(io_error("write the log in"))?;
+        .map_err(OpenError::io("write the log in", &config.data_dir))?;
     tracing::warn!(
         index = entry.log_id.index,
         "this member is the only one of its cluster now. Remove the data folders of the others before they join again, and start this \

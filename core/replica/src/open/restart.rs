@@ -118,7 +118,7 @@ pub(crate) fn load(
 
 fn empty() -> (Store, Position) {
     let store = Store::new();
-    let position = position(&store, None, StoredMembership::default());
+    let position = Position::initial(store.state());
     (store, position)
 }
 

@@ -51,9 +51,7 @@ pub(crate) fn request<T>(identity: &Identity, origin: u64, to: u64, message: T) 
     metadata.insert(LIFE, hex(identity.life));
     metadata.insert(TO, hex(to));
     metadata.insert(ORIGIN, hex(origin));
-    if let Some(since) = identity.since {
-        metadata.insert(SINCE, hex(since));
-    }
+    metadata.insert(SINCE, hex(identity.since));
     request
 }
 
@@ -78,7 +76,7 @@ pub(crate) fn refused(status: &Status, identity: &Identity) -> Option<Refused> {
         "life" => Some(Refused::AnotherLife(status.message().to_owned())),
         "member" => {
             let judged_by = number(metadata, MEMBERSHIP_INDEX)?;
-            (judged_by > identity.since?).then_some(Refused::Removed)
+            (judged_by > identity.since).then_some(Refused::Removed)
         }
         _ => None,
     }
@@ -235,7 +233,7 @@ mod tests {
         Identity {
             owner: Owner { group_id, member_id },
             life,
-            since: Some(0),
+            since: 0,
         }
     }
 
@@ -327,7 +325,7 @@ mod tests {
     /// Of the gate's membership it is not known whether member 4 had been added before it was made.
     fn fourth(since: u64) -> Identity {
         Identity {
-            since: Some(since),
+            since,
             ..identity(9, 4, 44)
         }
     }
@@ -345,11 +343,6 @@ mod tests {
         assert_eq!(refused(&status, &fourth(4)), Some(Refused::Removed));
         // One that joins, and is asked by nobody yet, may itself ask a member that lags.
         assert_eq!(refused(&status, &fourth(6)), None);
-        let unknown = Identity {
-            since: None,
-            ..fourth(0)
-        };
-        assert_eq!(refused(&status, &unknown), None);
     }
 
     #[test]
@@ -366,11 +359,7 @@ mod tests {
             assert_eq!(refused(&status, &from), None);
         }
         // A member without data takes what it is sent.
-        let empty = Position {
-            log_id: None,
-            membership: std::sync::Arc::default(),
-            state: std::sync::Arc::new(store(0).state()),
-        };
+        let empty = Position::initial(store(0).state());
         let gate = Gate::new(identity(9, 1, 11), Published::new(empty));
         gate.check(request(&from, store(7).state().origin(), 1, ()))
             .unwrap();

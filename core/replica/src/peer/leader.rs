@@ -36,6 +36,16 @@ where
     timeout(limit, called).await.unwrap_or_else(late)
 }
 
+/// Requests the read index from member `to`.
+pub(crate) async fn read_index(
+    peers: &Peers,
+    to: u64,
+    limit: Duration,
+) -> Result<pb::ReadIndexResponse, Status> {
+    let send = |mut client: Client, request| async move { client.read_index(request).await };
+    call(peers, to, limit, pb::ReadIndexRequest {}, send).await
+}
+
 /// The same on any connection, for as long as that lives.
 async fn call_on<M, T, F>(
     peers: &Peers,

@@ -2,29 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::leader_server;
 use cfgstore_proto::cfgstore::peer::v1::refusal::Reason;
-use cfgstore_store::Command;
 use futures_util::Stream;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::append::Appended;
 use crate::error::ReadError;
 use crate::leadership::Leader;
-use crate::lease_calls::Question;
+use crate::lease::requests::Question;
 use crate::membership::wire;
 use crate::peer::convert;
 use crate::peer::handshake::caller;
 use crate::peer::server::Services;
+use crate::proposal::append::Appended;
 use crate::raft::codec;
 
 /// Most leases in one call.
@@ -92,7 +88,7 @@ impl Services {
             return;
         }
         let batch = match codec::decode_proposal(request.batch, self.proposer.clock.unix_ms()) {
-            Ok(batch) if batch.0.origin.is_some_and(|origin| origin.member == from) => batch,
+            Ok(batch) if batch.0.origin.member == from => batch,
             Ok(_) => {
                 refuse(refusals, sequence, Reason::Unreadable, 0);
                 return;
@@ -212,47 +208,5 @@ impl LeaderService {
         }
         let answer = self.services.desk.answer(question, ids).await;
         answer.map_err(|error| unavailable(&error))
-    }
-}
-
-/// Whether the log has room for more.
-#[derive(Clone)]
-pub(crate) struct Space {
-    pub(crate) log: crate::raft::log_store::LogStore,
-    /// What one more entry, and the one on its way, may take.
-    pub(crate) reserve_bytes: u64,
-}
-
-/// How long a command waits for room that the member may be making for itself, and how often it looks.
-const ROOM_WAIT: Duration = Duration::from_secs(2);
-const ROOM_LOOK: Duration = Duration::from_millis(100);
-
-impl Space {
-    /// Whether there is room for a command, perhaps after a moment.
-    pub(crate) async fn has_room_for(&self, command: &Command) -> bool {
-        let started = Instant::now();
-        while self.is_short_for(command) {
-            if started.elapsed() >= ROOM_WAIT {
-                return false;
-            }
-            tokio::time::sleep(ROOM_LOOK).await;
-        }
-        true
-    }
-
-    /// Whether the disk has no room for more of the log than was prepared.
-    pub(crate) fn is_full(&self) -> bool {
-        self.log.writer().stats().no_space.load(Relaxed)
-    }
-
-    /// Whether there is too little for a command. What makes the data no larger, such as a compaction, gives space back, and is
-    /// taken for longer.
-    pub(crate) fn is_short_for(&self, command: &Command) -> bool {
-        let reserve = if command.grows() {
-            2 * self.reserve_bytes
-        } else {
-            self.reserve_bytes
-        };
-        self.is_full() && self.log.writer().stats().remaining.load(Relaxed) < reserve
     }
 }

@@ -5,7 +5,7 @@
 //! seen by its pings. The receiver lets no more than [`WINDOW_BYTES`] be on the way, so a ping is never far behind.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
@@ -92,11 +92,6 @@ impl Link {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics halfway through a change of what these protect.
-    mutex.lock().ignore_poison()
-}
-
 impl Peers {
     /// `refused` is told when other members will have nothing to do with this one any more.
     pub(crate) fn new(
@@ -130,7 +125,11 @@ impl Peers {
 
     /// The peer with this id; `node` is what Raft knows of it, when it is Raft that asks.
     pub(crate) fn peer(&self, id: u64, node: Option<&MemberNode>) -> Arc<Peer> {
-        let peer = lock(&self.0.peers)
+        let peer = self
+            .0
+            .peers
+            .lock()
+            .ignore_poison()
             .entry(id)
             .or_insert_with(|| {
                 Arc::new(Peer {
@@ -146,7 +145,7 @@ impl Peers {
             })
             .clone();
         if let Some(node) = node {
-            lock(&peer.urls).clone_from(&node.peer_urls);
+            peer.urls.lock().ignore_poison().clone_from(&node.peer_urls);
         }
         peer
     }
@@ -159,7 +158,7 @@ impl Peers {
 
     /// A channel on the connection, and its number for [`Peers::failed`].
     pub(crate) fn channel(&self, peer: &Peer, link: &Link) -> Result<(PeerChannel, u64), Status> {
-        let mut state = lock(&link.state);
+        let mut state = link.state.lock().ignore_poison();
         if let Some(channel) = &state.channel {
             return Ok((channel.clone(), state.generation));
         }
@@ -195,9 +194,9 @@ impl Peers {
 
     /// One connection to each member to which there is any: Raft's if possible, which nothing large goes through.
     pub(crate) fn connected(&self) -> Vec<(PeerChannel, Arc<PeerCounters>)> {
-        let peers: Vec<_> = lock(&self.0.peers).values().cloned().collect();
+        let peers: Vec<_> = self.0.peers.lock().ignore_poison().values().cloned().collect();
         let membership = self.0.published.position().membership;
-        let channel = |link: &Link| lock(&link.state).channel.clone();
+        let channel = |link: &Link| link.state.lock().ignore_poison().channel.clone();
         peers
             .iter()
             .filter(|peer| membership.membership().get_node(&peer.id).is_some())
@@ -219,7 +218,7 @@ impl Peers {
             // Nobody listens any more when the member has ended.
             let _ = self.0.refused.send(refused);
         }
-        let mut state = lock(&link.state);
+        let mut state = link.state.lock().ignore_poison();
         if state.generation == generation && state.channel.take().is_some() {
             state.generation += 1;
         }
@@ -230,7 +229,7 @@ impl Peers {
         let membership = self.0.published.position().membership;
         match membership.membership().get_node(&peer.id) {
             Some(node) if !node.peer_urls.is_empty() => node.peer_urls.clone(),
-            _ => lock(&peer.urls).clone(),
+            _ => peer.urls.lock().ignore_poison().clone(),
         }
     }
 }

@@ -6,8 +6,10 @@ use std::time::Duration;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::raft_client::RaftClient;
 
+use crate::leadership::Leadership;
 use crate::peer::leader;
 use crate::peer::link::Peers;
+use crate::raft::state_machine::Published;
 
 /// Tells a member that this one, as the leader, has removed it. In vain if it can't be reached within `limit`.
 pub(crate) fn tell(peers: &Peers, id: u64, limit: Duration) {
@@ -26,15 +28,33 @@ pub(crate) fn tell(peers: &Peers, id: u64, limit: Duration) {
     });
 }
 
-/// Asks whoever says that this member was removed. Only being refused counts, which [`Peers`] passes on: a call that was late
-/// proves nothing.
-pub(crate) fn ask(peers: &Peers, from: u64, limit: Duration) {
+/// Verifies a removal notice in the background. The notice alone proves nothing, because it may be stale.
+pub(crate) fn confirm(peers: &Peers, from: u64, limit: Duration) {
     let peers = peers.clone();
-    tokio::spawn(async move {
-        let question = pb::ReadIndexRequest {};
-        let _ = leader::call(&peers, from, limit, question, |mut client, request| async move {
-            client.read_index(request).await
-        })
-        .await;
-    });
+    tokio::spawn(async move { probe(&peers, from, limit).await });
+}
+
+/// Probes the other members in turn while there is no contact with a leader. Runs as a task.
+pub(crate) async fn probe_while_leaderless(
+    peers: Peers,
+    leadership: Leadership,
+    published: Published,
+    interval: Duration,
+) {
+    loop {
+        tokio::time::sleep(interval).await;
+        if leadership.present().is_some() {
+            continue;
+        }
+        let membership = published.position().membership;
+        let others = membership.membership().nodes().map(|(id, _)| *id);
+        for id in others.filter(|id| *id != peers.own_id()) {
+            probe(&peers, id, interval).await;
+        }
+    }
+}
+
+/// Makes a harmless call to another member. Only a refusal matters, and [`Peers`] reports it.
+async fn probe(peers: &Peers, id: u64, limit: Duration) {
+    let _ = leader::read_index(peers, id, limit).await;
 }

@@ -18,26 +18,27 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::MemberConfig;
-use crate::append::Appender;
 use crate::error::OpenError;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
-use crate::lease_calls::LeaseDesk;
+use crate::lease::requests::LeaseDesk;
 use crate::membership;
 use crate::membership::lead::Lead;
 use crate::peer::convert;
 use crate::peer::handshake::{self, Gate};
-use crate::peer::leader_service::{LeaderService, Space};
+use crate::peer::leader_service::LeaderService;
 use crate::peer::link::{MAX_MESSAGE_BYTES, Peers, WINDOW_BYTES};
 use crate::peer::removal;
 use crate::peer::traffic::Counting;
 use crate::platform::Listener;
-use crate::propose::Proposer;
+use crate::proposal::append::Appender;
+use crate::proposal::queue::Proposer;
 use crate::raft::state_machine::Published;
 use crate::raft::types::Raft;
 use crate::snapshot::SnapshotDir;
+use crate::snapshot::transfer::SnapshotService;
+use crate::space::Space;
 use crate::stats::Counters;
-use crate::transfer::SnapshotService;
 
 /// The sockets on which other members are answered.
 pub(crate) struct Listeners(Vec<Listener>);
@@ -201,7 +202,7 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<pb::RemovedRequest>,
     ) -> Result<Response<pb::RemovedResponse>, Status> {
-        removal::ask(&self.0.peers, handshake::caller(&request)?, self.0.keep_alive);
+        removal::confirm(&self.0.peers, handshake::caller(&request)?, self.0.keep_alive);
         Ok(Response::new(pb::RemovedResponse {}))
     }
 }

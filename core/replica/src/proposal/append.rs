@@ -13,11 +13,9 @@ use openraft::raft::ClientWriteResult;
 use tokio::sync::Notify;
 
 use crate::leadership::Leader;
+use crate::proposal::MAX_IN_FLIGHT;
 use crate::raft::codec;
 use crate::raft::types::{Batch, CallbackResponder, CommittedLeaderId, Raft, TypeConfig};
-
-/// Entries on their way at once: one being synced while the next is handed to the log.
-const IN_FLIGHT: usize = 2;
 
 /// What became of a batch that a leader was asked to append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +62,6 @@ impl Appender {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        // Nothing panics halfway through a change of it.
         self.queue.lock().ignore_poison()
     }
 
@@ -77,7 +74,7 @@ impl Appender {
             batch,
             told: Box::new(told),
         });
-        let wake = queue.in_flight < IN_FLIGHT;
+        let wake = queue.in_flight < MAX_IN_FLIGHT;
         drop(queue);
         if wake {
             self.wake.notify_one();
@@ -93,7 +90,7 @@ impl Appender {
     /// What the next entry is made of, unless enough are on their way: batches for one term, in their order.
     fn take(&self) -> Option<(Leader, Vec<Batch>, Vec<Told>, InFlight)> {
         let mut queue = self.lock();
-        if queue.in_flight >= IN_FLIGHT || queue.pauses > 0 {
+        if queue.in_flight >= MAX_IN_FLIGHT || queue.pauses > 0 {
             return None;
         }
         let leader = queue.offers.front()?.leader;
@@ -193,7 +190,7 @@ mod tests {
     /// The next entry: its term, the sequence numbers of its batches, and its place.
     fn take(appender: &Appender) -> Option<(u64, Vec<u64>, InFlight)> {
         let (leader, batches, _, place) = appender.take()?;
-        let sequence = |batch: &Batch| batch.0.origin.unwrap().sequence;
+        let sequence = |batch: &Batch| batch.0.origin.sequence;
         Some((leader.term, batches.iter().map(sequence).collect(), place))
     }
 

@@ -7,14 +7,14 @@ use cfgstore_proto::cfgstore::peer::v1::refusal::Reason;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::append::{Appended, Appender};
-use crate::deliver::Deliver;
 use crate::error::ProposeError;
 use crate::leadership::{Leader, Leadership, Mandate};
 use crate::peer::leader::{ProposeStream, StreamEvent};
 use crate::peer::link::Peers;
-use crate::pending::Pending;
-use crate::propose::{InFlight, Proposal, Proposer};
+use crate::proposal::append::{Appended, Appender};
+use crate::proposal::deliver::Deliver;
+use crate::proposal::pending::Pending;
+use crate::proposal::queue::{InFlight, Proposal, Proposer};
 use crate::raft::codec::BatchBuilder;
 use crate::raft::state_machine::Published;
 

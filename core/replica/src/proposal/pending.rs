@@ -16,9 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use cfgstore_common::IgnorePoison;
 
-use crate::deliver::Deliver;
 use crate::error::ProposeError;
-use crate::propose::{InFlight, Proposal, Proposer};
+use crate::proposal::deliver::Deliver;
+use crate::proposal::queue::{InFlight, Proposal, Proposer};
 use crate::raft::types::{Batch, BatchOrigin, BatchReply};
 
 struct Sent {
@@ -61,7 +61,6 @@ impl Pending {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        // Nothing panics halfway through a change of it.
         self.table.lock().ignore_poison()
     }
 
@@ -178,7 +177,7 @@ mod tests {
     use super::*;
     use crate::clock::Clock;
     use crate::member::Applied;
-    use crate::propose::{Origin, QueueLimits};
+    use crate::proposal::queue::{Origin, QueueLimits};
 
     const MEMBER: u64 = 7;
     const SESSION: u64 = 70;
@@ -240,7 +239,7 @@ mod tests {
         let (proposal, place) = proposer.take().unwrap();
         let (third, again) = pending.send(3, proposal, place);
         assert!(third > second);
-        assert_eq!(again.0.origin, own(third));
+        assert_eq!(Some(again.0.origin), own(third));
         assert_eq!(again.0.commands, lost.0.commands);
         pending.applied(3, own(third), reply());
         assert_eq!(lost_answer.await.unwrap().unwrap().revision, 5);

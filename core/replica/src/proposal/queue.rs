@@ -13,11 +13,9 @@ use crate::clock::Clock;
 use crate::error::ProposeError;
 use crate::leadership::Leader;
 use crate::member::Applied;
+use crate::proposal::MAX_IN_FLIGHT;
 use crate::raft::codec::{self, BatchBuilder};
 use crate::raft::types::{Batch, BatchOrigin, BatchReply};
-
-/// Entries on their way at once: one being synced while the next is handed to the log.
-const IN_FLIGHT: usize = 2;
 
 type Reply = oneshot::Sender<Result<Applied, ProposeError>>;
 
@@ -169,7 +167,6 @@ impl Proposer {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        // Nothing panics halfway through a change of it.
         self.queue.lock().ignore_poison()
     }
 
@@ -221,7 +218,7 @@ impl Proposer {
         replies.push(sender);
         queue.commands += 1;
         queue.bytes += size;
-        let wake = queue.in_flight < IN_FLIGHT;
+        let wake = queue.in_flight < MAX_IN_FLIGHT;
         drop(queue);
         if wake {
             self.wake.notify_one();
@@ -261,7 +258,7 @@ impl Proposer {
     /// The next entry, unless enough are on their way.
     pub(crate) fn take(&self) -> Option<(Proposal, InFlight)> {
         let mut queue = self.lock();
-        if queue.in_flight >= IN_FLIGHT {
+        if queue.in_flight >= MAX_IN_FLIGHT {
             return None;
         }
         let proposal = queue.proposals.pop_front()?;

@@ -16,10 +16,10 @@ use tokio::sync::{mpsc, oneshot};
 use crate::compaction::CompactionHook;
 use crate::fatal::FatalHook;
 use crate::leadership::Leader;
-use crate::lease::Lessor;
-use crate::pending::Pending;
+use crate::lease::lessor::Lessor;
 use crate::platform::{self, Worker};
 use crate::position::Position;
+use crate::proposal::pending::Pending;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{
     Batch, BatchReply, Batches, Entry, LogId, StoredMembership, from_wal_id, to_wal_id,
@@ -175,7 +175,7 @@ impl Applying {
             pending.applied(leader.term, None, BatchReply::default());
         }
         for (Batch(batch), reply) in batches.iter().zip(replies) {
-            pending.applied(leader.term, batch.origin, reply);
+            pending.applied(leader.term, Some(batch.origin), reply);
         }
     }
 

@@ -14,8 +14,6 @@ use crate::raft::types::{
 
 /// Kind of an entry without content: a new leader's first.
 pub(crate) const KIND_BLANK: u8 = 0;
-/// Kind of an entry with commands that does not say who proposed it: of the first format, only read.
-pub(crate) const KIND_COMMANDS_UNNAMED: u8 = 1;
 /// Kind of an entry that changes the membership.
 pub(crate) const KIND_MEMBERSHIP: u8 = 2;
 /// Kind of an entry with one batch of commands.
@@ -25,8 +23,6 @@ pub(crate) const KIND_BATCHES: u8 = 4;
 
 /// Bytes of a batch before its commands: time, origin and count.
 const BATCH_HEADER_BYTES: usize = 36;
-/// The same in the first format: time and count.
-const UNNAMED_HEADER_BYTES: usize = 12;
 
 /// Why a payload could not be decoded. Its checksum was right, so it was written like this: by a newer program, or by a
 /// faulty one.
@@ -93,7 +89,7 @@ impl BatchBuilder {
         put_header(&mut self.encoded, time_unix_ms, origin);
         self.encoded[32..36].copy_from_slice(&count.to_le_bytes());
         Batch(Arc::new(BatchContent {
-            origin: Some(origin),
+            origin,
             time_unix_ms,
             commands: self.commands,
             encoded: Bytes::from(self.encoded),
@@ -113,7 +109,7 @@ pub(crate) fn rename(batch: &Batch, time_unix_ms: i64, origin: BatchOrigin) -> B
     let mut encoded = batch.0.encoded.to_vec();
     put_header(&mut encoded, time_unix_ms, origin);
     Batch(Arc::new(BatchContent {
-        origin: Some(origin),
+        origin,
         time_unix_ms,
         commands: batch.0.commands.clone(),
         encoded: Bytes::from(encoded),
@@ -126,25 +122,20 @@ pub(crate) fn decode_proposal(encoded: Bytes, time_unix_ms: i64) -> Result<Batch
     if encoded.len() >= BATCH_HEADER_BYTES {
         encoded[0..8].copy_from_slice(&time_unix_ms.to_le_bytes());
     }
-    decode_batch(encoded.freeze(), true)
+    decode_batch(encoded.freeze())
 }
 
-fn decode_batch(encoded: Bytes, named: bool) -> Result<Batch, PayloadError> {
+fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
     let mut rest = encoded.clone();
-    let header_bytes = if named {
-        BATCH_HEADER_BYTES
-    } else {
-        UNNAMED_HEADER_BYTES
-    };
-    if rest.len() < header_bytes {
+    if rest.len() < BATCH_HEADER_BYTES {
         return refuse("a batch of commands", "it is shorter than its header");
     }
     let time_unix_ms = rest.get_i64_le();
-    let origin = named.then(|| BatchOrigin {
+    let origin = BatchOrigin {
         member: rest.get_u64_le(),
         session: rest.get_u64_le(),
         sequence: rest.get_u64_le(),
-    });
+    };
     let count = rest.get_u32_le() as usize;
     // The count is checked by what follows it; it must not be trusted with an allocation before.
     let mut commands = Vec::with_capacity(count.min(1024));
@@ -214,7 +205,7 @@ fn decode_batches(encoded: Bytes) -> Result<Batches, PayloadError> {
         if rest.len() < len {
             return refuse(WHAT, "it ends within a batch");
         }
-        batches.push(decode_batch(rest.split_to(len), true)?);
+        batches.push(decode_batch(rest.split_to(len))?);
     }
     if !rest.is_empty() {
         return refuse(WHAT, "bytes follow the last batch");
@@ -228,7 +219,6 @@ pub(crate) fn encode_payload(payload: &Payload) -> (u8, Bytes) {
         EntryPayload::Blank => (KIND_BLANK, Bytes::new()),
         EntryPayload::Normal(Batches(content)) => {
             let kind = match content.batches.as_slice() {
-                [batch] if batch.0.origin.is_none() => KIND_COMMANDS_UNNAMED,
                 [_] => KIND_COMMANDS,
                 _ => KIND_BATCHES,
             };
@@ -247,8 +237,7 @@ pub(crate) fn decode_payload(kind: u8, bytes: Bytes) -> Result<Payload, PayloadE
     match kind {
         KIND_BLANK if bytes.is_empty() => Ok(EntryPayload::Blank),
         KIND_BLANK => refuse("a blank entry", "it has content"),
-        KIND_COMMANDS => Ok(EntryPayload::Normal(merge(vec![decode_batch(bytes, true)?]))),
-        KIND_COMMANDS_UNNAMED => Ok(EntryPayload::Normal(merge(vec![decode_batch(bytes, false)?]))),
+        KIND_COMMANDS => Ok(EntryPayload::Normal(merge(vec![decode_batch(bytes)?]))),
         KIND_BATCHES => Ok(EntryPayload::Normal(decode_batches(bytes)?)),
         KIND_MEMBERSHIP => {
             let mut bytes = bytes;
@@ -340,21 +329,18 @@ pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, Payload
     fn strings(bytes: &mut Bytes) -> Result<Vec<String>, PayloadError> {
         (0..count(bytes)?).map(|_| string(bytes)).collect()
     }
-    let mut config_count = count(bytes)?;
-    let versioned = config_count == MEMBERSHIP_VERSIONED as usize;
-    if versioned {
-        match count(bytes)? {
-            2 => config_count = count(bytes)?,
-            other => {
-                return refuse(
-                    WHAT,
-                    format!("its format {other} is unknown; a newer version of cfgstore may know it"),
-                );
-            }
-        }
+    if count(bytes)? != MEMBERSHIP_VERSIONED as usize {
+        return refuse(WHAT, "its marker is missing");
+    }
+    let version = count(bytes)?;
+    if version != MEMBERSHIP_VERSION as usize {
+        return refuse(
+            WHAT,
+            format!("its format {version} is unknown; a newer version of cfgstore may know it"),
+        );
     }
     let mut configs = Vec::new();
-    for _ in 0..config_count {
+    for _ in 0..count(bytes)? {
         let config = (0..count(bytes)?)
             .map(|_| id(bytes))
             .collect::<Result<BTreeSet<u64>, _>>()?;
@@ -369,14 +355,13 @@ pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, Payload
             client_urls: strings(bytes)?,
             ..MemberNode::default()
         };
-        if versioned {
-            node.life = id(bytes)?;
-            let flags = count(bytes)? as u32;
-            if flags & !NODE_PROMOTE_WHEN_READY != 0 {
-                return refuse(WHAT, "a member has flags of a newer version of cfgstore");
-            }
-            node.promote_when_ready = flags & NODE_PROMOTE_WHEN_READY != 0;
+
+        node.life = id(bytes)?;
+        let flags = count(bytes)? as u32;
+        if flags & !NODE_PROMOTE_WHEN_READY != 0 {
+            return refuse(WHAT, "a member has flags of a newer version of cfgstore");
         }
+        node.promote_when_ready = flags & NODE_PROMOTE_WHEN_READY != 0;
         nodes.insert(member, node);
     }
     if configs.is_empty() && nodes.is_empty() {
@@ -415,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn memberships_of_the_first_format_are_read_and_unknown_ones_refused() {
+    fn memberships_of_unknown_formats_are_refused() {
         let mut old = BytesMut::new();
         put_count(1, &mut old);
         put_count(1, &mut old);
@@ -425,10 +410,7 @@ mod tests {
         put_string("a", &mut old);
         put_count(0, &mut old);
         put_count(0, &mut old);
-        let membership = decode_membership(&mut old.freeze()).unwrap();
-        let node = membership.get_node(&7).unwrap();
-        assert_eq!((node.name.as_str(), node.life), ("a", 0));
-        assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [7]);
+        assert!(decode_membership(&mut old.freeze()).is_err());
 
         let mut newer = BytesMut::new();
         newer.put_u32_le(MEMBERSHIP_VERSIONED);
@@ -513,20 +495,18 @@ mod tests {
         let bytes = batch.0.encoded.clone();
         let decoded = decode_only(KIND_COMMANDS, bytes.clone());
         assert_eq!(decoded.0.time_unix_ms, 1_700_000_000_123);
-        assert_eq!(decoded.0.origin, Some(origin));
+        assert_eq!(decoded.0.origin, origin);
         let next = BatchOrigin {
             sequence: 4,
             ..origin
         };
         let renamed = decode_proposal(rename(&decoded, 5, next).0.encoded.clone(), 6).unwrap();
-        assert_eq!((renamed.0.time_unix_ms, renamed.0.origin), (6, Some(next)));
+        assert_eq!((renamed.0.time_unix_ms, renamed.0.origin), (6, next));
         assert_eq!(renamed.0.commands, decoded.0.commands);
-        // As the first format had it: without the origin.
-        let unnamed = [&bytes[..8], &bytes[32..]].concat();
-        let old = decode_payload(KIND_COMMANDS_UNNAMED, unnamed.clone().into()).unwrap();
-        assert!(encode_payload(&old) == (KIND_COMMANDS_UNNAMED, unnamed.clone().into()));
-        let old = decode_only(KIND_COMMANDS_UNNAMED, unnamed.into());
-        assert_eq!((old.0.origin, &old.0.commands), (None, &decoded.0.commands));
+        assert!(
+            decode_payload(1, bytes.clone()).is_err(),
+            "kind 1 is not assigned"
+        );
         assert_eq!(
             decoded.0.commands,
             (0..3).map(|n| (caller.clone(), command(n))).collect::<Vec<_>>()

@@ -117,7 +117,6 @@ impl LogStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
-        // Nothing panics halfway through a change of it.
         self.memory.lock().ignore_poison()
     }
 

@@ -30,7 +30,7 @@ use crate::peer::link::{MAX_MESSAGE_BYTES, Peer, Peers};
 use crate::peer::traffic::PeerChannel;
 use crate::raft::types::{self, LogId, MemberNode, TypeConfig};
 use crate::snapshot::SnapshotFile;
-use crate::transfer;
+use crate::snapshot::transfer;
 
 /// Appends on their way to one member, unanswered.
 const IN_FLIGHT_REQUESTS: usize = 64;

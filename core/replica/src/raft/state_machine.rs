@@ -77,7 +77,6 @@ impl Published {
     }
 
     fn lock(&self) -> MutexGuard<'_, Position> {
-        // Nothing panics halfway through a change of it.
         self.0.position.lock().ignore_poison()
     }
 
@@ -314,17 +313,9 @@ mod tests {
         }
     }
 
-    fn position(state: State) -> Position {
-        Position {
-            log_id: None,
-            membership: Arc::new(StoredMembership::default()),
-            state: Arc::new(state),
-        }
-    }
-
     #[test]
     fn the_position_can_be_read_while_a_former_state_is_freed() {
-        let published = Published::new(position(Store::new().state()));
+        let published = Published::new(Position::initial(Store::new().state()));
         let (can_be_read, told) = mpsc::channel();
         let witness = Witness {
             published: Arc::downgrade(&published.0),
@@ -337,8 +328,8 @@ mod tests {
         };
         let name = "rule".to_owned();
         loader.rule(RuleItem::Notification { name, rule }).unwrap();
-        published.publish(position(loader.finish().unwrap().state()));
-        published.publish(position(Store::new().state()));
+        published.publish(Position::initial(loader.finish().unwrap().state()));
+        published.publish(Position::initial(Store::new().state()));
         assert_eq!(told.try_iter().collect::<Vec<_>>(), [true]);
     }
 }

@@ -12,12 +12,12 @@ use openraft::{EntryPayload, StorageError};
 use crate::compaction::CompactionHook;
 use crate::disk::sim::SimDisk;
 use crate::fatal::FatalHook;
-use crate::lease::Lessor;
+use crate::lease::lessor::Lessor;
 use crate::position::Position;
 use crate::raft::applier::{Applier, Audience};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::{Published, StateMachine};
-use crate::raft::types::{Batches, BatchesContent, StoredMembership, TypeConfig, new_entry};
+use crate::raft::types::{Batches, BatchesContent, TypeConfig, new_entry};
 use crate::snapshot::SnapshotDir;
 use crate::wal::format::LogId;
 use crate::wal::log::{Owner, Place};
@@ -63,11 +63,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let log = LogStore::new(writer.clone(), state, 0);
         let snapshots = SnapshotDir::open(disk, dir.join("snapshot"), 1).unwrap();
         let store = cfgstore_store::Store::new();
-        let position = Position {
-            log_id: None,
-            membership: Arc::new(StoredMembership::default()),
-            state: Arc::new(store.state()),
-        };
+        let position = Position::initial(store.state());
         let published = Published::new(position);
         let audience = Audience {
             published: published.clone(),

@@ -147,7 +147,7 @@ pub(crate) struct Batch(pub(crate) Arc<BatchContent>);
 /// See [`Batch`].
 pub(crate) struct BatchContent {
     /// Who proposed it; `None` in logs of the first format.
-    pub(crate) origin: Option<BatchOrigin>,
+    pub(crate) origin: BatchOrigin,
     /// When the leader was offered it.
     pub(crate) time_unix_ms: i64,
     /// In the order they are applied.

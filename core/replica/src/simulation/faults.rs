@@ -234,12 +234,7 @@ fn restart(world: &mut World, host: usize, after_ms: u64, end: impl Fn(&mut Worl
 }
 
 pub(super) fn cut_power(world: &mut World, host: usize) {
-    let kinds = [
-        Survival::Nothing,
-        Survival::Everything,
-        Survival::Prefix,
-        Survival::Coins,
-    ];
+    let kinds = Survival::ALL;
     let survival = kinds
         .choose(&mut rand::rng())
         .copied()

@@ -13,9 +13,9 @@ mod clock;
 mod faults;
 mod host;
 mod network;
-mod outside;
 mod runs;
 mod scenarios;
+mod syscalls;
 mod workload;
 mod world;
 

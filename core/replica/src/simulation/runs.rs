@@ -13,7 +13,7 @@ use rand::seq::IndexedRandom;
 use super::faults::{self, Fault};
 use super::workload::{self, Planted};
 use super::world::{World, random};
-use super::{checks, clock, network, outside};
+use super::{checks, clock, network, syscalls};
 
 /// Simulated minutes of one run, unless CFGSTORE_SIMULATION_MINUTES says something else.
 const MINUTES: u64 = 10;
@@ -48,7 +48,7 @@ struct Outcome {
 /// Works in virtual time, on a thread that has done nothing else.
 pub(super) fn in_virtual_time<T: Send + 'static>(seed: u64, work: impl FnOnce() -> T + Send + 'static) -> T {
     let run = move || {
-        outside::seed(seed);
+        syscalls::seed(seed);
         clock::begin();
         work()
     };

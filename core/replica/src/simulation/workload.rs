@@ -9,8 +9,8 @@ use cfgstore_store::{
     Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant, LeaseRevoke,
     Outcome, Put, Txn, TxnOp,
 };
-use rand::Rng;
 
+use super::world::random;
 use super::{checks, clock};
 use crate::{Member, ProposeError};
 
@@ -75,25 +75,21 @@ pub(super) fn start(member: &Member) {
     tokio::spawn(watch(member.clone()));
 }
 
-fn between(from: u64, to: u64) -> u64 {
-    rand::rng().random_range(from..to)
-}
-
 async fn pause(from_ms: u64, to_ms: u64) {
-    tokio::time::sleep(Duration::from_millis(between(from_ms, to_ms))).await;
+    tokio::time::sleep(Duration::from_millis(random(from_ms, to_ms))).await;
     while RESTING.get() {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 
 fn key() -> Bytes {
-    format!("key/{}", between(0, KEYS)).into()
+    format!("key/{}", random(0, KEYS)).into()
 }
 
 async fn read_and_write(member: Member) {
     loop {
         pause(50, 1_000).await;
-        match between(0, 100) {
+        match random(0, 100) {
             0..45 => write(&member, key()).await,
             45..85 => read(&member).await,
             85..92 => replace(&member, key()).await,
@@ -122,7 +118,7 @@ fn failed(error: Option<ProposeError>, value: Bytes) {
 
 /// Writes a key, and says whether that succeeded.
 async fn put(member: &Member, key: Bytes) -> bool {
-    let len = if between(0, 20) == 0 { 2_000 } else { 40 };
+    let len = if random(0, 20) == 0 { 2_000 } else { 40 };
     let value = checks::new_value(len);
     let command = Command::Put(Put {
         key: key.clone(),
@@ -215,7 +211,7 @@ async fn watch(member: Member) {
         if applied.changed().await.is_err() {
             return;
         }
-        if between(0, 50) == 0 {
+        if random(0, 50) == 0 {
             pause(100, 3_000).await;
         }
     }
@@ -235,7 +231,7 @@ async fn grant(member: &Member, id: i64, ttl_secs: i64) -> bool {
 async fn lease(member: Member) {
     loop {
         pause(500, 5_000).await;
-        grant(&member, between(1, LEASES) as i64, between(2, 6) as i64).await;
+        grant(&member, random(1, LEASES) as i64, random(2, 6) as i64).await;
     }
 }
 
@@ -243,9 +239,9 @@ async fn lease(member: Member) {
 async fn lock(member: Member) {
     loop {
         pause(500, 5_000).await;
-        let lock = Bytes::from(format!("lock/{}", between(0, LOCKS)));
-        let id = between(LEASES, i64::MAX as u64) as i64;
-        let ttl_secs = between(3, 8) as i64;
+        let lock = Bytes::from(format!("lock/{}", random(0, LOCKS)));
+        let id = random(LEASES, i64::MAX as u64) as i64;
+        let ttl_secs = random(3, 8) as i64;
         let mut asked_ms = clock::world_ms();
         if !grant(&member, id, ttl_secs).await {
             continue;
@@ -268,7 +264,7 @@ async fn lock(member: Member) {
         match propose(&member, take).await {
             Ok((Outcome::Txn(txn), _)) if txn.succeeded => {
                 checks::locked(&lock, id, asked_ms, ttl_secs);
-                for _ in 0..between(0, 8) {
+                for _ in 0..random(0, 8) {
                     pause(500, ttl_secs as u64 * 500).await;
                     asked_ms = clock::world_ms();
                     let renewed = if is_planted(Planted::ForgottenRenewals) {
@@ -285,7 +281,7 @@ async fn lock(member: Member) {
                         Err(_) => {}
                     }
                 }
-                if between(0, 3) == 0 {
+                if random(0, 3) == 0 {
                     // It forgets the lock, whose lease ends by itself.
                     continue;
                 }
@@ -293,7 +289,7 @@ async fn lock(member: Member) {
             }
             Ok(_) => {}
             // It may hold the lock without knowing.
-            Err(_) if between(0, 2) == 0 => continue,
+            Err(_) if random(0, 2) == 0 => continue,
             Err(_) => {}
         }
         checks::returned(id);

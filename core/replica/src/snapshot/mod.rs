@@ -2,6 +2,7 @@
 //! `docs/snapshot-format.md` describes the bytes. The log is purged only up to what these files cover.
 
 mod read;
+pub(crate) mod transfer;
 mod write;
 
 use std::fmt;
@@ -107,7 +108,6 @@ impl SnapshotFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Loaded>> {
-        // Nothing panics halfway through a change of it.
         self.carried.loaded.lock().ignore_poison()
     }
 
@@ -193,7 +193,6 @@ impl SnapshotDir {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<SnapshotInfo>> {
-        // Nothing panics halfway through a change of it.
         self.files.lock().ignore_poison()
     }
 

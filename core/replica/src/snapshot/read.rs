@@ -11,6 +11,7 @@ use super::{
     BLOCK_ALARMS, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_RECORDS, BLOCK_RULES,
     FORMAT_VERSION, HEADER_BYTES, MAGIC, SnapshotError, SnapshotFile, SnapshotInfo,
 };
+use crate::checkpoint::format::take_item;
 use crate::disk::{Disk, DiskFile};
 use crate::error::Damage;
 use crate::position::{take_log_id, take_membership};
@@ -21,7 +22,6 @@ use crate::wal::format::LogId;
 const MAX_HEADER_BYTES: u64 = 16 << 20;
 
 struct Header {
-    version: u32,
     group_id: u64,
     log_id: LogId,
     membership: StoredMembership,
@@ -74,13 +74,6 @@ pub(super) fn verify(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<(), 
     let mut reader = Reader::open(disk, path)?;
     let header = reader.header(group_id)?;
     reader.items(&header, |_, _| Ok(()))
-}
-
-fn take_item<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (len, after) = rest.split_first_chunk::<4>()?;
-    let (item, after) = after.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-    *rest = after;
-    Some(item)
 }
 
 struct Reader<'a> {
@@ -153,7 +146,7 @@ impl<'a> Reader<'a> {
         }
         let crc = fixed.get_u32_le();
         let len = fixed.get_u64_le();
-        if version == 0 || len < HEADER_BYTES as u64 || len > MAX_HEADER_BYTES {
+        if version != FORMAT_VERSION || len < HEADER_BYTES as u64 || len > MAX_HEADER_BYTES {
             return Err(self.damaged("a valid header"));
         }
         let mut rest = self.read(len as usize - 16, 16)?;
@@ -161,8 +154,7 @@ impl<'a> Reader<'a> {
             return Err(self.damaged("a valid header, found a wrong checksum"));
         }
         rest.advance(8);
-        let header =
-            Self::header_fields(&mut rest, version, len).ok_or_else(|| self.damaged("a valid header"))?;
+        let header = Self::header_fields(&mut rest, len).ok_or_else(|| self.damaged("a valid header"))?;
         if header.group_id != group_id {
             let path = self.path.to_owned();
             return Err(SnapshotError::OtherCluster {
@@ -174,7 +166,7 @@ impl<'a> Reader<'a> {
         Ok(header)
     }
 
-    fn header_fields(rest: &mut Bytes, version: u32, len: u64) -> Option<Header> {
+    fn header_fields(rest: &mut Bytes, len: u64) -> Option<Header> {
         let group_id = rest.get_u64_le();
         let _created_unix_ms = rest.get_u64_le();
         let log_id = take_log_id(rest)??;
@@ -187,7 +179,6 @@ impl<'a> Reader<'a> {
         let leases = rest.get_u64_le();
         let membership = take_membership(rest)?;
         rest.is_empty().then_some(Header {
-            version,
             group_id,
             log_id,
             membership,
@@ -213,8 +204,7 @@ impl<'a> Reader<'a> {
             match kind {
                 BLOCK_LEASES => leases += u64::from(items),
                 BLOCK_RECORDS => records += u64::from(items),
-                BLOCK_ALARMS if header.version >= 2 => {}
-                BLOCK_RULES | BLOCK_CHANGES if header.version >= 3 => {}
+                BLOCK_ALARMS | BLOCK_RULES | BLOCK_CHANGES => {}
                 BLOCK_END => {
                     if rest.len() != 8 || rest.get_u64_le() != self.offset || self.offset != self.size_bytes {
                         return Err(self.damaged("the end of the file here"));

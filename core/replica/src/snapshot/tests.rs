@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_store::{
-    Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, Put, StateHeader, Store,
+    Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, Put, Store,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -12,7 +12,8 @@ use rand::rngs::StdRng;
 use super::*;
 use crate::disk::DiskFile;
 use crate::disk::sim::{SimDisk, Survival};
-use crate::room::Room;
+use crate::position::items;
+use crate::space::Room;
 
 const CLUSTER: u64 = 0xc1;
 
@@ -66,23 +67,6 @@ fn dir(disk: &SimDisk) -> SnapshotDir {
     SnapshotDir::open(Arc::new(disk.clone()), PathBuf::from("/snapshot"), CLUSTER).unwrap()
 }
 
-fn items(state: &cfgstore_store::State) -> (StateHeader, Vec<Vec<u8>>) {
-    let mut items = Vec::new();
-    for lease in state.leases() {
-        items.push(Vec::new());
-        cfgstore_store::codec::encode_lease(lease, items.last_mut().unwrap());
-    }
-    for alarm in state.alarms() {
-        items.push(Vec::new());
-        cfgstore_store::codec::encode_alarm(alarm, items.last_mut().unwrap());
-    }
-    for record in state.records_in_seq_order() {
-        items.push(Vec::new());
-        cfgstore_store::codec::encode_record(&record, items.last_mut().unwrap());
-    }
-    (StateHeader::of(state), items)
-}
-
 #[test]
 fn a_snapshot_is_read_back_whole() {
     let disk = SimDisk::default();
@@ -122,60 +106,6 @@ fn every_changed_byte_and_every_missing_end_is_noticed() {
     longer.push(0);
     disk.set_content(&path, longer);
     assert!(is_refused(), "a byte too many");
-}
-
-/// The same file as version 1 would have it: it knows neither rules nor changes.
-fn of_version_1(file: &[u8]) -> Vec<u8> {
-    let number = |bytes: &[u8], place: usize| u32::from_le_bytes(bytes[place..place + 4].try_into().unwrap());
-    let header_bytes = number(file, 16) as usize;
-    let mut out = file[..header_bytes].to_vec();
-    out[8] = 1;
-    let (mut rest, mut blocks) = (&file[header_bytes..], 0_u32);
-    while !rest.is_empty() {
-        let (block, after) = rest.split_at(BLOCK_HEADER_BYTES + number(rest, 16) as usize);
-        rest = after;
-        let mut block = block.to_vec();
-        match number(&block, 4) {
-            BLOCK_RULES | BLOCK_CHANGES => continue,
-            BLOCK_END => {
-                let size_bytes = (out.len() + block.len()) as u64;
-                block[BLOCK_HEADER_BYTES..].copy_from_slice(&size_bytes.to_le_bytes());
-            }
-            _ => {}
-        }
-        block[8..12].copy_from_slice(&blocks.to_le_bytes());
-        let crc = crc32c::crc32c(&block[4..]);
-        block[..4].copy_from_slice(&crc.to_le_bytes());
-        out.extend(block);
-        blocks += 1;
-    }
-    out
-}
-
-#[test]
-fn version_1_is_read() {
-    let disk = SimDisk::default();
-    let mut store = Store::new();
-    let put = Put {
-        key: "k".into(),
-        ..Put::default()
-    };
-    store.apply(0, &Caller::default(), &Command::Put(put)).unwrap();
-    let written = Position {
-        state: Arc::new(store.state()),
-        ..position(9)
-    };
-    let path = dir(&disk).write(&written).unwrap().unwrap().file.path;
-    let bytes = of_version_1(&disk.content(&path));
-    disk.set_content(&path, bytes);
-    let (store, ..) = load(&disk, &path, CLUSTER).unwrap();
-    assert!(items(&store.state()) == items(&written.state));
-    let everything = cfgstore_store::KeyRange::From(b"\0");
-    assert_eq!(
-        store.state().kept_from(everything),
-        2,
-        "nothing is known of what was before"
-    );
 }
 
 #[test]
@@ -254,7 +184,7 @@ fn other_files_are_told_apart() {
     disk.set_content(&path, bytes.clone());
     assert!(
         matches!(load(&disk, &path, CLUSTER), Err(SnapshotError::Damaged(_))),
-        "version 1 has no alarms"
+        "older formats are refused"
     );
     bytes[8] = 4;
     disk.set_content(&path, bytes.clone());
@@ -320,12 +250,7 @@ fn a_finished_snapshot_survives_power_cuts_anywhere() {
     dir(&disk).write(&position(12)).unwrap();
     let operations = disk.operations();
     for cut in before + 1..=operations + 1 {
-        for survival in [
-            Survival::Nothing,
-            Survival::Everything,
-            Survival::Prefix,
-            Survival::Coins,
-        ] {
+        for survival in Survival::ALL {
             let disk = SimDisk::default();
             dir(&disk).write(&position(5)).unwrap();
             disk.cut_at(cut);

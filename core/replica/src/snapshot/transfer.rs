@@ -22,7 +22,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::disk::DiskFile;
 use crate::peer::convert;
-use crate::peer::handshake::From;
+use crate::peer::handshake::caller;
 use crate::peer::link::{Peer, Peers};
 use crate::platform;
 use crate::raft::state_machine::Published;
@@ -221,10 +221,7 @@ impl Snapshots for SnapshotService {
         &self,
         request: Request<Streaming<pb::InstallRequest>>,
     ) -> Result<Response<pb::InstallResponse>, Status> {
-        let From(sender) = *request
-            .extensions()
-            .get()
-            .ok_or_else(|| Status::internal("the call was not checked"))?;
+        let sender = caller(&request)?;
         let mut messages = request.into_inner();
         let Some(Part::Head(head)) = messages.message().await?.and_then(|message| message.part) else {
             return Err(Status::invalid_argument("the head of a snapshot was expected"));

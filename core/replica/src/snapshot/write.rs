@@ -29,10 +29,7 @@ pub(super) fn write_file(
     let mut tmp = path.as_os_str().to_owned();
     tmp.push(".tmp");
     let tmp = Path::new(&tmp);
-    match disk.remove(tmp) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    disk.remove_if_exists(tmp)?;
     let file = disk.create(tmp)?;
     let written = write_content(&*file, group_id, position).and_then(|size_bytes| {
         file.sync()?;

@@ -8,13 +8,6 @@ use super::test_support::{Model, commit, open};
 use crate::disk::sim::{SimDisk, Survival};
 use crate::wal::log::Log;
 
-const SURVIVALS: [Survival; 4] = [
-    Survival::Nothing,
-    Survival::Everything,
-    Survival::Prefix,
-    Survival::Coins,
-];
-
 /// Works until power fails or `commits` are done. Returns what was acknowledged, and what may be there besides.
 fn work(
     disk: &SimDisk,
@@ -70,7 +63,7 @@ fn life(seed: u64, cut: u64, survival: Survival) {
         if open(&recovering).is_ok() {
             break;
         }
-        disk = recovering.crash(SURVIVALS[(attempt + cut as usize) % 4], &mut rng);
+        disk = recovering.crash(Survival::ALL[(attempt + cut as usize) % 4], &mut rng);
         let context = format!("{context}, then again while recovering");
         let (log, found) = check(&disk, &recovered.0, recovered.1.as_ref(), &context);
         drop(log);
@@ -79,7 +72,7 @@ fn life(seed: u64, cut: u64, survival: Survival) {
     let (log, found) = check(&disk, &recovered.0, recovered.1.as_ref(), &context);
     disk.cut_at(disk.operations() + rng.random_range(1..60));
     let (acknowledged, possible) = work(&disk, log, found, 10, &mut rng);
-    let disk = disk.crash(SURVIVALS[rng.random_range(0..4)], &mut rng);
+    let disk = disk.crash(Survival::ALL[rng.random_range(0..4)], &mut rng);
     check(
         &disk,
         &acknowledged,
@@ -97,7 +90,7 @@ fn nothing_acknowledged_is_lost_wherever_power_fails() {
         let operations = disk.operations();
         assert!(operations > 80, "the workload is too small to mean anything");
         for cut in 1..=operations {
-            for survival in SURVIVALS {
+            for survival in Survival::ALL {
                 life(seed, cut, survival);
             }
         }
@@ -116,7 +109,7 @@ fn nothing_acknowledged_is_lost_when_any_operation_fails() {
                 Err(_) => (Model::default(), None),
             };
             // The process ends itself after such a failure; the disk keeps what it likes.
-            let disk = disk.crash(SURVIVALS[fail as usize % 4], &mut rng);
+            let disk = disk.crash(Survival::ALL[fail as usize % 4], &mut rng);
             check(
                 &disk,
                 &acknowledged,

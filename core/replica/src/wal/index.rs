@@ -113,7 +113,6 @@ const READ_SPAN_BYTES: u64 = 1 << 20;
 
 impl SharedIndex {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Index> {
-        // Nothing in here panics halfway through a change.
         self.0.lock().ignore_poison()
     }
 

@@ -146,7 +146,6 @@ impl Janitor {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Work> {
-        // Nothing panics while it holds this lock halfway through a change.
         self.work.lock().ignore_poison()
     }
 

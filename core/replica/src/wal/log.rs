@@ -312,10 +312,8 @@ fn synced(result: io::Result<()>) -> io::Result<()> {
 /// the remaining segments are consecutive.
 pub(crate) fn remove_segments(disk: &dyn Disk, dir: &Path, ids: &[u64]) -> io::Result<()> {
     for id in ids {
-        match disk.remove(&dir.join(segment_name(*id))) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => disk.sync_dir(dir)?,
-        }
+        disk.remove_if_exists(&dir.join(segment_name(*id)))?;
+        disk.sync_dir(dir)?;
     }
     Ok(())
 }

@@ -32,13 +32,9 @@ pub(crate) fn has_segments(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenErro
 /// Opens the log, or creates it in an empty folder.
 pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
     let dir = place.dir.clone();
-    let io_error = |action, path: &Path| {
-        let path = path.to_owned();
-        move |source| OpenError::Io { action, path, source }
-    };
     let ids = segment_ids(&*place.disk, &dir)?;
     let mut left: Option<Spare> = None;
-    for name in place.disk.list(&dir).map_err(io_error("list", &dir))? {
+    for name in place.disk.list(&dir).map_err(OpenError::io("list", &dir))? {
         let path = dir.join(&name);
         if !name.ends_with(SPARE_SUFFIX) || left.as_ref().is_some_and(|spare| spare.path == path) {
             continue;
@@ -47,24 +43,22 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
             left = take_over_spare(&place, &path).ok();
         }
         if left.as_ref().is_none_or(|spare| spare.path != path) {
-            match place.disk.remove(&path) {
-                // Taken over, under another name.
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(io_error("remove", &path)(error));
-                }
-                _ => {}
-            }
+            // The file is already gone if it was reused under another name.
+            place
+                .disk
+                .remove_if_exists(&path)
+                .map_err(OpenError::io("remove", &path))?;
         }
     }
     if ids.is_empty() {
         let spare = match left {
             Some(spare) => spare,
             None => prepare_spare(&place, 0, place.segment_size_bytes, false)
-                .map_err(io_error("create the first log segment in", &dir))?,
+                .map_err(OpenError::io("create the first log segment in", &dir))?,
         };
         let base = BaseState::default();
         let active = Log::start_segment(&place, spare, 1, 1, base)
-            .map_err(io_error("create the first log segment in", &dir))?;
+            .map_err(OpenError::io("create the first log segment in", &dir))?;
         let index = SharedIndex::default();
         index.lock().add_file(
             active.id,
@@ -94,8 +88,8 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
                 "this segment, which exists neither here nor elsewhere in the folder",
             ));
         }
-        let file = place.disk.open(&path).map_err(io_error("open", &path))?;
-        let bytes = read_file(&*file).map_err(io_error("read", &path))?;
+        let file = place.disk.open(&path).map_err(OpenError::io("open", &path))?;
+        let bytes = read_file(&*file).map_err(OpenError::io("read", &path))?;
         let header = replay.header(&path, *id, &bytes, position == 0)?;
         if position == 0 {
             continues = header.base.last.is_some();
@@ -110,11 +104,11 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
         if is_last {
             cut = erase_tail(&*file, &path, &bytes, end)?;
             // What was read may still be in the system's cache only, if the process was killed before a sync.
-            file.sync().map_err(io_error("sync", &path))?;
+            file.sync().map_err(OpenError::io("sync", &path))?;
             active = Some(active_segment(&header, file, &bytes, end));
         }
     }
-    place.disk.sync_dir(&dir).map_err(io_error("sync", &dir))?;
+    place.disk.sync_dir(&dir).map_err(OpenError::io("sync", &dir))?;
     let Replay {
         state,
         index,
@@ -154,11 +148,7 @@ fn active_segment(header: &SegmentHeader, file: Arc<dyn DiskFile>, bytes: &[u8],
 }
 
 fn segment_ids(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, OpenError> {
-    let names = disk.list(dir).map_err(|source| OpenError::Io {
-        action: "list",
-        path: dir.to_owned(),
-        source,
-    })?;
+    let names = disk.list(dir).map_err(OpenError::io("list", dir))?;
     let mut ids: Vec<u64> = names
         .iter()
         .filter_map(|name| name.strip_suffix(".wal"))
@@ -384,14 +374,9 @@ fn erase_tail(
     let Some(last) = tail.iter().rposition(|byte| *byte != 0) else {
         return Ok(None);
     };
-    let io_error = |source| OpenError::Io {
-        action: "cut the unfinished tail of",
-        path: path.to_owned(),
-        source,
-    };
     file.write_all_at(&vec![0; last + 1], end as u64)
-        .map_err(io_error)?;
-    file.sync().map_err(io_error)?;
+        .and_then(|()| file.sync())
+        .map_err(OpenError::io("erase the incomplete tail of", path))?;
     Ok(Some(TailCut {
         file: path.to_owned(),
         offset: end as u64,

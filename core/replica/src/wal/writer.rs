@@ -4,7 +4,7 @@
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
@@ -95,7 +95,7 @@ impl Writer {
 
     /// Queues records, all of which go into one frame. `done` is called exactly once.
     pub(crate) fn submit(&self, records: Vec<Record>, done: Option<Callback>) {
-        let mut queue = lock(&self.0.queue);
+        let mut queue = self.0.queue.lock().ignore_poison();
         let refusal = match &queue.failed {
             Some(reason) => Some(io::Error::other(reason.clone())),
             None if queue.closed => Some(closed_error()),
@@ -129,7 +129,7 @@ impl Writer {
 
     /// Has the workers finish what is queued and end.
     pub(crate) fn close(&self) {
-        lock(&self.0.queue).closed = true;
+        self.0.queue.lock().ignore_poison().closed = true;
         self.0.wake.notify_one();
         // The writer may be waiting for space; then what is queued fails.
         self.0.janitor.close();
@@ -149,11 +149,6 @@ fn closed_error() -> io::Error {
     io::Error::new(io::ErrorKind::NotConnected, "the log is closed")
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while it holds one of these locks halfway through a change.
-    mutex.lock().ignore_poison()
-}
-
 async fn run(shared: Arc<Shared>, log: Log, fatal: FatalHook) {
     let writing = AssertUnwindSafe(write_until_closed(&shared, log));
     let reason = match writing.catch_unwind().await {
@@ -164,7 +159,7 @@ async fn run(shared: Arc<Shared>, log: Log, fatal: FatalHook) {
     fatal.call(&reason);
     // Only in tests does the process live on.
     let requests = {
-        let mut queue = lock(&shared.queue);
+        let mut queue = shared.queue.lock().ignore_poison();
         queue.failed = Some(reason.clone());
         std::mem::take(&mut queue.requests)
     };
@@ -181,7 +176,7 @@ fn fail(callbacks: impl Iterator<Item = Callback>, reason: &str) {
 async fn next_requests(shared: &Shared) -> Option<Vec<Request>> {
     loop {
         {
-            let mut queue = lock(&shared.queue);
+            let mut queue = shared.queue.lock().ignore_poison();
             if !queue.requests.is_empty() {
                 return Some(std::mem::take(&mut queue.requests));
             }

@@ -201,15 +201,14 @@ fn closing_while_the_disk_is_full_fails_what_waits() {
     let (writer, fatal) = start(&disk);
     wait_until("the spare is there", || disk.used() == 2 * SEGMENT_BYTES as usize);
     disk.set_capacity(Some(2 * SEGMENT_BYTES as usize));
-    let mut index = 0;
-    let stuck = loop {
-        let receiver = submit(&writer, entry(index, &[1; 3000]));
-        match receiver.recv_timeout(Duration::from_millis(300)) {
-            Ok(result) => result.unwrap(),
-            Err(_) => break receiver,
-        }
-        index += 1;
-    };
+    // Each of the two segments holds two entries, so the fifth entry has to wait.
+    let index = 4;
+    for index in 0..index {
+        let written = submit(&writer, entry(index, &[1; 3000]));
+        written.recv_timeout(WAIT).unwrap().unwrap();
+    }
+    let stuck = submit(&writer, entry(index, &[1; 3000]));
+    assert!(stuck.recv_timeout(Duration::from_millis(300)).is_err());
     end(&writer);
     assert_eq!(
         stuck.recv_timeout(WAIT).unwrap().unwrap_err().kind(),

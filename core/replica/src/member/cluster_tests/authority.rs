@@ -69,8 +69,6 @@ async fn a_deposed_leader_ends_no_lease_and_compacts_nothing() {
 async fn a_lease_that_expires_while_nothing_is_applied_ends_afterwards() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    apply(member, Command::LeaseGrant(LeaseGrant { id: 7, ttl_secs: 1 })).await;
-    apply(member, put_with_lease("lock", 7)).await;
     let alarm = |raised| {
         let alarm = Alarm {
             kind: AlarmKind::Corrupt,
@@ -78,7 +76,12 @@ async fn a_lease_that_expires_while_nothing_is_applied_ends_afterwards() {
         };
         Command::Alarm(AlarmChange { alarm, raised })
     };
-    apply(member, alarm(true)).await;
+    // The commands are queued together, so that the lease cannot expire between them.
+    tokio::join!(
+        apply(member, Command::LeaseGrant(LeaseGrant { id: 7, ttl_secs: 1 })),
+        apply(member, put_with_lease("lock", 7)),
+        apply(member, alarm(true))
+    );
     wait_for("the lease to expire", || async {
         (member.lease_times(&[7]).await.unwrap() == [Some(0)]).then_some(())
     })

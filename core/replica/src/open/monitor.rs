@@ -1,0 +1,64 @@
+//! Background tasks that react to refusals, Raft failures and leader changes.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::Fatal;
+use tokio::sync::{mpsc, watch};
+
+use crate::fatal::FatalHook;
+use crate::leadership::Leadership;
+use crate::peer::handshake::Refused;
+use crate::raft::types::Raft;
+use crate::stats::Counters;
+
+/// Ends this member's part in the cluster when the others say that it has none any more.
+pub(super) async fn obey_refusals(
+    mut refusals: mpsc::UnboundedReceiver<Refused>,
+    removed: watch::Sender<bool>,
+    fatal: FatalHook,
+) {
+    while let Some(refused) = refusals.recv().await {
+        match refused {
+            Refused::Removed => {
+                if !removed.send_replace(true) {
+                    tracing::warn!("this member was removed from the cluster");
+                }
+            }
+            Refused::AnotherLife(reason) => return fatal.call(&reason),
+        }
+    }
+}
+
+/// Raft's own task ends only when the member does; otherwise it has met a broken invariant, or storage that failed.
+pub(super) async fn watch_raft(raft: Raft, fatal: FatalHook) {
+    let mut receiver = raft.metrics();
+    loop {
+        let state = receiver.borrow_watched().running_state.clone();
+        match state {
+            Ok(()) => {}
+            Err(Fatal::Stopped) => return,
+            Err(error) => return fatal.call(&format!("Raft cannot go on: {error}")),
+        }
+        if receiver.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Counts leaders, for the metrics.
+pub(super) async fn count_leaders(leadership: Leadership, counters: Arc<Counters>) {
+    let mut changes = leadership.raft().server_metrics();
+    let mut last = None;
+    loop {
+        let newest = leadership.newest();
+        if newest.is_some() && newest != last {
+            last = newest;
+            counters.leader_changes.fetch_add(1, Relaxed);
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
