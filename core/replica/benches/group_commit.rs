@@ -1,7 +1,7 @@
-//! Group commit, measured: puts per second and syncs of the log with 1, 32 and 256 concurrent proposers on one
-//! current-thread runtime, as an embedded member runs. `cargo bench -p cfgstore-replica --bench group_commit`
+//! Measures puts and log syncs per second with 1, 32 and 256 concurrent proposers on a current-thread
+//! runtime, as in an embedded member. Run it with `cargo bench -p cfgstore-replica --bench group_commit`.
 //!
-//! Arguments (after `--`): seconds per load, value size in bytes, folder.
+//! Arguments (after `--`): seconds per load, value size in bytes, directory.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ fn main() {
         "proposers", "puts/s", "p50 us", "p99 us", "syncs/s", "puts/sync", "cpu us/put"
     );
     for proposers in [1, 32, 256] {
-        let dir = tempfile::tempdir_in(&parent).expect("a folder");
+        let dir = tempfile::tempdir_in(&parent).expect("a directory");
         runtime.block_on(tokio::task::LocalSet::new().run_until(measure(
             dir.path().into(),
             proposers,
@@ -83,7 +83,7 @@ async fn measure(dir: PathBuf, proposers: usize, seconds: u64, value_bytes: usiz
             .collect();
         async move {
             for task in tasks {
-                task.await.expect("a proposer that ends");
+                task.await.expect("the proposer does not panic");
             }
         }
     };
@@ -107,7 +107,7 @@ async fn measure(dir: PathBuf, proposers: usize, seconds: u64, value_bytes: usiz
         puts as f64 / syncs as f64,
         cpu.as_secs_f64() * 1e6 / puts as f64,
     );
-    member.shutdown().await.expect("a clean end");
+    member.shutdown().await.expect("a clean shutdown");
 }
 
 /// Processor time of this process, all threads.

@@ -1,7 +1,7 @@
-//! Starts, measured: how long a member takes to open with many keys, from its checkpoint, and from snapshot and log alone.
-//! `cargo bench -p cfgstore-replica --bench restart`
+//! Measures how long a member with many keys takes to start from its checkpoint, and from snapshot and log.
+//! Run it with `cargo bench -p cfgstore-replica --bench restart`.
 //!
-//! Arguments (after `--`): keys, value size in bytes, folder.
+//! Arguments (after `--`): keys, value size in bytes, directory.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -21,7 +21,7 @@ fn main() {
     };
     let (keys, value_bytes) = (number(0, 1_000_000), number(1, 256));
     let parent = arguments.get(2).map_or_else(std::env::temp_dir, PathBuf::from);
-    let dir = tempfile::tempdir_in(&parent).expect("a folder");
+    let dir = tempfile::tempdir_in(&parent).expect("a directory");
     let data = dir.path().join("data");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -29,7 +29,7 @@ fn main() {
         .expect("a runtime");
     runtime.block_on(async {
         println!("{keys} keys, {value_bytes}-byte values, in {}", parent.display());
-        let member = open(&data, "an empty folder").await;
+        let member = open(&data, "an empty directory").await;
         let started = Instant::now();
         let writers: Vec<_> = (0..256)
             .map(|writer| {
@@ -52,7 +52,7 @@ fn main() {
             })
             .collect();
         for writer in writers {
-            writer.await.expect("a writer that ends");
+            writer.await.expect("the writer does not panic");
         }
         println!(
             "  filled in {:?}; {} MB of memory",
@@ -60,7 +60,7 @@ fn main() {
             resident_mb()
         );
         close(member).await;
-        let member = open(&data, "whichever is chosen").await;
+        let member = open(&data, "the automatic choice").await;
         assert_eq!(member.state().key_count(), keys);
         close(member).await;
         std::fs::remove_file(data.join("progress")).expect("a file to remove");
@@ -79,7 +79,7 @@ async fn open(data: &Path, from: &str) -> Member {
 
 async fn close(member: Member) {
     let (started, status) = (Instant::now(), member.status());
-    member.shutdown().await.expect("a clean end");
+    member.shutdown().await.expect("a clean shutdown");
     println!(
         "  ended in {:?}; {} MB of checkpoint on disk, log from {} to {}, snapshot at {}",
         started.elapsed(),

@@ -1,5 +1,5 @@
-//! Linearizable reads: one confirmation of leadership serves all reads that queued while the one before it was under way,
-//! those of this member's clients and those that other members ask for.
+//! Linearizable reads. One leadership confirmation serves all reads that were queued during the previous
+//! confirmation, both from local clients and from other members.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,22 +21,22 @@ use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::stats::Counters;
 
-/// Reads that may wait for a confirmation at once.
+/// Maximum number of reads that wait for a confirmation.
 const MAX_WAITING: usize = 65_536;
-/// Confirmed rounds that wait until this member has applied enough.
+/// Maximum number of confirmed rounds that wait for the local state to catch up.
 const MAX_ROUNDS: usize = 16;
 /// A confirmation that takes longer is counted as slow.
 const SLOW: Duration = Duration::from_secs(1);
 
 type Waiter = oneshot::Sender<Result<(), ReadError>>;
-pub(crate) type Asker = oneshot::Sender<Result<LogId, ReadError>>;
+pub(crate) type IndexReply = oneshot::Sender<Result<LogId, ReadError>>;
 
 #[derive(Default)]
 struct Waiting {
     /// Reads of this member's clients.
     waiters: Vec<Waiter>,
-    /// Those who ask this member as the leader.
-    askers: Vec<Asker>,
+    /// Read index requests that this member must serve as the leader.
+    index_replies: Vec<IndexReply>,
     closed: bool,
 }
 
@@ -47,14 +47,14 @@ pub(crate) struct Barrier {
     wake: Arc<Notify>,
 }
 
-/// What the task works with.
-pub(crate) struct Confirm {
+/// Dependencies and settings of [`Barrier::run`].
+pub(crate) struct BarrierTask {
     pub(crate) leadership: Leadership,
     pub(crate) peers: Peers,
     pub(crate) published: Published,
     pub(crate) deliver: Deliver,
     pub(crate) counters: Arc<Counters>,
-    /// How long another member may take to answer.
+    /// Timeout of a call to the leader.
     pub(crate) limit: Duration,
     /// How long to wait after a failure.
     pub(crate) backoff: Duration,
@@ -65,19 +65,19 @@ impl Barrier {
         self.waiting.lock().ignore_poison()
     }
 
-    /// Queues a read; the receiver is told once the state holds every write acknowledged before this call. Without a
-    /// leader it waits.
+    /// Queues a read. The receiver completes once the state contains every write that was acknowledged before
+    /// this call. The read waits while there is no leader.
     pub(crate) fn enqueue(&self) -> Result<oneshot::Receiver<Result<(), ReadError>>, ReadError> {
         let (sender, receiver) = oneshot::channel();
         self.add(|waiting| waiting.waiters.push(sender))?;
         Ok(receiver)
     }
 
-    /// Asks this member as the leader: for the entry that a state must hold to have every write acknowledged before this
-    /// call. An error when it isn't the leader.
-    pub(crate) fn ask(&self) -> Result<oneshot::Receiver<Result<LogId, ReadError>>, ReadError> {
+    /// Requests the read index: the entry that a state must have applied to contain every write acknowledged
+    /// before this call. The request fails if this member is not the leader.
+    pub(crate) fn read_index(&self) -> Result<oneshot::Receiver<Result<LogId, ReadError>>, ReadError> {
         let (sender, receiver) = oneshot::channel();
-        self.add(|waiting| waiting.askers.push(sender))?;
+        self.add(|waiting| waiting.index_replies.push(sender))?;
         Ok(receiver)
     }
 
@@ -86,11 +86,11 @@ impl Barrier {
         if waiting.closed {
             return Err(ReadError::ShuttingDown);
         }
-        if waiting.waiters.len() + waiting.askers.len() >= MAX_WAITING {
+        if waiting.waiters.len() + waiting.index_replies.len() >= MAX_WAITING {
             return Err(ReadError::TooManyRequests);
         }
         add(&mut waiting);
-        let first = waiting.waiters.len() + waiting.askers.len() == 1;
+        let first = waiting.waiters.len() + waiting.index_replies.len() == 1;
         drop(waiting);
         if first {
             self.wake.notify_one();
@@ -98,33 +98,33 @@ impl Barrier {
         Ok(())
     }
 
-    /// Takes no further reads and answers those waiting.
+    /// Rejects new reads and fails the queued ones.
     pub(crate) fn close(&self) {
-        let (waiters, askers) = {
+        let (waiters, index_replies) = {
             let mut waiting = self.lock();
             waiting.closed = true;
             (
                 std::mem::take(&mut waiting.waiters),
-                std::mem::take(&mut waiting.askers),
+                std::mem::take(&mut waiting.index_replies),
             )
         };
-        answer(waiters, &Err(ReadError::ShuttingDown));
-        answer(askers, &Err(ReadError::ShuttingDown));
+        respond(waiters, &Err(ReadError::ShuttingDown));
+        respond(index_replies, &Err(ReadError::ShuttingDown));
     }
 
-    /// Takes those who ask this member as the leader, to answer them in the task's place.
+    /// Takes the queued read index requests, so that a test can respond to them.
     #[cfg(test)]
-    pub(crate) fn take_askers(&self) -> Vec<Asker> {
-        std::mem::take(&mut self.lock().askers)
+    pub(crate) fn take_index_replies(&self) -> Vec<IndexReply> {
+        std::mem::take(&mut self.lock().index_replies)
     }
 
-    /// They are tried again, in front.
-    fn put_back(&self, mut waiters: Vec<Waiter>) {
+    /// Returns reads to the front of the queue for another attempt.
+    fn requeue(&self, mut waiters: Vec<Waiter>) {
         waiters.retain(|waiter| !waiter.is_closed());
         let mut waiting = self.lock();
         if waiting.closed {
             drop(waiting);
-            answer(waiters, &Err(ReadError::ShuttingDown));
+            respond(waiters, &Err(ReadError::ShuttingDown));
             return;
         }
         waiters.append(&mut waiting.waiters);
@@ -132,18 +132,18 @@ impl Barrier {
     }
 
     /// Confirms reads until the task is dropped.
-    pub(crate) async fn run(self, confirm: Confirm) {
+    pub(crate) async fn run(self, confirm: BarrierTask) {
         let rounds = Arc::new(Semaphore::new(MAX_ROUNDS));
         loop {
             let wake = self.wake.notified();
-            let (waiters, askers) = {
+            let (waiters, index_replies) = {
                 let mut waiting = self.lock();
                 (
                     std::mem::take(&mut waiting.waiters),
-                    std::mem::take(&mut waiting.askers),
+                    std::mem::take(&mut waiting.index_replies),
                 )
             };
-            if waiters.is_empty() && askers.is_empty() {
+            if waiters.is_empty() && index_replies.is_empty() {
                 wake.await;
                 continue;
             }
@@ -151,30 +151,30 @@ impl Barrier {
                 return;
             };
             let started = Instant::now();
-            let confirmed = confirm.index(askers).await;
+            let confirmed = confirm.index(index_replies).await;
             if started.elapsed() > SLOW {
                 confirm.counters.read_indexes_slow.fetch_add(1, Relaxed);
             }
             let index = match confirmed {
                 Ok(index) => index,
                 Err(error) => {
-                    tracing::debug!(%error, "reads are confirmed again");
+                    tracing::debug!(%error, "confirming reads failed; retrying");
                     confirm.counters.read_indexes_failed.fetch_add(1, Relaxed);
-                    self.put_back(waiters);
+                    self.requeue(waiters);
                     confirm.leadership.changed(confirm.backoff).await;
                     continue;
                 }
             };
             let mut applied = confirm.published.applied_index();
             if *applied.borrow() >= index {
-                confirm.deliver.run(move || answer(waiters, &Ok(())));
+                confirm.deliver.run(move || respond(waiters, &Ok(())));
                 continue;
             }
             let deliver = confirm.deliver.clone();
             tokio::spawn(async move {
-                // The sender lives as long as the state machine; without one, nobody is answered.
+                // The wait fails only if the state machine has stopped. The reads are then dropped.
                 if applied.wait_for(|applied| *applied >= index).await.is_ok() {
-                    deliver.run(move || answer(waiters, &Ok(())));
+                    deliver.run(move || respond(waiters, &Ok(())));
                 }
                 drop(round);
             });
@@ -182,18 +182,18 @@ impl Barrier {
     }
 }
 
-impl Confirm {
-    /// Index of the entry that the state must hold. Answers those who ask this member as the leader.
-    async fn index(&self, askers: Vec<Asker>) -> Result<u64, ReadError> {
+impl BarrierTask {
+    /// Obtains the read index and responds to the read index requests.
+    async fn index(&self, index_replies: Vec<IndexReply>) -> Result<u64, ReadError> {
         match self.leadership.newest() {
             Some(leader) if leader.id != self.leadership.own_id() => {
                 let error = ReadError::NoLeader {
                     leader_id: Some(leader.id),
                 };
-                answer(askers, &Err(error));
-                self.ask_leader(leader.id).await
+                respond(index_replies, &Err(error));
+                self.leader_read_index(leader.id).await
             }
-            // Without a leader it is this member that can't say.
+            // If no leader is known, the local Raft returns the matching error.
             Some(_) | None => {
                 let linearizer = self
                     .leadership
@@ -203,15 +203,15 @@ impl Confirm {
                 let confirmed = linearizer
                     .map(|linearizer| *linearizer.read_log_id().log_id())
                     .map_err(read_error);
-                answer(askers, &confirmed);
+                respond(index_replies, &confirmed);
                 confirmed.map(|log_id| log_id.index)
             }
         }
     }
 
-    async fn ask_leader(&self, leader: u64) -> Result<u64, ReadError> {
+    async fn leader_read_index(&self, leader: u64) -> Result<u64, ReadError> {
         let response = leader::read_index(&self.peers, leader, self.limit);
-        let response = self.leadership.answer(self.limit, response).await;
+        let response = self.leadership.await_response(self.limit, response).await;
         let response = response.map_err(|status| ReadError::Unavailable {
             reason: status.message().to_owned(),
         })?;
@@ -224,9 +224,9 @@ impl Confirm {
     }
 }
 
-fn answer<T: Clone>(waiters: Vec<oneshot::Sender<Result<T, ReadError>>>, result: &Result<T, ReadError>) {
+fn respond<T: Clone>(waiters: Vec<oneshot::Sender<Result<T, ReadError>>>, result: &Result<T, ReadError>) {
     for waiter in waiters {
-        // The reader may have given up waiting.
+        // The reader may have cancelled.
         let _ = waiter.send(result.clone());
     }
 }

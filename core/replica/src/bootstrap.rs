@@ -1,4 +1,16 @@
-//! How a member without data comes by its ids and its first membership.
+//! Determines the ids and the first membership of a member whose data directory is empty.
+//!
+//! # Known limitation
+//!
+//! As in etcd, the ids of the initial members (`--initial-cluster-state new`) are derived from the settings,
+//! and their incarnations enter the membership only after they have reached the first leader. Suppose that
+//! such a member loses its data directory, starts with `new` again, and reaches only members that have not
+//! applied its incarnation. It then looks like a member that starts for the first time. It may vote twice in
+//! one term, or form an empty majority with a member that was down when the cluster was created.
+//!
+//! No check can prevent this while a majority is allowed to start without the rest. The deployment guide
+//! therefore removes `new` from the settings once all members have started. A member that is added later is
+//! not affected, because it does not vote before its incarnation is recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,25 +29,25 @@ use crate::wal::log::Owner;
 pub(crate) mod discovery;
 mod query;
 
-use query::{Answer, Asked};
+use query::{ClusterInfo, QueryResult};
 
-/// How long an existing cluster is looked for.
+/// How long a joining member tries to reach the existing cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// For how long after the first answer this member may still be unknown: not all members learn at once that it was
-/// added.
+/// How long after the first response the cluster may still not list this member. Members apply the addition
+/// at different times.
 const UNKNOWN_FOR: Duration = Duration::from_secs(5);
-/// Pause between two rounds of asking.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+/// Pause between two rounds of queries.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The members of a cluster that does not exist yet, by their ids. Every one of them computes the same.
+/// The initial members of a new cluster, by id. Every member computes the same ids.
 pub(crate) struct InitialCluster {
     pub(crate) group_id: u64,
     pub(crate) members: BTreeMap<u64, MemberNode>,
-    /// Which of them this one is.
+    /// Id of this member.
     pub(crate) member_id: u64,
 }
 
-/// The first 8 bytes of a SHA-1, most significant first: how etcd makes ids.
+/// Derives an id as etcd does: the first 8 bytes of a SHA-1 digest, big-endian.
 fn id_of(parts: impl Iterator<Item = impl AsRef<[u8]>>) -> u64 {
     let mut hash = Sha1::new();
     parts.for_each(|part| hash.update(part));
@@ -46,20 +58,20 @@ fn id_of(parts: impl Iterator<Item = impl AsRef<[u8]>>) -> u64 {
         .fold(0, |id, byte| id << 8 | u64::from(*byte))
 }
 
-/// The id etcd gives to one of a cluster's first members.
+/// Returns the id that etcd assigns to an initial member.
 fn member_id(peer_urls: &[String], token: &str) -> u64 {
     let sorted: BTreeSet<&str> = peer_urls.iter().map(String::as_str).collect();
     id_of(sorted.into_iter().chain([token]))
 }
 
-/// The id etcd gives to a cluster with these first members.
+/// Returns the id that etcd assigns to a cluster with these initial members.
 fn group_id(members: impl Iterator<Item = u64>) -> u64 {
     let sorted: BTreeSet<u64> = members.collect();
     id_of(sorted.into_iter().map(u64::to_be_bytes))
 }
 
 impl InitialCluster {
-    /// Computes ids, and finds this member by its name; its peer URLs must be those in the list.
+    /// Computes the ids and finds this member by name. Its peer URLs must match the list.
     pub(crate) fn new(
         config: &MemberConfig,
         members: &[InitialMember],
@@ -96,7 +108,7 @@ impl InitialCluster {
     }
 }
 
-/// Names and URLs occur once each, and nobody is without.
+/// Checks that every member has a name and a URL, and that names and URLs are unique.
 fn check_list(members: &[InitialMember]) -> Result<(), BootstrapError> {
     let (mut names, mut urls) = (BTreeSet::new(), BTreeSet::new());
     for member in members {
@@ -119,7 +131,7 @@ fn check_list(members: &[InitialMember]) -> Result<(), BootstrapError> {
     Ok(())
 }
 
-/// This member in the list.
+/// Finds this member in the list.
 fn find<'a>(
     config: &MemberConfig,
     members: &'a [InitialMember],
@@ -149,13 +161,13 @@ pub(crate) fn single_member(config: &MemberConfig, identity: Identity) -> BTreeM
         name: config.name.clone(),
         peer_urls: config.peer_urls.clone(),
         client_urls: config.client_urls.clone(),
-        life: identity.life,
+        incarnation: identity.incarnation,
         ..MemberNode::default()
     };
     BTreeMap::from([(identity.owner.member_id, node)])
 }
 
-/// The first members, once they have found each other.
+/// Runs discovery and returns the initial members.
 async fn discovered(
     config: &MemberConfig,
     discovery: &Discovery,
@@ -166,7 +178,7 @@ async fn discovered(
     found.map_err(|reason| BootstrapError::NotDiscovered { reason })
 }
 
-/// Who a member is whose folder is empty.
+/// Creates the identity of a member whose data directory is empty.
 pub(crate) async fn identity(config: &MemberConfig) -> Result<Identity, OpenError> {
     match &config.bootstrap {
         Bootstrap::Alone => Identity::random(),
@@ -190,21 +202,26 @@ async fn first_identity(
     token: &str,
 ) -> Result<Identity, OpenError> {
     let cluster = InitialCluster::new(config, members, token)?;
-    let asked = query::all(config, members).await;
-    check_not_running(config, &cluster, None, &asked)?;
+    let results = query::all(config, members).await;
+    check_not_running(config, &cluster, None, &results)?;
     Identity::new(cluster.owner(), 0)
 }
 
-/// A new cluster that runs already, and knows this member to have started, has lost nothing; this member has.
+/// Fails if the cluster already runs and has either removed this member or recorded another incarnation of
+/// it. In the second case this member has lost its data.
 fn check_not_running(
     config: &MemberConfig,
     cluster: &InitialCluster,
-    life: Option<u64>,
-    asked: &[Asked],
+    incarnation: Option<u64>,
+    results: &[QueryResult],
 ) -> Result<(), BootstrapError> {
-    let answers = asked.iter().filter_map(|asked| asked.answer.as_ref().ok());
-    for answer in answers.filter(|answer| answer.group_id == cluster.group_id && !answer.members.is_empty()) {
-        match answer.members.get(&cluster.member_id) {
+    let responses = results
+        .iter()
+        .filter_map(|results| results.response.as_ref().ok());
+    for response in
+        responses.filter(|response| response.group_id == cluster.group_id && !response.members.is_empty())
+    {
+        match response.members.get(&cluster.member_id) {
             None => {
                 return Err(BootstrapError::NotAdded {
                     group_id: cluster.group_id,
@@ -212,7 +229,7 @@ fn check_not_running(
                     peer_urls: config.peer_urls.clone(),
                 });
             }
-            Some(known) if known.life != 0 && Some(known.life) != life => {
+            Some(known) if known.incarnation != 0 && Some(known.incarnation) != incarnation => {
                 return Err(BootstrapError::AlreadyBootstrapped {
                     member_id: cluster.member_id,
                     name: config.name.clone(),
@@ -224,72 +241,73 @@ fn check_not_running(
     Ok(())
 }
 
-/// Asks the members of an existing cluster who this one is, until one knows; and what that one had applied.
+/// Queries the existing cluster until a member lists this one. Returns this member's ids and the applied
+/// index of the member that responded.
 async fn join(config: &MemberConfig, members: &[InitialMember]) -> Result<(Owner, u64), BootstrapError> {
     let started = Instant::now();
-    let mut first_answer = None;
+    let mut first_response = None;
     loop {
-        let asked = query::all(config, members).await;
-        let newest = asked
+        let results = query::all(config, members).await;
+        let newest = results
             .iter()
-            .filter_map(|asked| asked.answer.as_ref().ok())
-            .filter(|answer| !answer.members.is_empty())
-            .max_by_key(|answer| answer.applied_index);
-        match newest.map(|answer| Ok((find_in(config, answer)?, answer.applied_index))) {
+            .filter_map(|results| results.response.as_ref().ok())
+            .filter(|response| !response.members.is_empty())
+            .max_by_key(|response| response.applied_index);
+        match newest.map(|response| Ok((find_in(config, response)?, response.applied_index))) {
             Some(Err(BootstrapError::NotAdded { .. }))
-                if first_answer.get_or_insert_with(Instant::now).elapsed() < UNKNOWN_FOR => {}
+                if first_response.get_or_insert_with(Instant::now).elapsed() < UNKNOWN_FOR => {}
             Some(found) => return found,
             None if started.elapsed() >= JOIN_TIMEOUT => {
-                return Err(BootstrapError::NoAnswer {
+                return Err(BootstrapError::NoResponse {
                     waited_ms: JOIN_TIMEOUT.as_millis() as u64,
-                    answers: asked.iter().map(ToString::to_string).collect(),
+                    responses: results.iter().map(ToString::to_string).collect(),
                 });
             }
             None => {}
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// This member in a cluster's answer: by its peer URLs, among those that have not started yet.
-fn find_in(config: &MemberConfig, answer: &Answer) -> Result<Owner, BootstrapError> {
+/// Finds this member in a response by its peer URLs. It must not have started before.
+fn find_in(config: &MemberConfig, response: &ClusterInfo) -> Result<Owner, BootstrapError> {
     let own: BTreeSet<&String> = config.peer_urls.iter().collect();
-    let found = answer
+    let found = response
         .members
         .iter()
         .find(|(_, node)| node.peer_urls.iter().collect::<BTreeSet<_>>() == own);
     match found {
         None => Err(BootstrapError::NotAdded {
-            group_id: answer.group_id,
+            group_id: response.group_id,
             name: config.name.clone(),
             peer_urls: config.peer_urls.clone(),
         }),
-        Some((id, node)) if node.life != 0 => Err(BootstrapError::AlreadyBootstrapped {
+        Some((id, node)) if node.incarnation != 0 => Err(BootstrapError::AlreadyBootstrapped {
             member_id: *id,
             name: config.name.clone(),
         }),
         Some((id, _)) => Ok(Owner {
-            group_id: answer.group_id,
+            group_id: response.group_id,
             member_id: *id,
         }),
     }
 }
 
-/// The membership with which a member begins that has no log yet; `None` when others bring it in. `asked_already` says
-/// that the identity was made a moment ago, with the others asked.
+/// Returns the first membership for an empty log, or `None` if the leader will send it. `already_queried` is
+/// true if the other members were just queried to create the identity.
 pub(crate) async fn first_members(
     config: &MemberConfig,
     identity: Identity,
-    asked_already: bool,
+    already_queried: bool,
 ) -> Result<Option<BTreeMap<u64, MemberNode>>, OpenError> {
     match &config.bootstrap {
         Bootstrap::Alone => Ok(Some(single_member(config, identity))),
-        Bootstrap::New { members, token } => listed(config, identity, asked_already, members, token)
+        Bootstrap::New { members, token } => listed(config, identity, already_queried, members, token)
             .await
             .map(Some),
         Bootstrap::Discovered(discovery) => {
             let members = discovered(config, discovery).await?;
-            listed(config, identity, asked_already, &members, &discovery.token)
+            listed(config, identity, already_queried, &members, &discovery.token)
                 .await
                 .map(Some)
         }
@@ -297,28 +315,28 @@ pub(crate) async fn first_members(
     }
 }
 
-/// The membership of a new cluster with these first members.
+/// Returns the membership of a new cluster, after checking it against the stored identity.
 async fn listed(
     config: &MemberConfig,
     identity: Identity,
-    asked_already: bool,
+    already_queried: bool,
     members: &[InitialMember],
     token: &str,
 ) -> Result<BTreeMap<u64, MemberNode>, OpenError> {
     let cluster = InitialCluster::new(config, members, token)?;
     let computed = cluster.owner();
     if computed != identity.owner {
-        let error = BootstrapError::OtherFolder {
-            folder_cluster: identity.owner.group_id,
-            folder_member: identity.owner.member_id,
+        let error = BootstrapError::OtherDirectory {
+            directory_cluster: identity.owner.group_id,
+            directory_member: identity.owner.member_id,
             group_id: computed.group_id,
             member_id: computed.member_id,
         };
         return Err(error.into());
     }
-    if !asked_already {
-        let asked = query::all(config, members).await;
-        check_not_running(config, &cluster, Some(identity.life), &asked)?;
+    if !already_queried {
+        let results = query::all(config, members).await;
+        check_not_running(config, &cluster, Some(identity.incarnation), &results)?;
     }
     Ok(cluster.members)
 }
@@ -343,7 +361,7 @@ mod tests {
 
     #[test]
     fn ids_are_those_of_etcd() {
-        // From etcd's own test of them.
+        // The expected value comes from etcd's test suite.
         assert_eq!(
             member_id(&["http://10.0.0.8:2379".to_owned()], ""),
             14_544_069_596_553_697_298
@@ -372,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_named() {
+    fn errors_describe_an_inconsistent_member_list() {
         let list = [member("a", &["http://a:1"]), member("b", &["http://b:1"])];
         let refused = |config: &MemberConfig, list: &[InitialMember]| {
             InitialCluster::new(config, list, "t")
@@ -390,61 +408,62 @@ mod tests {
         assert!(refused(&config("a", &["http://a:1"]), &nowhere).contains("no peer URL"));
     }
 
-    fn answer(group_id: u64, members: impl IntoIterator<Item = (u64, MemberNode)>) -> Answer {
-        Answer {
+    fn response(group_id: u64, members: impl IntoIterator<Item = (u64, MemberNode)>) -> ClusterInfo {
+        ClusterInfo {
             group_id,
             members: members.into_iter().collect(),
             applied_index: 7,
         }
     }
 
-    fn asked(answer: Answer) -> [Asked; 1] {
-        [Asked {
+    fn results(response: ClusterInfo) -> [QueryResult; 1] {
+        [QueryResult {
             url: "http://b:1".to_owned(),
-            answer: Ok(answer),
+            response: Ok(response),
         }]
     }
 
     #[test]
-    fn a_first_member_that_lost_its_folder_is_refused() {
+    fn a_first_member_that_lost_its_directory_is_refused() {
         let list = [member("a", &["http://a:1"]), member("b", &["http://b:1"])];
         let config = config("a", &["http://a:1"]);
         let cluster = InitialCluster::new(&config, &list, "t").unwrap();
-        let known = |life| {
+        let known = |incarnation| {
             let node = MemberNode {
-                life,
+                incarnation,
                 ..MemberNode::default()
             };
-            asked(answer(cluster.group_id, [(cluster.member_id, node)]))
+            results(response(cluster.group_id, [(cluster.member_id, node)]))
         };
-        let check = |life, asked: &[Asked]| check_not_running(&config, &cluster, life, asked);
+        let check =
+            |incarnation, results: &[QueryResult]| check_not_running(&config, &cluster, incarnation, results);
         assert_eq!(check(None, &known(0)), Ok(()));
         assert_eq!(check(Some(5), &known(5)), Ok(()));
-        for life in [None, Some(6)] {
+        for incarnation in [None, Some(6)] {
             assert!(matches!(
-                check(life, &known(5)),
+                check(incarnation, &known(5)),
                 Err(BootstrapError::AlreadyBootstrapped { .. })
             ));
         }
-        let removed = asked(answer(cluster.group_id, [(1, MemberNode::default())]));
+        let removed = results(response(cluster.group_id, [(1, MemberNode::default())]));
         assert!(matches!(
             check(None, &removed),
             Err(BootstrapError::NotAdded { .. })
         ));
-        let other_cluster = asked(answer(1, [(1, MemberNode::default())]));
+        let other_cluster = results(response(1, [(1, MemberNode::default())]));
         assert_eq!(check(None, &other_cluster), Ok(()));
-        assert_eq!(check(None, &asked(answer(cluster.group_id, []))), Ok(()));
+        assert_eq!(check(None, &results(response(cluster.group_id, []))), Ok(()));
     }
 
     #[test]
-    fn who_joins_is_found_by_its_peer_urls_and_must_be_new() {
+    fn a_joining_member_is_found_by_its_peer_urls_and_must_be_new() {
         let config = config("c", &["http://c:1", "http://c:2"]);
-        let node = |urls: &[&str], life| MemberNode {
+        let node = |urls: &[&str], incarnation| MemberNode {
             peer_urls: member("x", urls).peer_urls,
-            life,
+            incarnation,
             ..MemberNode::default()
         };
-        let found = |nodes: [(u64, MemberNode); 1]| find_in(&config, &answer(3, nodes));
+        let found = |nodes: [(u64, MemberNode); 1]| find_in(&config, &response(3, nodes));
         assert_eq!(
             found([(9, node(&["http://c:2", "http://c:1"], 0))]),
             Ok(Owner {

@@ -1,18 +1,19 @@
-//! The clock of this machine, which anybody may set to anything. It only dates what the leader appends; the store decides how
-//! far it follows (`cfgstore_store::State::time_unix_ms`), and whatever has a deadline is measured with the monotonic clock.
+//! The wall clock of this machine, which is not trusted. It only provides the timestamps of batches on the
+//! leader, and the store limits how far it follows them ([`cfgstore_store::StoreTime`]). All deadlines use
+//! the monotonic clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The clock of this machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
-    /// How far it is ahead of the right time.
+    /// Offset that tests add to the real time.
     #[cfg(test)]
     pub(crate) ahead_ms: i64,
 }
 
 impl Clock {
-    /// Milliseconds since 1970.
+    /// Returns the milliseconds since the Unix epoch.
     pub(crate) fn unix_ms(self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);

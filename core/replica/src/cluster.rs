@@ -1,44 +1,46 @@
-//! What callers see of the cluster: its members, how one comes into being, and how its membership changes.
+//! Public types for bootstrapping a cluster, listing its members and changing its membership.
 
 use thiserror::Error;
 
 use crate::bootstrap::discovery::Discovery;
 
-/// How a member that has no data yet comes by its cluster. Without effect on a folder that holds a member already.
+/// How a member without data creates or joins a cluster. Ignored if the data directory already contains a
+/// member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// A cluster of its own, with random ids: the embedded default.
+    /// Creates a single-member cluster with random ids. This is the embedded default.
     #[default]
     Alone,
-    /// One of the first members of a new cluster. All of them are given the same list and token, from which each
-    /// computes the same ids as etcd does.
+    /// Starts as an initial member of a new cluster. All initial members get the same list and token, from
+    /// which they compute the same ids as etcd.
     New {
-        /// All first members, this one among them.
+        /// All initial members, including this one.
         members: Vec<InitialMember>,
-        /// Tells clusters apart that were given the same URLs.
+        /// Distinguishes clusters that use the same URLs.
         token: String,
     },
-    /// The same, without a list beforehand: the first members find each other.
+    /// Like `New`, but the initial members find each other through discovery.
     Discovered(Discovery),
-    /// A member that was added to an existing cluster ([`Member::add_member`](crate::Member::add_member)) and now
-    /// starts for the first time. It asks the others who it is.
+    /// Joins an existing cluster after [`Member::add_member`](crate::Member::add_member). The member obtains
+    /// its ids from the other members.
     Existing {
-        /// The members there are, this one among them.
+        /// The current members, including this one.
         members: Vec<InitialMember>,
     },
 }
 
-/// A member as `--initial-cluster` names it. One with several peer URLs is named several times there, and once here.
+/// A member listed in `--initial-cluster`. The flag repeats the name for each peer URL, while this type
+/// collects the URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialMember {
-    /// Its name.
+    /// Member name.
     pub name: String,
-    /// Where other members reach it.
+    /// URLs for connections from other members.
     pub peer_urls: Vec<String>,
 }
 
 impl InitialMember {
-    /// Adds a URL to the member of this name, which is put at the end of the list when it is not in it.
+    /// Adds a peer URL to the member with this name. Appends the member if it is not in the list.
     pub fn add(members: &mut Vec<InitialMember>, name: &str, peer_url: String) {
         match members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.peer_urls.push(peer_url),
@@ -50,30 +52,30 @@ impl InitialMember {
     }
 }
 
-/// A member as the membership has it.
+/// A member as recorded in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Its id, never reused.
+    /// Member id. Ids are never reused.
     pub id: u64,
-    /// Its name; empty until it has started.
+    /// Member name. Empty until the member has started.
     pub name: String,
-    /// Where other members reach it.
+    /// URLs for connections from other members.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; empty until it has started.
+    /// URLs for connections from clients. Empty until the member has started.
     pub client_urls: Vec<String>,
-    /// True when it was added as a learner, and has no vote. A member added as a voter counts as one from the start,
-    /// though its vote begins only when it has caught up: until then it can neither be missed nor stop the others.
+    /// Whether the member is a learner. A member that was added as a voter is never reported as a learner,
+    /// although it counts towards the quorum only after it has caught up.
     pub is_learner: bool,
-    /// Whether it has ever started.
+    /// Whether the member has ever started.
     pub started: bool,
 }
 
-/// Why the membership, or the leader, was not changed.
+/// Error of a membership change or leader transfer.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MembershipError {
     /// No member has this id.
-    #[error("member {id:016x} is not in the cluster; `cfgctl member list` names those that are")]
+    #[error("member {id:016x} is not in the cluster; `cfgctl member list` shows the members")]
     NotFound {
         /// The id.
         id: u64,
@@ -83,16 +85,16 @@ pub enum MembershipError {
     PeerUrlExists {
         /// The URL.
         url: String,
-        /// Whose it is.
+        /// Id of the member that has the URL.
         id: u64,
     },
-    /// The id drawn for a new member is in use; ask again.
+    /// The random id for the new member is in use. Retry the request.
     #[error("member id {id:016x} is in use already; try again")]
     IdExists {
         /// The id.
         id: u64,
     },
-    /// A peer URL is not one.
+    /// A peer URL is malformed.
     #[error("peer URL {url:?} is not of the form http://host:port or unix://path")]
     InvalidUrl {
         /// The URL.
@@ -105,15 +107,13 @@ pub enum MembershipError {
         id: u64,
     },
     /// Only a learner can be promoted.
-    #[error("member {id:016x} is no learner")]
+    #[error("member {id:016x} is not a learner")]
     NotLearner {
         /// The member.
         id: u64,
     },
-    /// One more learner than allowed.
-    #[error(
-        "the cluster has {limit} learner(s) already, the most that are allowed; promote or remove one first"
-    )]
+    /// The cluster already has the maximum number of learners.
+    #[error("the cluster already has the maximum of {limit} learner(s); promote or remove one first")]
     TooManyLearners {
         /// The limit.
         limit: usize,
@@ -123,31 +123,31 @@ pub enum MembershipError {
         "the change would leave too few started members for a majority; start or remove unstarted members first"
     )]
     NotEnoughStarted,
-    /// So few voting members answer the leader that the change could cost the majority.
+    /// So few voters respond to the leader that the change could lose the quorum.
     #[error(
-        "voting members do not answer the leader, so the change could cost the majority; bring them back, or remove those \
-         that are gone, first"
+        "some voting members do not respond to the leader, so the change could lose the majority; restart \
+         or remove them first"
     )]
     Unhealthy,
-    /// The member cannot become the leader: it is unknown, a learner, or does not answer.
+    /// The target cannot become the leader because it is unknown, a learner or unreachable.
     #[error("member {id:016x} cannot become the leader")]
     BadTransferee {
         /// The member.
         id: u64,
     },
-    /// There is no leader to ask.
+    /// The cluster has no leader.
     #[error("no leader: the change cannot be made now, try again")]
     NoLeader,
-    /// Only the leader can be asked for this, and this member is not it.
-    #[error("not leader: ask the leader, `cfgctl endpoint status` shows which member that is")]
+    /// Only the leader can serve this request.
+    #[error("not leader: send the request to the leader, which `cfgctl endpoint status` shows")]
     NotLeader,
-    /// The member has ended, or is about to.
+    /// The member has stopped or is stopping.
     #[error("the member is shutting down")]
     ShuttingDown,
-    /// Another change is under way; nothing was changed.
-    #[error("another change of the membership is under way; try again")]
+    /// Another change is in progress. Nothing was changed.
+    #[error("another membership change is in progress; try again")]
     Busy,
-    /// No outcome in time; the change may still be made.
+    /// The change timed out but may still be applied.
     #[error("the change was not finished within {timeout_ms} ms; it may still be made")]
     Timeout {
         /// The limit.

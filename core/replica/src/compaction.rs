@@ -1,4 +1,4 @@
-//! Who is told of compactions, while what they forget is still at hand.
+//! A callback that gives access to the history that a compaction discards.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,13 +7,14 @@ use cfgstore_store::State;
 
 type Hook = dyn Fn(State, i64) + Send + Sync;
 
-/// Told of each compaction that this member applies, before anybody sees its result: the state just before it, and the
-/// revision it compacts to. No other command is applied until it returns, so it only takes note. By default nobody is told.
+/// Callback for each compaction that this member applies, called before the result is published. It receives
+/// the state before the compaction and the compact revision. It must return quickly, because no other command
+/// is applied meanwhile. The default does nothing.
 #[derive(Clone, Default)]
 pub struct CompactionHook(Option<Arc<Hook>>);
 
 impl CompactionHook {
-    /// A hook that is called with the state and the revision.
+    /// Creates a hook that calls `hook` with the state and the revision.
     pub fn new(hook: impl Fn(State, i64) + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(hook)))
     }

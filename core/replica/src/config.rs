@@ -1,4 +1,4 @@
-//! Settings of one member, their defaults, limits and the contradictions that are refused.
+//! Settings of a member, with their defaults and validation.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,34 +9,37 @@ use crate::compaction::CompactionHook;
 use crate::error::ConfigError;
 use crate::fatal::FatalHook;
 
-/// Settings of one [`Member`](crate::Member). Build it with [`MemberConfig::new`] and change what differs.
+/// Settings of a [`Member`](crate::Member). Start with [`MemberConfig::new`] and override fields as needed.
 ///
-/// Every limit bounds something that would otherwise grow with load or with time.
+/// Each limit bounds a resource that would otherwise grow with load or time.
 #[derive(Clone, Debug)]
 pub struct MemberConfig {
-    /// Folder that holds `identity`, `wal/`, `checkpoint/` and `snapshot/`. Created when missing. One process
-    /// at a time may use it; locking the folder is the caller's duty.
+    /// Directory for `identity`, `wal/`, `checkpoint/` and `snapshot/`, created if missing. The caller must
+    /// lock it, because only one process may use it at a time.
     pub data_dir: PathBuf,
     /// Human-readable name of this member, stored in the membership. At most 256 bytes.
     pub name: String,
-    /// Addresses other members reach this one at; empty for a group of one.
+    /// URLs advertised to other members. Empty for a single-member cluster.
     pub peer_urls: Vec<String>,
-    /// Addresses clients reach this member at; may be empty.
+    /// URLs advertised to clients. May be empty.
     pub client_urls: Vec<String>,
-    /// Where this member listens for the others; empty for a group of one that is never to grow.
+    /// TCP addresses for connections from other members. Empty for a single-member cluster that will not
+    /// grow.
     pub listen_peers: Vec<SocketAddr>,
-    /// Unix sockets where this member listens for others on the same host, besides.
+    /// Additional Unix sockets for connections from members on the same host.
     pub listen_peer_sockets: Vec<PathBuf>,
-    /// How a member without data comes by its cluster.
+    /// How a member without data creates or joins a cluster.
     pub bootstrap: Bootstrap,
-    /// Make a member that has data the only one of its cluster, whatever its data says of others: for when the majority is lost for good.
+    /// Removes all other members from the membership and keeps the data. Use it when the majority is
+    /// permanently lost.
     pub force_new_cluster: bool,
-    /// Most learners at once.
+    /// Maximum number of learners.
     pub max_learners: usize,
-    /// Refuse changes of the membership that would put the majority at risk (etcd's `--strict-reconfig-check`).
+    /// Refuse changes of the membership that would put the majority at risk (etcd's
+    /// `--strict-reconfig-check`).
     pub strict_reconfig_check: bool,
 
-    /// Size of one log segment file, preallocated. Two exist at least: the one written and a spare.
+    /// Size of a preallocated log segment. At least two exist: the active segment and a spare.
     pub segment_size_bytes: u64,
     /// Largest encoded command accepted by [`Member::propose`](crate::Member::propose).
     pub max_request_bytes: usize,
@@ -44,53 +47,54 @@ pub struct MemberConfig {
     pub max_batch_commands: usize,
     /// A Raft entry is closed once its commands reach this size (one command may exceed it alone).
     pub max_batch_bytes: usize,
-    /// Commands that may wait for a place in an entry; more are refused with `TooManyRequests`.
+    /// Maximum number of queued commands. Further commands fail with `TooManyRequests`.
     pub max_queued_commands: usize,
-    /// Bytes that may wait for a place in an entry; more are refused with `TooManyRequests`.
+    /// Maximum size of the queued commands. Further commands fail with `TooManyRequests`.
     pub max_queued_bytes: usize,
     /// How long a proposal waits for its outcome before it fails with `Timeout` (outcome unknown).
     pub propose_timeout_ms: u64,
     /// How long a read barrier waits before it fails with `Timeout`.
     pub read_timeout_ms: u64,
-    /// Log entries kept in memory for lagging members and for what is still to be applied, beyond those not yet durable. Older ones
-    /// are read from disk.
+    /// Memory budget for durable log entries, which are cached for lagging members and for the applier. Older
+    /// entries are read from disk. Entries that are not yet durable always stay in memory.
     pub entry_cache_bytes: usize,
 
-    /// A checkpoint (sled) is taken after this many log entries …
+    /// Number of log entries after which the checkpoint is updated.
     pub checkpoint_log_entries: u64,
-    /// … or after this many log bytes, whichever comes first. With a state of more than eight times these bytes, both grow with it.
+    /// Number of log bytes after which the checkpoint is updated. Both checkpoint limits grow with the state
+    /// once it reaches eight times this size.
     pub checkpoint_log_bytes: u64,
-    /// A snapshot file is written, and older log purged, once the log grew by this many bytes since the last
-    /// one, or by the size of the last snapshot, whichever is larger (so writing stays proportionate). The log of a small state
-    /// is kept smaller: it grows by a segment, or by four times the last snapshot, whichever is larger.
+    /// Log growth after which a snapshot is written and older entries are purged. If the last snapshot is
+    /// larger, its size is the threshold, which bounds write amplification. For a small state the threshold
+    /// is lower: one segment or four times the last snapshot, whichever is larger.
     pub snapshot_log_bytes: u64,
-    /// The leader keeps log for followers that answer but lag, as far as it is not more than this; those that lag
-    /// further are sent a snapshot. What lies after the older of the two snapshot files is kept in any case.
+    /// Maximum size of the log that the leader retains for reachable followers that lag. Followers that lag
+    /// further receive a snapshot. Entries after the oldest snapshot file are always retained.
     pub max_log_bytes_for_followers: u64,
 
     /// Shortest time without a leader's heartbeat before an election starts.
     pub election_timeout_min_ms: u64,
-    /// Longest such time; the actual one is drawn between the two.
+    /// Longest time without a heartbeat before an election starts. The actual timeout is random.
     pub election_timeout_max_ms: u64,
     /// Interval of a leader's heartbeats.
     pub heartbeat_interval_ms: u64,
 
-    /// What happens when the process must not go on; by default it is aborted. For tests.
+    /// Handler of fatal errors. The default aborts the process, and tests replace it.
     pub fatal: FatalHook,
-    /// Told of each compaction.
+    /// Callback for each compaction.
     pub on_compaction: CompactionHook,
 
     pub(crate) clock: Clock,
     /// Addresses to use instead of peer URLs.
     #[cfg(test)]
     pub(crate) reach: std::collections::BTreeMap<String, String>,
-    /// Told the addresses of `listen_peers` as soon as they are taken.
+    /// Receives the addresses of `listen_peers` as soon as they are bound.
     #[cfg(test)]
     pub(crate) bound: Option<tokio::sync::mpsc::UnboundedSender<Vec<SocketAddr>>>,
 }
 
 impl MemberConfig {
-    /// Defaults for a member whose files live in `data_dir`.
+    /// Returns the default settings for a member that stores its files in `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         Self {
             data_dir: data_dir.into(),
@@ -129,7 +133,7 @@ impl MemberConfig {
         }
     }
 
-    /// Refuses settings that contradict each other, naming both.
+    /// Checks that the settings are in range and consistent with each other.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let refuse = |setting: &'static str, reason: String| Err(ConfigError { setting, reason });
         if self.name.len() > 256 {
@@ -177,8 +181,8 @@ impl MemberConfig {
             return refuse(
                 "segment_size_bytes",
                 format!(
-                    "is {}, but must be at least {least_segment}: four times max_request_bytes + max_batch_bytes, so that \
-                     what is in flight always fits",
+                    "is {}, but must be at least {least_segment}: four times max_request_bytes + \
+                     max_batch_bytes, so that the entries in flight always fit",
                     self.segment_size_bytes
                 ),
             );
@@ -213,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_name_the_setting() {
+    fn validation_errors_name_the_setting() {
         let check = |change: fn(&mut MemberConfig), setting: &str| {
             let mut config = MemberConfig::new("x");
             change(&mut config);

@@ -1,4 +1,4 @@
-//! What can go wrong with a member: what happened, to what, and what to do next.
+//! Error types of a member.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,11 +13,11 @@ use crate::snapshot::SnapshotError;
 pub struct ConfigError {
     /// Name(s) of the setting.
     pub setting: &'static str,
-    /// Why it is refused.
+    /// Why the value is invalid.
     pub reason: String,
 }
 
-/// Damage found in a file, with the place and what was expected there.
+/// Location and description of damage in a file.
 #[derive(Clone, Debug, Error)]
 #[error("{} is damaged at offset {offset}: {expected}", .file.display())]
 pub struct Damage {
@@ -29,11 +29,11 @@ pub struct Damage {
     pub expected: String,
 }
 
-/// Why a member without data could not become one of its cluster.
+/// Error of creating or joining a cluster.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BootstrapError {
-    /// The list of first members does not name this one.
+    /// The initial cluster does not list this member.
     #[error(
         "member {name:?} is not in the initial cluster, which names {}: give it one of these names, or add it to the list \
          of every member",
@@ -45,9 +45,10 @@ pub enum BootstrapError {
         /// The names in the list.
         listed: Vec<String>,
     },
-    /// The list says other peer URLs of this member than its own setting.
+    /// The initial cluster and this member's settings have different peer URLs for it.
     #[error(
-        "the initial cluster says that member {name:?} has the peer URLs {}, but its own setting says {}: they must be the same",
+        "the initial cluster lists member {name:?} with the peer URLs {}, but its own setting is {}: they \
+         must be the same",
         .listed.join(","), if .own.is_empty() { "none".to_owned() } else { .own.join(",") }
     )]
     PeerUrlsDiffer {
@@ -58,10 +59,10 @@ pub enum BootstrapError {
         /// This member's `peer_urls`.
         own: Vec<String>,
     },
-    /// The other first members were not found.
+    /// Discovery of the other initial members failed.
     #[error("the other members of the new cluster cannot be found: {reason}")]
     NotDiscovered {
-        /// Why.
+        /// The error of the discovery method.
         reason: String,
     },
     /// Two members of the list have the same name.
@@ -79,35 +80,35 @@ pub enum BootstrapError {
     /// A member of the list has no name or no peer URL.
     #[error("the initial cluster has no peer URL, or no name, for member {name:?}")]
     Incomplete {
-        /// Its name.
+        /// Member name.
         name: String,
     },
-    /// The folder was set up for another cluster, or as another member, but holds no data yet.
+    /// The directory was set up for another cluster, or as another member, but holds no data yet.
     #[error(
-        "the data folder was set up for member {folder_member:016x} of cluster {folder_cluster:016x}, but the settings make \
-         this member {member_id:016x} of cluster {group_id:016x}. The folder holds no data yet: remove it, or put the \
+        "the data directory was set up for member {directory_member:016x} of cluster {directory_cluster:016x}, but the settings make \
+         this member {member_id:016x} of cluster {group_id:016x}. The directory holds no data yet: remove it, or put the \
          settings back"
     )]
-    OtherFolder {
-        /// Cluster id in the folder.
-        folder_cluster: u64,
-        /// Member id in the folder.
-        folder_member: u64,
-        /// Cluster id by the settings.
+    OtherDirectory {
+        /// Cluster id in the directory.
+        directory_cluster: u64,
+        /// Member id in the directory.
+        directory_member: u64,
+        /// Cluster id derived from the settings.
         group_id: u64,
-        /// Member id by the settings.
+        /// Member id derived from the settings.
         member_id: u64,
     },
-    /// This member is part of a running cluster already, but its data folder is empty: it was lost.
+    /// This member already belongs to a running cluster, but has lost its data directory.
     #[error(
-        "member {member_id:016x} ({name:?}) has already been bootstrapped, but its data folder is empty. It must not come \
+        "member {member_id:016x} ({name:?}) has already been bootstrapped, but its data directory is empty. It must not come \
          back under its old id, since it could vote twice: remove it with `cfgctl member remove {member_id:016x}`, add it \
          again with `cfgctl member add`, and start it with the initial cluster state `existing` (see the deploy guide)"
     )]
     AlreadyBootstrapped {
-        /// Its id.
+        /// Member id.
         member_id: u64,
-        /// Its name.
+        /// Member name.
         name: String,
     },
     /// The cluster does not know a member with these peer URLs.
@@ -117,54 +118,55 @@ pub enum BootstrapError {
         .peer_urls.join(","), .peer_urls.join(",")
     )]
     NotAdded {
-        /// The cluster that was asked.
+        /// Id of the cluster that was queried.
         group_id: u64,
         /// This member's name.
         name: String,
-        /// Its peer URLs.
+        /// This member's peer URLs.
         peer_urls: Vec<String>,
     },
-    /// No member of the existing cluster answered.
+    /// No member of the existing cluster responded.
     #[error(
-        "no member of the existing cluster answered within {waited_ms} ms: {}. Start the others first, and check the initial \
-         cluster and the network",
-        .answers.join("; ")
+        "no member of the existing cluster responded within {waited_ms} ms: {}. Start the other members \
+         first, and check the initial cluster and the network",
+        .responses.join("; ")
     )]
-    NoAnswer {
-        /// How long was tried.
+    NoResponse {
+        /// Time spent trying.
         waited_ms: u64,
-        /// What became of asking each.
-        answers: Vec<String>,
+        /// Result for each peer URL.
+        responses: Vec<String>,
     },
 }
 
-/// Why [`Member::open`](crate::Member::open) refused to start.
+/// Error of [`Member::open`](crate::Member::open).
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The settings contradict each other.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The member has no data, and could not become one of its cluster.
+    /// The member has no data and could not create or join its cluster.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// A file or folder could not be read, created or written.
+    /// A file or directory could not be read, created or written.
     #[error("cannot {action} {}: {source}", .path.display())]
     Io {
-        /// What was attempted.
+        /// The operation that failed.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The system's error.
         #[source]
         source: io::Error,
     },
-    /// The folder that a state was to be restored to holds something.
-    #[error("{} is not empty; restore to a folder that is, or does not exist", .0.display())]
+    /// The target directory of a restore is not empty.
+    #[error("{} is not empty; restore to an empty or new directory", .0.display())]
     NotEmpty(PathBuf),
-    /// The address for other members can't be listened on.
+    /// A peer address cannot be bound.
     #[error(
-        "cannot listen for other members on {address}: {source}. Choose another address, or end who uses it"
+        "cannot listen for other members on {address}: {source}. Choose another address, or stop the \
+         process that uses it"
     )]
     Listen {
         /// The address, or the path of the unix socket.
@@ -173,31 +175,32 @@ pub enum OpenError {
         #[source]
         source: io::Error,
     },
-    /// Another process, or another member in this one, uses the folder.
-    #[error("{} is in use by another process; end that one first", .0.display())]
+    /// Another process, or another member in this process, uses the directory.
+    #[error("{} is in use by another process; stop that process first", .0.display())]
     InUse(PathBuf),
     /// The write-ahead log is damaged before its end, so acknowledged data is missing.
     #[error(
-        "the write-ahead log is damaged before its end, so acknowledged writes may be missing: {0}. This member will not \
-         start, since it could answer wrongly. Way out: restore the data folder from a backup; or, in a cluster, remove \
-         this member and let it rejoin empty under a new id; the last resort is described in docs/wal-format.md"
+        "the write-ahead log is damaged before its end, so acknowledged writes may be missing: {0}. This \
+         member will not start, because it could return wrong data. To recover, restore the data directory \
+         from a backup; or, in a cluster, remove this member and let it rejoin empty under a new id; the \
+         last resort is described in docs/wal-format.md"
     )]
     LogDamaged(Damage),
-    /// The log was purged, and no valid checkpoint or snapshot covers what was purged.
+    /// No valid checkpoint or snapshot covers the purged part of the log.
     #[error(
-        "the log starts after index {purged_index}, but no valid checkpoint or snapshot reaches that far ({found}). Way out: \
-         restore the data folder from a backup; or, in a cluster, remove this member and let it rejoin empty under a new id"
+        "the log starts after index {purged_index}, but no valid checkpoint or snapshot reaches that far ({found}). To recover, \
+         restore the data directory from a backup; or, in a cluster, remove this member and let it rejoin empty under a new id"
     )]
     StateMissing {
         /// Last index purged from the log.
         purged_index: u64,
-        /// What was found instead.
+        /// Description of the files that were found.
         found: String,
     },
     /// The checkpoint or snapshot is newer than the log: the log's end has been lost.
     #[error(
         "the checkpoint covers log index {applied_index}, but the log ends at {last_index}: log files are missing from the end. \
-         Way out: put the missing files of the wal folder back, or restore the data folder from a backup"
+         To recover, put the missing files of the wal directory back, or restore the data directory from a backup"
     )]
     LogTooShort {
         /// Index the checkpoint or snapshot covers.
@@ -205,28 +208,28 @@ pub enum OpenError {
         /// Last index of the log.
         last_index: u64,
     },
-    /// The log's last frames are missing, and with them what this member acknowledged or for whom it voted.
+    /// The last frames of the log are missing, so acknowledged entries or votes may be lost.
     #[error(
-        "{} holds {found_frames} frames of the log, but {written_frames} were written: files are missing from its end, or it is an older \
-         copy. This member may have forgotten what it acknowledged, and for whom it voted. Way out: put the missing files back; or, in a \
-         cluster, remove this member (`cfgctl member remove`) and add it again with an empty data folder; or, if it is alone, restore a \
-         backup",
-        .folder.display()
+        "{} holds {found_frames} frames of the log, but {written_frames} were written: files are missing \
+         from its end, or it is an older copy. This member may have lost acknowledged writes and its vote. \
+         To recover, put the missing files back; or, in a cluster, remove this member (`cfgctl member \
+         remove`) and add it again with an empty data directory; or, for a single member, restore a backup",
+        .directory.display()
     )]
     LogEndLost {
-        /// The log's folder.
-        folder: PathBuf,
-        /// Frames up to the last one found.
+        /// The log's directory.
+        directory: PathBuf,
+        /// Sequence number of the last frame found.
         found_frames: u64,
-        /// Frames that were durable once.
+        /// Sequence number of the last frame known to have been durable.
         written_frames: u64,
     },
-    /// A file is not one of ours.
+    /// A file does not start with the expected magic bytes.
     #[error("{} is not a cfgstore {kind} file: it starts with other bytes. Move it away if it does not belong there", .file.display())]
     Foreign {
         /// The file.
         file: PathBuf,
-        /// What it should have been.
+        /// The expected kind of file.
         kind: &'static str,
     },
     /// A file was written by a newer version of cfgstore.
@@ -237,17 +240,17 @@ pub enum OpenError {
     NewerFormat {
         /// The file.
         file: PathBuf,
-        /// What kind of file it is.
+        /// The kind of file.
         kind: &'static str,
         /// Version found.
         found: u32,
-        /// Newest version this program reads.
+        /// The version that this program reads.
         supported: u32,
     },
     /// A file belongs to another cluster or member.
     #[error(
-        "{} belongs to another member (cluster {found_cluster:016x}, member {found_member:016x}; this folder is cluster \
-         {cluster:016x}, member {member:016x}): files of different data folders have been mixed",
+        "{} belongs to another member (cluster {found_cluster:016x}, member {found_member:016x}; this directory is cluster \
+         {cluster:016x}, member {member:016x}): files of different data directories have been mixed",
         .file.display()
     )]
     OtherMember {
@@ -257,28 +260,28 @@ pub enum OpenError {
         found_cluster: u64,
         /// Member id in the file.
         found_member: u64,
-        /// Cluster id of the folder.
+        /// Cluster id of the directory.
         cluster: u64,
-        /// Member id of the folder.
+        /// Member id of the directory.
         member: u64,
     },
     /// The identity file is damaged.
     #[error(
-        "the member's identity is unreadable: {0}. Restore the file from a backup; without it the folder cannot be used safely"
+        "the member's identity is unreadable: {0}. Restore the file from a backup; without it the directory cannot be used safely"
     )]
     IdentityDamaged(Damage),
     /// `wal/` holds a log but the identity file is missing.
-    #[error("{} is missing although the folder holds a log: restore it from a backup", .0.display())]
+    #[error("{} is missing although the directory holds a log: restore it from a backup", .0.display())]
     IdentityMissing(PathBuf),
-    /// Raft could not start on what was recovered.
+    /// Raft could not start from the recovered state.
     #[error("Raft could not start: {0}")]
     Raft(String),
     /// The member did not reach a serving state in time.
     #[error("the member did not become ready within {waited_ms} ms: {state}")]
     NotReady {
-        /// How long was waited.
+        /// Time spent waiting.
         waited_ms: u64,
-        /// What it was doing.
+        /// The member's state at the timeout.
         state: String,
     },
 }
@@ -305,12 +308,13 @@ impl OpenError {
     }
 }
 
-/// Why a proposal failed. [`ProposeError::maybe_committed`] says whether it may have been applied all the same.
+/// Error of a proposal. [`ProposeError::maybe_committed`] reports whether the command may still have been
+/// applied.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// There is no leader, or another member is it; nothing was written.
-    #[error("no leader: this member cannot take writes now, retry or ask another member")]
+    /// No leader accepted the command. Nothing was written.
+    #[error("no leader: this member cannot accept writes now, retry or use another member")]
     NoLeader {
         /// The leader, if known.
         leader_id: Option<u64>,
@@ -326,8 +330,10 @@ pub enum ProposeError {
         /// The limit.
         limit_bytes: usize,
     },
-    /// The disk is too full to prepare the next log segment; nothing was written, reads go on.
-    #[error("no space: the disk is too full to grow the log; free space, writes resume by themselves")]
+    /// The disk is too full to prepare the next log segment. Nothing was written, and reads still work.
+    #[error(
+        "no space: the disk is too full to grow the log; free some space and writes resume automatically"
+    )]
     NoSpace,
     /// The member is shutting down; nothing was written.
     #[error("the member is shutting down")]
@@ -335,10 +341,10 @@ pub enum ProposeError {
     /// Leadership or the member was lost while the proposal was in flight; it may or may not be applied.
     #[error("the outcome of the write is unknown: {reason}")]
     Unavailable {
-        /// What happened.
+        /// The cause.
         reason: String,
     },
-    /// No outcome within the time limit; it may or may not be applied.
+    /// The proposal timed out. It may or may not be applied.
     #[error("the write was not finished within {timeout_ms} ms; it may still be applied")]
     Timeout {
         /// The limit.
@@ -347,18 +353,18 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// True when the command may have been applied, or may still be, although this error was returned.
+    /// Returns whether the command may have been applied, or may be applied later, despite this error.
     pub fn maybe_committed(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::Timeout { .. })
     }
 }
 
-/// Why a read barrier or a lease renewal failed.
+/// Error of a read barrier or a lease request.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// There is no leader, or another member is it.
-    #[error("no leader: this member cannot confirm a linearizable read now, retry or ask another member")]
+    /// There is no leader, or the request reached a member that is not the leader.
+    #[error("no leader: this member cannot confirm a linearizable read now, retry or use another member")]
     NoLeader {
         /// The leader, if known.
         leader_id: Option<u64>,
@@ -372,7 +378,7 @@ pub enum ReadError {
     /// Leadership could not be confirmed.
     #[error("the read could not be confirmed: {reason}")]
     Unavailable {
-        /// What happened.
+        /// The cause.
         reason: String,
     },
     /// Leadership was not confirmed within the time limit.
@@ -383,15 +389,15 @@ pub enum ReadError {
     },
 }
 
-/// Why [`Member::shutdown`](crate::Member::shutdown) could not end everything cleanly. The member has ended all the
-/// same, and nothing acknowledged is lost: the next start replays the log.
+/// Error of [`Member::shutdown`](crate::Member::shutdown). The member has still stopped, and no acknowledged
+/// write is lost: the next start replays the log.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum ShutdownError {
     /// The final checkpoint failed.
     #[error("the final checkpoint failed, the next start replays the log instead: {0}")]
     Checkpoint(String),
-    /// A task or thread did not end as expected.
+    /// A task or thread did not stop cleanly.
     #[error("{0}")]
     Task(String),
 }

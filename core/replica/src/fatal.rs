@@ -1,16 +1,18 @@
-//! The end of the process when going on could lose or falsify acknowledged data.
+//! Aborts the process when continuing could lose or corrupt acknowledged data.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// What happens on a failure after which the process must not go on: a write or sync of the log failed (what the disk
-/// holds is unknown then, and a second sync would report success for data that is gone), or an invariant of the state
-/// machine is broken. The default prints one line to standard error and aborts; tests put an observer in its place.
+/// Handler of failures after which the process must not continue: a failed write or sync of the log, or a
+/// broken invariant of the state machine. After a failed sync the disk contents are unknown, and a second
+/// sync would report success for lost data.
+///
+/// The default prints one line to standard error and aborts. Tests replace it with an observer.
 #[derive(Clone)]
 pub struct FatalHook(Arc<dyn Fn(&str) + Send + Sync>);
 
 impl FatalHook {
-    /// A hook that is called instead of ending the process. The member takes no further writes after it.
+    /// Creates a hook that is called instead of aborting. The member accepts no writes afterwards.
     pub fn new(hook: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self(Arc::new(hook))
     }

@@ -1,4 +1,8 @@
-//! Who this member is: settled once, kept in the file `identity`. Its bytes are described in `docs/wal-format.md`.
+//! The member's identity, stored in the file `identity`. `docs/wal-format.md` describes the format.
+//!
+//! A data directory is one incarnation of one member. The incarnation is recorded in the membership and sent
+//! with every peer call (`peer::handshake`). The other members therefore refuse a member that has lost its
+//! directory, which keeps it from voting twice.
 
 use std::io;
 use std::path::Path;
@@ -11,20 +15,18 @@ use crate::wal::log::Owner;
 
 const FILE_NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"CFGSIDN\x1a";
-/// Newest format. The first one had no life, the second did not say since when this is a member.
+/// The only format that this program reads and writes.
 const FORMAT_VERSION: u32 = 3;
 const FILE_BYTES: usize = 48;
 
-/// Who this member is.
+/// The ids and the incarnation of this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// Cluster and member id.
     pub(crate) owner: Owner,
-    /// Drawn at random with the data folder. Whoever speaks with this member's id but has another life has lost the
-    /// folder, and must not vote for the member it was. Never 0.
-    pub(crate) life: u64,
-    /// Index of a log entry after which the membership named this member: in a state that has it, a membership without this
-    /// member means that it was removed. `None` in a folder of an older version.
+    /// Random number chosen when the data directory is created. Never 0.
+    pub(crate) incarnation: u64,
+    /// Index of a log entry at which the membership listed this member.
     pub(crate) since: u64,
 }
 
@@ -33,7 +35,7 @@ impl Identity {
     pub(crate) fn new(owner: Owner, since: u64) -> Result<Identity, OpenError> {
         Ok(Identity {
             owner,
-            life: random_id()?,
+            incarnation: random_id()?,
             since,
         })
     }
@@ -47,14 +49,14 @@ impl Identity {
         Identity::new(owner, 0)
     }
 
-    /// Whether a membership that is in force after this entry, and does not name this member, says that it was removed.
-    /// One that is older was made before the member was added.
+    /// Returns whether this member had been added by `applied_index`. If so, a membership at that index that
+    /// omits the member proves its removal.
     pub(crate) fn was_member_by(&self, applied_index: u64) -> bool {
         self.since <= applied_index
     }
 }
 
-/// A random number from the operating system; never 0.
+/// Returns a nonzero random number from the operating system.
 pub(crate) fn random_u64() -> io::Result<u64> {
     loop {
         let number = getrandom::u64().map_err(io::Error::other)?;
@@ -72,8 +74,8 @@ pub(crate) fn random_id() -> Result<u64, OpenError> {
     ))
 }
 
-/// Reads the identity; `None` when the folder has none. `has_log` says whether the folder holds a log already, which
-/// is nobody's without an identity. A file of the first format is given a life.
+/// Reads the identity, or returns `None` if the file does not exist. A missing file is an error if the
+/// directory already contains a log (`has_log`).
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, has_log: bool) -> Result<Option<Identity>, OpenError> {
     let path = data_dir.join(FILE_NAME);
     let bytes = match disk.open(&path) {
@@ -87,7 +89,7 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, has_log: bool) -> Result<Op
     decode(&path, &bytes).map(Some)
 }
 
-/// Writes the identity, durable when this returns.
+/// Writes the identity durably.
 pub(crate) fn write(disk: &dyn Disk, data_dir: &Path, identity: Identity) -> Result<(), OpenError> {
     write_file_atomically(disk, data_dir, FILE_NAME, &encode(identity))
         .map_err(OpenError::io("write", &data_dir.join(FILE_NAME)))
@@ -100,14 +102,13 @@ fn encode(identity: Identity) -> Vec<u8> {
     out.put_u32_le(0); // checksum, set below
     out.put_u64_le(identity.owner.group_id);
     out.put_u64_le(identity.owner.member_id);
-    out.put_u64_le(identity.life);
+    out.put_u64_le(identity.incarnation);
     out.put_u64_le(identity.since);
     let crc = crc32c::crc32c(&out[16..]);
     out[12..16].copy_from_slice(&crc.to_le_bytes());
     out
 }
 
-/// The life is 0 where the file has none.
 fn decode(path: &Path, bytes: &[u8]) -> Result<Identity, OpenError> {
     let damaged = |expected: &str| {
         OpenError::IdentityDamaged(Damage {
@@ -144,13 +145,13 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Identity, OpenError> {
         group_id: rest.get_u64_le(),
         member_id: rest.get_u64_le(),
     };
-    let life = rest.get_u64_le();
-    if owner.group_id == 0 || owner.member_id == 0 || life == 0 {
+    let incarnation = rest.get_u64_le();
+    if owner.group_id == 0 || owner.member_id == 0 || incarnation == 0 {
         return Err(damaged("expected ids that are not 0"));
     }
     Ok(Identity {
         owner,
-        life,
+        incarnation,
         since: rest.get_u64_le(),
     })
 }
@@ -165,7 +166,7 @@ mod tests {
             group_id: 1,
             member_id: 2,
         },
-        life: 3,
+        incarnation: 3,
         since: 4,
     };
 
@@ -199,7 +200,7 @@ mod tests {
         let path = dir.path().join(FILE_NAME);
         let mut newer = encode(IDENTITY);
         newer[8..12].copy_from_slice(&(FORMAT_VERSION + 1).to_le_bytes());
-        // Of which nothing else is known.
+        // The rest of a newer file may have any layout.
         newer[12..16].fill(0xff);
         newer.extend([1; 100]);
         std::fs::write(&path, &newer).unwrap();

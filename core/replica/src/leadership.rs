@@ -1,4 +1,9 @@
-//! Who leads, as this member knows it.
+//! This member's view of the leader.
+//!
+//! A leader expires leases, compacts history, records notifications and promotes learners based on its own
+//! clock and state. It may have been paused or partitioned while another member led. Each such decision is
+//! therefore bound to its term ([`Mandate`]): the command is appended in that term or dropped, and is never
+//! forwarded to another leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -19,56 +24,57 @@ pub(crate) struct Leader {
     pub(crate) id: u64,
 }
 
-/// One member's leadership of one term: what it decides as the leader, it decides by this
-/// ([`Member::propose_as_leader`](crate::Member::propose_as_leader)).
+/// This member's leadership of one term. [`Member::propose_as_leader`](crate::Member::propose_as_leader) uses
+/// it to bind a command to that term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mandate(pub(crate) Leader);
 
-/// When the leader was last heard from. Raft itself keeps to a leader until there is another, though it be long dead.
+/// Time of the last message from the leader. Raft itself reports a dead leader until a new one is elected.
 #[derive(Clone)]
 pub(crate) struct Contact {
     started: Instant,
-    /// Milliseconds after `started`, plus one; 0: never.
-    heard: Arc<AtomicU64>,
+    /// Milliseconds after `started`, plus one. 0 means that no message has arrived.
+    last_message: Arc<AtomicU64>,
 }
 
 impl Contact {
     pub(crate) fn new() -> Self {
         Self {
             started: Instant::now(),
-            heard: Arc::default(),
+            last_message: Arc::default(),
         }
     }
 
-    /// The leader was heard from now.
+    /// Records a message from the leader.
     pub(crate) fn note(&self) {
-        self.heard
+        self.last_message
             .store(self.started.elapsed().as_millis() as u64 + 1, Relaxed);
     }
 
     fn within(&self, limit: Duration) -> bool {
-        let heard = self.heard.load(Relaxed);
-        heard > 0 && self.started.elapsed().as_millis() as u64 + 1 - heard <= limit.as_millis() as u64
+        let last_message = self.last_message.load(Relaxed);
+        last_message > 0
+            && self.started.elapsed().as_millis() as u64 + 1 - last_message <= limit.as_millis() as u64
     }
 }
 
-/// What this member knows of the leader. Clones share it.
+/// This member's view of the leader. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Leadership {
     raft: Raft,
     own_id: u64,
     contact: Contact,
-    /// A leader that is silent for this long is none.
-    silence: Duration,
+    /// A leader that is silent for this long is considered lost.
+    contact_timeout: Duration,
 }
 
 impl Leadership {
-    pub(crate) fn new(raft: Raft, own_id: u64, contact: Contact, silence: Duration) -> Self {
+    pub(crate) fn new(raft: Raft, own_id: u64, contact: Contact, contact_timeout: Duration) -> Self {
         Self {
             raft,
             own_id,
             contact,
-            silence,
+            contact_timeout,
         }
     }
 
@@ -80,7 +86,7 @@ impl Leadership {
         self.own_id
     }
 
-    /// The leader of the newest term, heard from lately or not.
+    /// Returns the leader of the newest term, even if it is unreachable.
     pub(crate) fn newest(&self) -> Option<Leader> {
         let receiver = self.raft.server_metrics();
         let metrics = receiver.borrow_watched();
@@ -88,7 +94,8 @@ impl Leadership {
         metrics.current_leader.map(|id| Leader { term, id })
     }
 
-    /// The leader, if it still is one: this member with a quorum that answers, or one that this member hears from.
+    /// Returns the leader if it is alive: either this member with a responding quorum, or another member that
+    /// was recently in contact.
     pub(crate) fn present(&self) -> Option<u64> {
         let receiver = self.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -96,29 +103,30 @@ impl Leadership {
         let present = if leader == self.own_id {
             let alone = metrics.membership_config.voter_ids().take(2).count() < 2;
             let acknowledged = metrics.last_quorum_acked.as_ref();
-            alone || acknowledged.is_none_or(|at| at.elapsed() <= self.silence)
+            alone || acknowledged.is_none_or(|at| at.elapsed() <= self.contact_timeout)
         } else {
-            self.contact.within(self.silence)
+            self.contact.within(self.contact_timeout)
         };
         present.then_some(leader)
     }
 
-    /// What the leader answers, unless that takes longer than `limit` or another member leads before.
-    pub(crate) async fn answer<T>(
+    /// Waits for the leader's response. Fails after `limit` or when the leader changes.
+    pub(crate) async fn await_response<T>(
         &self,
         limit: Duration,
-        answer: impl Future<Output = Result<T, Status>>,
+        response: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         tokio::select! {
-            answer = answer => answer,
-            () = self.changed(limit) => Err(Status::unavailable("the leader did not answer in time")),
+            response = response => response,
+            () = self.changed(limit) => Err(Status::unavailable("the leader did not respond in time")),
         }
     }
 
-    /// Sends the heartbeats of this member while it leads. openraft would do it at its own interval, but that is also the time
-    /// that the answer to a heartbeat may take, which has to be enough for long links. Runs as a task.
+    /// Sends heartbeats while this member leads. Runs as a task. The interval of openraft is too long for
+    /// this, because it is also the heartbeat timeout and must allow for high-latency links.
     ///
-    /// One that is late by an interval, as when this member's CPU is overloaded, is counted; whether it arrives does not matter.
+    /// A heartbeat that is sent more than one interval late, for example under CPU overload, is counted as a
+    /// failure. Whether it arrives does not affect the count.
     pub(crate) async fn send_heartbeats(self, interval: Duration, counters: Arc<Counters>) {
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -129,32 +137,33 @@ impl Leadership {
                 counters.heartbeat_send_failures.fetch_add(1, Relaxed);
             }
             if leads && self.raft.trigger().heartbeat().await.is_err() {
-                // Raft has ended.
+                // Raft has stopped.
                 return;
             }
         }
     }
 
-    /// This member's leadership, if a majority answers it.
+    /// Returns a mandate if this member leads and a majority responds to it.
     pub(crate) fn mandate(&self) -> Option<Mandate> {
-        // In this order: when the leader changes in between, the mandate is void from the start.
+        // The term is read first. If the leader changes before the second check, the mandate is already
+        // invalid, which is safe.
         let leader = self.newest().filter(|leader| leader.id == self.own_id)?;
         (self.present() == Some(self.own_id)).then_some(Mandate(leader))
     }
 
-    /// Waits until the leader may be another one, at most for `limit`.
+    /// Waits until the leader changes or `limit` has passed.
     pub(crate) async fn changed(&self, limit: Duration) {
         let before = self.newest();
         let mut receiver = self.raft.server_metrics();
         let change = async {
             while self.newest() == before {
                 if receiver.changed().await.is_err() {
-                    // Raft has ended: there will be no other.
+                    // Raft has stopped, so the leader will not change.
                     return std::future::pending().await;
                 }
             }
         };
-        // Both outcomes mean: look again.
+        // The caller checks again in both cases.
         let _ = tokio::time::timeout(limit, change).await;
     }
 }

@@ -1,35 +1,30 @@
-//! One member of a cfgstore cluster, or the whole of one: a real Raft group, of one member until it is given more.
+//! One member of a cfgstore cluster. A single member also runs Raft, so it can grow into a cluster.
 //!
-//! [`Member`] is all that callers see. Below it, from the outside in:
+//! [`Member`] is the entry point. The main modules are:
 //!
-//! * `propose`, `forward`, `append`, `pending`: many callers' commands become a batch; the leader makes one log entry of the
-//!   batches of all members; the member that proposed one answers when it applies it.
-//! * `barrier`: many callers' reads become one confirmation of leadership.
-//! * `lease`, `lease_calls`: the leader gives leases deadlines, and is asked for them.
-//! * `leadership`: who leads, and whether it is heard from.
-//! * `raft_thread`, `deliver`: the thread all of it runs on, and the way of answers back to the callers' runtime.
-//! * `platform`: threads for workers and for work that blocks.
-//! * `peer`: what members say to each other.
-//! * `raft`: everything that knows openraft: the types it is instantiated with, its log, its state machine with the worker that
-//!   applies what is committed, the network.
-//! * `wal`: the write-ahead log. One group of writes, one frame, one sync. It knows no Raft.
-//! * `snapshot`, `checkpoint`, `maintenance`: the state on disk. Snapshot files of our own allow the log to be purged; the
-//!   sled checkpoint only makes starts fast.
-//! * `bootstrap`, `identity`, `membership`: who the member is, how it comes by its cluster, who else is in it.
-//! * `transfer`: snapshots sent to members that lag.
-//! * `disk`: the file operations under log and snapshots, so that tests can cut the power.
+//! - `proposal`: the path of a write, from the queue to the response.
+//! - `barrier`: linearizable reads.
+//! - `lease`: lease deadlines, renewal and expiry.
+//! - `leadership`: this member's view of the leader.
+//! - `open`, `bootstrap`, `identity`, `restore`: startup, and creating or joining a cluster.
+//! - `membership`: adding, removing and promoting members.
+//! - `peer`: the protocol between members.
+//! - `raft`: the types, log, state machine and network for openraft.
+//! - `wal`: the write-ahead log, with one frame and one sync per group of writes.
+//! - `snapshot`, `checkpoint`, `maintenance`, `space`: the state on disk. Snapshots allow the log to be
+//!   purged, while the sled checkpoint only speeds up startup.
+//! - `raft_thread`, `platform`, `disk`: threads, sockets and files, which tests can simulate.
 //!
-//! Invariants:
+//! # Invariants
 //!
-//! * Nothing is acknowledged before it is durable on a quorum and applied here; a state is published before anyone is
-//!   told of it.
-//! * Votes, entries, truncations and purges reach the disk in the order in which Raft issued them.
-//! * A failed write or sync of the log, and a panic of the state machine, end the process ([`FatalHook`]).
-//! * The log reaches back to the older of the two newest snapshot files.
-//! * Nothing that openraft defines is written to disk as it defines it.
+//! - A write is acknowledged only after it is durable on a quorum, and applied and published on this member.
+//! - Votes, entries, truncations and purges reach the disk in the order in which Raft issued them.
+//! - A failed write or sync of the log, or a panic in the state machine, aborts the process ([`FatalHook`]).
+//! - The log reaches back to the oldest retained snapshot.
+//! - No type of openraft or sled appears in the public API. Files use this crate's own encodings, and
+//!   protobuf is used only between members.
 //!
-//! The formats are described byte by byte in `docs/wal-format.md`, `docs/checkpoint-format.md` and
-//! `docs/snapshot-format.md`.
+//! `docs/wal-format.md`, `docs/checkpoint-format.md` and `docs/snapshot-format.md` describe the file formats.
 
 mod barrier;
 mod bootstrap;

@@ -1,4 +1,4 @@
-//! Checkpoints, snapshots and the purge of the log: decided by a task, done by a worker.
+//! Checkpoints, snapshots and log purges. A task decides when they are due, and a worker writes the files.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,24 +21,24 @@ use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, Raft, TypeConfig};
 use crate::snapshot::{KEPT, SnapshotDir, SnapshotInfo};
-use crate::space::Room;
+use crate::space::DiskSpace;
 use crate::stats::Counters;
 use crate::status::DiskUsage;
 
-/// How often the room on the disk is looked at while nothing is written.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Pauses after a snapshot could not be written.
+/// How often free space is checked while nothing is written.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// First and longest backoff after a failed snapshot.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_LAST: Duration = Duration::from_secs(60);
 
 enum Job {
-    /// Only tells the next start how far this member has got.
+    /// Only updates the progress file.
     Note(Position),
     Work {
         position: Position,
         checkpoint: bool,
         snapshot: bool,
-        /// There is little room on the disk: what the member can do without is removed.
+        /// Disk space is low, so the checkpoint and the older snapshot are removed.
         is_tight: bool,
         done: oneshot::Sender<Done>,
     },
@@ -48,14 +48,14 @@ enum Job {
     },
 }
 
-/// What a piece of work came to.
+/// Result of a [`Job::Work`].
 struct Done {
     snapshot: Option<SnapshotInfo>,
-    /// There is one snapshot, and it was read back whole.
+    /// Only one snapshot remains, and it has been verified.
     is_only: bool,
 }
 
-/// When a snapshot that could not be written is tried again.
+/// Backoff after a failed snapshot.
 #[derive(Default)]
 struct Retry(Option<(tokio::time::Instant, Duration)>);
 
@@ -84,42 +84,42 @@ struct Shared {
     checkpoint_log_bytes: u64,
     snapshot_log_bytes: u64,
     max_log_bytes_for_followers: u64,
-    /// A follower that has not answered for this long is not waited for.
-    follower_silence: Duration,
-    /// Tells those who send entries to other members from which one on the log is kept.
+    /// The log is not retained for a follower that has not responded for this long.
+    follower_timeout: Duration,
+    /// Notifies the replication streams of the first index that is retained.
     keep_from: watch::Sender<u64>,
     /// Bytes of log entries since the newest snapshot when the member started.
     log_bytes_at_start: u64,
 }
 
 impl Shared {
-    /// Looks at the room on the disk, and has the log leave enough of it.
-    fn look(&self) -> Room {
+    /// Measures the free space and updates the amount that the log must leave free.
+    fn check_space(&self) -> DiskSpace {
         let state = self.published.state();
-        let room = Room::look(
+        let space = DiskSpace::measure(
             self.snapshots.disk(),
             &self.data_dir,
             &state,
             self.segment_size_bytes,
         );
-        // The checkpoint is removed before room runs out.
-        let reserve = room
+        // The checkpoint counts as free space, because it is removed before the disk fills up.
+        let reserve = space
             .reserve_bytes()
             .saturating_sub(self.checkpoint_bytes.load(Relaxed));
         self.log.writer().stats().reserve.store(reserve, Relaxed);
-        room
+        space
     }
 
-    /// Bytes of log after which a snapshot is due: the log of a small state stays small, and what is written of a large one stays
-    /// in proportion.
+    /// Returns the log growth after which a snapshot is due. It keeps the log of a small state short, and
+    /// bounds write amplification for a large state.
     fn snapshot_due_after(&self, last_size_bytes: u64) -> u64 {
         let small = self.segment_size_bytes.max(4 * last_size_bytes);
         self.snapshot_log_bytes.min(small).max(last_size_bytes)
     }
 }
 
-/// How many times the configured amount of log a checkpoint waits for. After a compaction, bringing it up to date reads all that it
-/// holds: so what is read of a large state stays in proportion to what is written.
+/// Returns the factor by which the checkpoint interval grows with the state. An update after a compaction
+/// reads the whole checkpoint, so the factor keeps those reads proportional to the writes.
 fn checkpoint_factor(state_bytes: u64, log_bytes: u64) -> u64 {
     (state_bytes / log_bytes.saturating_mul(4).max(1)).max(1)
 }
@@ -157,7 +157,7 @@ impl Maintenance {
             checkpoint_log_bytes: config.checkpoint_log_bytes,
             snapshot_log_bytes: config.snapshot_log_bytes,
             max_log_bytes_for_followers: config.max_log_bytes_for_followers,
-            follower_silence: Duration::from_millis(10 * config.election_timeout_max_ms),
+            follower_timeout: Duration::from_millis(10 * config.election_timeout_max_ms),
             keep_from,
             log_bytes_at_start,
         });
@@ -173,9 +173,9 @@ impl Maintenance {
         })
     }
 
-    /// What the files take on disk.
+    /// Returns the disk space that the member's files use.
     pub(crate) fn disk_usage(&self) -> DiskUsage {
-        // One more is prepared to become the next segment.
+        // The spare segment counts too.
         let segments = self.shared.log.writer().index().lock().file_count() as u64 + 1;
         let snapshots = self.shared.snapshots.list();
         DiskUsage {
@@ -185,18 +185,18 @@ impl Maintenance {
         }
     }
 
-    /// Bytes that may still be written to the disk; `None` when that is not known.
+    /// Returns the free disk space, or `None` if it is unknown.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         self.shared.snapshots.disk().free_bytes(&self.shared.data_dir)
     }
 
-    /// The snapshots there are, oldest first.
+    /// Returns the snapshots, oldest first.
     #[cfg(test)]
     pub(crate) fn snapshots(&self) -> Vec<SnapshotInfo> {
         self.shared.snapshots.list()
     }
 
-    /// Decides when something is due, for as long as the member lives. Runs as a task.
+    /// Schedules maintenance until the member stops. Runs as a task.
     pub(crate) async fn run(self, raft: Raft) {
         let shared = &self.shared;
         let mut applied = shared.published.applied_index();
@@ -207,8 +207,8 @@ impl Maintenance {
         let mut noted_term = 0;
         self.purge(&raft, false).await;
         loop {
-            // Others use the disk too, so it may get full, or empty, while nothing is written here.
-            if let Ok(Err(_)) = timeout(LOOK_EVERY, applied.changed()).await {
+            // Other programs use the disk too, so free space can change while this member writes nothing.
+            if let Ok(Err(_)) = timeout(POLL_INTERVAL, applied.changed()).await {
                 return;
             }
             let index = *applied.borrow_and_update();
@@ -217,13 +217,13 @@ impl Maintenance {
                 Some(base) => appended - base,
                 None => appended + shared.log_bytes_at_start,
             };
-            let room = shared.look();
-            let is_tight = room.is_tight();
+            let space = shared.check_space();
+            let is_tight = space.is_tight();
             let snapshots = shared.snapshots.list();
             let last_size = snapshots.last().map_or(0, |info| info.file.size_bytes);
             let is_due = since_snapshot >= shared.snapshot_due_after(last_size)
                 || is_tight && since_snapshot >= shared.segment_size_bytes;
-            let snapshot = is_due && room.fits_snapshot() && retry.is_due();
+            let snapshot = is_due && space.fits_snapshot() && retry.is_due();
             let has_checkpoint = shared.checkpoint_bytes.load(Relaxed) > 0;
             let state_bytes = shared.published.state().size_bytes();
             let factor = checkpoint_factor(state_bytes, shared.checkpoint_log_bytes);
@@ -231,12 +231,13 @@ impl Maintenance {
                 >= shared.checkpoint_log_entries.saturating_mul(factor)
                 || appended - checkpoint_bytes >= shared.checkpoint_log_bytes.saturating_mul(factor))
                 && !is_tight
-                && (has_checkpoint || room.is_ample());
-            let gives_room = is_tight && (has_checkpoint || snapshots.len() > 1);
+                && (has_checkpoint || space.is_ample());
+            let frees_space = is_tight && (has_checkpoint || snapshots.len() > 1);
             let term = raft.metrics().borrow_watched().current_term;
-            if !snapshot && !checkpoint && !gives_room {
+            if !snapshot && !checkpoint && !frees_space {
                 if term != noted_term {
-                    // This member may have voted since: a start must notice if the log lost that.
+                    // This member may have voted in the new term. The next start must detect if the log lost
+                    // that vote.
                     noted_term = term;
                     self.send(Job::Note(shared.published.position()));
                 }
@@ -267,7 +268,7 @@ impl Maintenance {
                 if raft.trigger().snapshot().await.is_err() {
                     return;
                 }
-                // It purges nothing before.
+                // Raft does not purge entries until it knows of a snapshot that covers them.
                 let index = written.log_id.index;
                 raft_has(&raft, |metrics| is_from(&metrics.snapshot, index)).await;
             } else if snapshot {
@@ -277,15 +278,15 @@ impl Maintenance {
         }
     }
 
-    /// Purges the log up to the oldest snapshot kept, so that a damaged newest one is no loss, and not past what a member
-    /// that lags a little still needs: it would have to be sent a whole snapshot. With little room (`is_only`), there is one
-    /// snapshot, which was read back.
+    /// Purges the log up to the oldest retained snapshot, so that damage to the newest snapshot loses no
+    /// data. Entries that a slightly lagging follower needs are kept, which spares it a snapshot transfer.
+    /// When space is low (`is_only`), the log is purged up to the single verified snapshot.
     async fn purge(&self, raft: &Raft, is_only: bool) {
         let snapshots = self.shared.snapshots.list();
         let Some(oldest) = snapshots.first().filter(|_| is_only || snapshots.len() >= KEPT) else {
             return;
         };
-        let needed = needed_by_followers(raft, self.shared.follower_silence);
+        let needed = needed_by_followers(raft, self.shared.follower_timeout);
         let limit = if is_only {
             0
         } else {
@@ -299,24 +300,26 @@ impl Maintenance {
             return;
         };
         if let Err(error) = raft.trigger().purge_log(upto).await {
-            tracing::debug!(%error, "Raft ended before the log could be purged");
+            tracing::debug!(%error, "Raft stopped before the log could be purged");
             return;
         }
-        // Raft waits for members that are being sent what is to go. Who is that far in a moment needs no snapshot.
+        // Raft delays the purge while it sends these entries. A follower that catches up during this short
+        // wait needs no snapshot.
         if !raft_has(raft, |metrics| is_from(&metrics.purged, upto)).await {
             let snapshot = raft.metrics().borrow_watched().snapshot;
-            // Only what Raft has agreed to purge: else a member would be sent neither entries nor a snapshot.
+            // Stay within the range that Raft has agreed to purge, or a follower would receive neither
+            // entries nor a snapshot.
             let keep_from = snapshot.map_or(0, |snapshot| snapshot.index.min(upto) + 1);
             self.shared.keep_from.send_replace(keep_from);
         }
     }
 
     fn send(&self, job: Job) {
-        // The worker only ends when the member does, or by a panic that has been reported already.
+        // The worker stops only at shutdown, or after a panic that has already been reported.
         let _ = self.jobs.send(job);
     }
 
-    /// Takes a last checkpoint and ends the worker.
+    /// Writes a final checkpoint and stops the worker.
     pub(crate) async fn close(&self, position: Position) -> Result<(), String> {
         let (done, finished) = oneshot::channel();
         self.send(Job::Close { position, done });
@@ -324,7 +327,7 @@ impl Maintenance {
         if !self.worker.ended().await {
             return Err("the checkpoint worker panicked".to_owned());
         }
-        result.unwrap_or_else(|_| Err("the checkpoint worker has ended already".to_owned()))
+        result.unwrap_or_else(|_| Err("the checkpoint worker has already stopped".to_owned()))
     }
 }
 
@@ -332,7 +335,7 @@ fn is_from(log_id: &Option<LogId>, index: u64) -> bool {
     log_id.as_ref().is_some_and(|log_id| log_id.index >= index)
 }
 
-/// Waits until Raft says so, but not for long. Whether it did.
+/// Waits briefly for Raft's metrics to meet `condition`, and returns whether they did.
 async fn raft_has(raft: &Raft, condition: impl Fn(&RaftMetrics<TypeConfig>) -> bool) -> bool {
     let mut metrics = raft.metrics();
     let noted = async {
@@ -343,19 +346,19 @@ async fn raft_has(raft: &Raft, condition: impl Fn(&RaftMetrics<TypeConfig>) -> b
         }
         true
     };
-    timeout(LOOK_EVERY, noted).await.unwrap_or(false)
+    timeout(POLL_INTERVAL, noted).await.unwrap_or(false)
 }
 
-/// The first entry that each follower still needs, of those that have answered lately. None when this member does not lead.
-fn needed_by_followers(raft: &Raft, silence: Duration) -> Vec<u64> {
+/// Returns the next index that each reachable follower needs. The list is empty unless this member leads.
+fn needed_by_followers(raft: &Raft, contact_timeout: Duration) -> Vec<u64> {
     let receiver = raft.metrics();
     let metrics = receiver.borrow_watched();
-    let (Some(heard), Some(replication)) = (&metrics.heartbeat, &metrics.replication) else {
+    let (Some(heartbeats), Some(replication)) = (&metrics.heartbeat, &metrics.replication) else {
         return Vec::new();
     };
     let is_live = |id: &u64| {
-        let answered = heard.get(id).and_then(Option::as_ref);
-        answered.is_some_and(|at| at.elapsed() < silence)
+        let last_response = heartbeats.get(id).and_then(Option::as_ref);
+        last_response.is_some_and(|at| at.elapsed() < contact_timeout)
     };
     replication
         .iter()
@@ -364,8 +367,8 @@ fn needed_by_followers(raft: &Raft, silence: Duration) -> Vec<u64> {
         .collect()
 }
 
-/// Up to which entry the log may be purged: `oldest_snapshot`, unless a follower needs entries before that which are not
-/// more than `limit_bytes`.
+/// Returns the last index that may be purged. This is `oldest_snapshot`, unless a follower needs earlier
+/// entries and lags by at most `limit_bytes`.
 fn purge_upto(
     oldest_snapshot: u64,
     needed: &[u64],
@@ -381,7 +384,7 @@ fn purge_upto(
     }
 }
 
-/// The worker's side.
+/// State of the worker thread.
 struct Worker {
     shared: Arc<Shared>,
     start: Start,
@@ -392,7 +395,7 @@ impl Worker {
         self.measure();
         while let Some(job) = jobs.recv().await {
             match job {
-                Job::Note(position) => self.note_progress(&position),
+                Job::Note(position) => self.write_progress(&position),
                 Job::Work {
                     position,
                     checkpoint,
@@ -403,22 +406,22 @@ impl Worker {
                     if is_tight {
                         self.remove_checkpoint();
                     } else if checkpoint {
-                        // A failure is logged where it happens; the log has everything, and the next attempt comes.
+                        // The error is already logged. No data is at risk, and the next job retries.
                         let _ = self.checkpoint(&position);
                     }
-                    self.note_progress(&position);
+                    self.write_progress(&position);
                     let snapshot = if snapshot { self.snapshot(&position) } else { None };
                     let is_only = is_tight && self.shared.snapshots.keep_newest();
                     self.measure();
                     let _ = done.send(Done { snapshot, is_only });
                 }
                 Job::Close { position, done } => {
-                    // One that no start needed so far is not worth the time it takes to open.
+                    // A checkpoint that has not been needed since the start is not worth opening at shutdown.
                     let result = match self.start.checkpoint {
                         Attached::Later => Ok(()),
                         _ => self.checkpoint(&position),
                     };
-                    self.note_progress(&position);
+                    self.write_progress(&position);
                     if let Attached::Open(checkpoint) = std::mem::take(&mut self.start.checkpoint) {
                         checkpoint.close();
                     }
@@ -442,49 +445,49 @@ impl Worker {
             };
             let mut checkpoint = match present {
                 Some(checkpoint) => checkpoint,
-                None if self.shared.look().is_ample() => Checkpoint::create(&dir, self.start.owner)?,
+                None if self.shared.check_space().is_ample() => Checkpoint::create(&dir, self.start.owner)?,
                 None => return Ok(()),
             };
-            // A member that restarted with less than it had applied before reaches that again first.
+            // After a restart the state may be older than the checkpoint, and must catch up first.
             if checkpoint.log_id().map(|log_id| log_id.index) <= position.log_id.map(|log_id| log_id.index) {
                 let started = Instant::now();
                 checkpoint.update(position)?;
                 self.shared.counters.checkpoint.record(started.elapsed());
                 self.start.progress.checkpoint = checkpoint.log_id();
-                self.start.progress.checkpoint_bytes = checkpoint.held_bytes();
+                self.start.progress.checkpoint_bytes = checkpoint.stored_bytes();
             }
             self.start.checkpoint = Attached::Open(Box::new(checkpoint));
             Ok::<(), checkpoint::CheckpointError>(())
         };
         attempt().map_err(|error| {
-            // It was dropped on the way, and the next attempt builds it anew.
-            tracing::error!(%error, "taking a checkpoint failed; it is built anew next time");
+            // The failed attempt dropped the checkpoint, so the next attempt rebuilds it.
+            tracing::error!(%error, "writing the checkpoint failed; it will be rebuilt");
             self.start.progress.checkpoint = None;
             if error.is_out_of_space()
                 && let Err(error) = checkpoint::remove(&dir)
             {
-                tracing::warn!(%error, "the checkpoint's space could not be given back");
+                tracing::warn!(%error, "cannot remove the checkpoint to free space");
             }
             error.to_string()
         })
     }
 
-    /// Gives back the room that the checkpoint takes: starts can do without it.
+    /// Removes the checkpoint to free space. Startup does not depend on it.
     fn remove_checkpoint(&mut self) {
         if let Attached::Open(checkpoint) = std::mem::take(&mut self.start.checkpoint) {
             checkpoint.close();
         }
         if self.shared.checkpoint_bytes.load(Relaxed) > 0 {
-            tracing::info!("there is little room on the disk: the checkpoint is removed until there is more");
+            tracing::info!("disk space is low: removing the checkpoint until more space is free");
             self.start.progress.checkpoint = None;
             if let Err(error) = checkpoint::remove(&self.start.dir) {
-                tracing::warn!(%error, "the checkpoint's room could not be given back");
+                tracing::warn!(%error, "cannot remove the checkpoint to free space");
             }
         }
     }
 
-    /// Tells the next start how far this member has got.
-    fn note_progress(&mut self, position: &Position) {
+    /// Updates the progress file for the next start.
+    fn write_progress(&mut self, position: &Position) {
         let progress = Progress {
             applied: position.log_id,
             next_frame: self.shared.log.writer().stats().next_sequence.load(Relaxed),
@@ -493,7 +496,9 @@ impl Worker {
         let disk = self.shared.snapshots.disk();
         match progress::write(disk, &self.shared.data_dir, &progress) {
             Ok(()) => self.start.progress = progress,
-            Err(error) => tracing::warn!(%error, "the next start will not know how far this member had got"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot write the progress file; the next start may be slower")
+            }
         }
     }
 
@@ -527,7 +532,11 @@ mod tests {
         assert_eq!(factor(0), 1);
         assert_eq!(factor(64 << 20), 1);
         assert_eq!(factor(2 << 30), 32, "half a gigabyte of log");
-        assert_eq!(checkpoint_factor(2 << 30, u64::MAX), 1, "none is wanted");
+        assert_eq!(
+            checkpoint_factor(2 << 30, u64::MAX),
+            1,
+            "checkpoints are disabled"
+        );
     }
 
     #[test]
@@ -536,10 +545,14 @@ mod tests {
         let bytes_from = |from: u64| (201 - from) * 10;
         let upto = |needed: &[u64], limit| purge_upto(100, needed, bytes_from, limit);
         assert_eq!(upto(&[], 0), Some(100), "no follower");
-        assert_eq!(upto(&[150], 0), Some(100), "it needs less than is kept anyway");
+        assert_eq!(
+            upto(&[150], 0),
+            Some(100),
+            "the follower needs only retained entries"
+        );
         assert_eq!(upto(&[60], 2_000), Some(59));
-        assert_eq!(upto(&[60], 1_400), Some(100), "it lags too much");
+        assert_eq!(upto(&[60], 1_400), Some(100), "the follower lags too much");
         assert_eq!(upto(&[60, 80], 1_400), Some(79), "one of them lags too much");
-        assert_eq!(upto(&[0], 10_000), None, "all of it is needed");
+        assert_eq!(upto(&[0], 10_000), None, "the whole log is needed");
     }
 }

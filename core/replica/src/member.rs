@@ -1,4 +1,4 @@
-//! The public face of a member.
+//! The public API of a member.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use crate::disk::{Disk, RealDisk};
 use crate::error::{OpenError, ProposeError, ReadError, ShutdownError};
 use crate::identity;
 use crate::leadership::{Leadership, Mandate};
-use crate::lease::requests::{LeaseCalls, Question};
+use crate::lease::requests::{LeaseOperation, LeaseRequests};
 use crate::maintenance::Maintenance;
 use crate::membership::forward::Changes;
-use crate::membership::publish::Standing;
+use crate::membership::publish::MembershipStatus;
 use crate::membership::{self, Change};
 use crate::proposal::queue::{Origin, Proposer};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::Raft;
 use crate::raft_thread::Running;
-use crate::space::Space;
+use crate::space::LogSpace;
 use crate::stats::{Counters, InProgress};
 use crate::wal::log::Owner;
 use crate::{MemberConfig, MemberInfo, MemberStats, MemberStatus, MembershipError};
 
-/// What became of a proposed command once this member applied it.
+/// Result of a command that this member has applied.
 #[derive(Debug)]
 pub struct Applied {
-    /// The state machine's verdict; an error changed nothing.
+    /// Result from the state machine. A command that failed has changed nothing.
     pub result: Result<Outcome, CommandError>,
     /// Revision of the store after the command.
     pub revision: i64,
@@ -43,12 +43,14 @@ pub struct Applied {
     pub term: u64,
 }
 
-/// One member of a cluster, or a cluster of its own. Clones are handles of the same member.
+/// A running member. Clones are handles to the same member.
 ///
-/// It has five threads of its own: one is for Raft and other members, one applies what is committed, one writes the log, one
-/// prepares and removes log files, one takes checkpoints and snapshots. Answers are handed out on the tokio runtime it was
-/// opened on (a current-thread one will do). [`Member::shutdown`] ends it and waits for that; dropping the last handle
-/// ends it in the background.
+/// A member has five threads: for Raft and peer traffic, for applying entries, for writing the log, for
+/// preparing and removing log files, and for checkpoints and snapshots. Responses are delivered on the tokio
+/// runtime that opened the member, which may be a current-thread runtime.
+///
+/// [`Member::shutdown`] stops the member and waits for it. Dropping the last handle stops it in the
+/// background.
 #[derive(Clone)]
 pub struct Member(Arc<Running>);
 
@@ -56,9 +58,9 @@ pub(crate) struct Inner {
     pub(crate) config: MemberConfig,
     pub(crate) owner: Owner,
     pub(crate) counters: Arc<Counters>,
-    /// Where other members are answered.
+    /// Bound addresses of the peer listeners.
     pub(crate) listening: Vec<SocketAddr>,
-    pub(crate) standing: Standing,
+    pub(crate) membership_status: MembershipStatus,
     pub(crate) changes: Changes,
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
@@ -67,19 +69,19 @@ pub(crate) struct Inner {
     pub(crate) barrier: Barrier,
     pub(crate) maintenance: Maintenance,
     pub(crate) tasks: std::sync::Mutex<Vec<JoinHandle<()>>>,
-    /// Set once the member has been shut down; also makes a second caller wait for the first.
+    /// Result of the shutdown. The mutex makes a second caller wait for the first.
     pub(crate) ended: Mutex<Option<Result<(), ShutdownError>>>,
-    pub(crate) space: Space,
+    pub(crate) space: LogSpace,
     pub(crate) leadership: Leadership,
-    pub(crate) lease_calls: LeaseCalls,
+    pub(crate) lease_requests: LeaseRequests,
 }
 
 impl Member {
-    /// Opens the member in `config.data_dir`, or creates one there: a group of one, with a new cluster id and member id.
+    /// Opens the member in `config.data_dir`, or creates it there according to `config.bootstrap`.
     ///
-    /// Returns once everything acknowledged before the last end is applied and, in a group of one, writes are taken. A
-    /// member that joins an existing cluster is waited for until the leader has brought it in (10 minutes at most).
-    /// The caller makes sure that no other process uses the folder.
+    /// Returns once the local state is recovered. A single-member cluster has then applied all acknowledged
+    /// writes and accepts new ones. A joining member waits up to 10 minutes until it has received a
+    /// membership that lists it. The caller must ensure that no other process uses the directory.
     pub async fn open(config: MemberConfig) -> Result<Member, OpenError> {
         Self::open_on(Arc::new(RealDisk), config).await
     }
@@ -90,24 +92,25 @@ impl Member {
             .map(|running| Member(Arc::new(running)))
     }
 
-    /// Proposes a command and waits until this member has applied it. Durable on a quorum when this returns `Ok`.
+    /// Proposes a command and waits until this member has applied it. Durable on a quorum when this returns
+    /// `Ok`.
     ///
-    /// Commands proposed concurrently share log entries and disk syncs. Dropping the future does not withdraw the
-    /// command.
+    /// Commands proposed concurrently share log entries and disk syncs. Dropping the future does not withdraw
+    /// the command.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Applied, ProposeError> {
         self.propose_by(Origin::Client, caller, command).await
     }
 
-    /// This member's leadership, if it leads and a majority answers it.
+    /// Returns a mandate if this member leads and a majority responds to it.
     ///
-    /// Whatever a member decides because it leads (to compact history, to give up a notification) is decided like this: ask for
-    /// the mandate, look at the state, decide, and propose with [`Member::propose_as_leader`].
+    /// A task that acts as the leader, for example to compact history, must first get the mandate, then read
+    /// the state and decide, and finally call [`Member::propose_as_leader`].
     pub fn mandate(&self) -> Option<Mandate> {
         self.0.leadership.mandate()
     }
 
-    /// Proposes what this member has decided as the leader. It is written in the term of the mandate, or never: with
-    /// [`ProposeError::NoLeader`], it is void.
+    /// Proposes a command that is written only in the term of `mandate`. [`ProposeError::NoLeader`] means
+    /// that the command was dropped.
     pub async fn propose_as_leader(
         &self,
         mandate: Mandate,
@@ -117,26 +120,26 @@ impl Member {
             .await
     }
 
-    /// Whether an alarm about space forbids a command. Members would refuse it when they apply it, but it would take room in their
-    /// logs until then, which is what they have too little of.
+    /// Returns whether a space alarm forbids a command. The store would refuse it too, but only after it had
+    /// used scarce space in every member's log.
     async fn is_forbidden(&self, command: &Command) -> bool {
         let is_raised = || {
             let state = self.state();
             let has = |kind| state.has_alarm(kind);
-            // That members differ forbids more, and is the answer then.
+            // The corruption alarm takes precedence, so the store reports that error.
             (has(AlarmKind::NoSpace) || has(AlarmKind::DiskFull)) && !has(AlarmKind::Corrupt)
         };
-        // It may have been lowered by another member, of which this one has not heard yet.
+        // Another member may have cleared the alarm, so check again after a read barrier.
         command.grows() && is_raised() && self.read_barrier().await.is_ok() && is_raised()
     }
 
-    /// Whether there is room for a command. What makes the data no larger needs room in the leader's log only: a member that does not
-    /// lead passes it on however full its own disk is.
-    async fn has_room_for(&self, command: &Command) -> bool {
+    /// Returns whether there is disk space for a command. A follower forwards a command that does not grow
+    /// the data even when its own disk is full.
+    async fn has_space_for(&self, command: &Command) -> bool {
         let inner = &self.0;
         let leader = inner.leadership.newest();
         let is_led = leader.is_some_and(|leader| leader.id != inner.leadership.own_id());
-        is_led && !command.grows() || inner.space.has_room_for(command).await
+        is_led && !command.grows() || inner.space.has_space_for(command).await
     }
 
     async fn propose_by(
@@ -146,16 +149,16 @@ impl Member {
         command: Command,
     ) -> Result<Applied, ProposeError> {
         let inner = &self.0;
-        if self.is_forbidden(&command).await || !self.has_room_for(&command).await {
+        if self.is_forbidden(&command).await || !self.has_space_for(&command).await {
             return Err(ProposeError::NoSpace);
         }
         let receiver = inner.proposer.enqueue(caller, command, origin)?;
         let _pending = InProgress::new(&inner.counters.proposals_pending);
         let timeout_ms = inner.config.propose_timeout_ms;
         let outcome = match tokio::time::timeout(Duration::from_millis(timeout_ms), receiver).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(ProposeError::Unavailable {
-                reason: "the member ended meanwhile".to_owned(),
+                reason: "the member stopped during the write".to_owned(),
             }),
             Err(_) => Err(ProposeError::Timeout { timeout_ms }),
         };
@@ -165,20 +168,20 @@ impl Member {
         outcome
     }
 
-    /// Waits until [`Member::state`] holds every write that any client saw acknowledged before this call (Raft's
-    /// ReadIndex). Concurrent calls share one round.
+    /// Waits until [`Member::state`] holds every write that any client saw acknowledged before this call
+    /// (Raft's ReadIndex). Concurrent calls share one round.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
         let receiver = self.0.barrier.enqueue()?;
-        self.read_answer(receiver).await
+        self.await_response(receiver).await
     }
 
-    async fn read_answer<T>(
+    async fn await_response<T>(
         &self,
         receiver: oneshot::Receiver<Result<T, ReadError>>,
     ) -> Result<T, ReadError> {
         let timeout_ms = self.0.config.read_timeout_ms;
         match tokio::time::timeout(Duration::from_millis(timeout_ms), receiver).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(ReadError::ShuttingDown),
             Err(_) => match self.0.leadership.present() {
                 Some(_) => Err(ReadError::Timeout { timeout_ms }),
@@ -187,36 +190,40 @@ impl Member {
         }
     }
 
-    /// The newest state this member has applied: one atomic load. It never changes; hold it for as long as needed.
+    /// Returns the newest applied state with one atomic load. The state is immutable and may be kept as long
+    /// as needed.
     pub fn state(&self) -> Arc<State> {
         self.0.published.state()
     }
 
-    /// Names the store whose revisions this member serves: revisions under two names can't be compared. It is the id of the
-    /// cluster, unless the cluster was restored from a backup. Cheap enough for the header of every response.
+    /// Returns the cluster id that clients see. Revisions with different cluster ids cannot be compared. It
+    /// equals the Raft group id unless the cluster was restored from a backup. Cheap enough to call for every
+    /// response.
     pub fn cluster_id(&self) -> u64 {
         self.state().cluster_id(self.0.owner.group_id)
     }
 
-    /// Told of each new revision, after [`Member::state`] holds it. Intermediate revisions may be skipped.
+    /// Subscribes to new revisions. Each is sent after [`Member::state`] contains it, and intermediate
+    /// revisions may be skipped.
     pub fn applied(&self) -> watch::Receiver<i64> {
         self.0.published.revision()
     }
 
-    /// The Raft term this member is in. Cheap enough for the header of every response.
+    /// Returns the current Raft term. Cheap enough to call for every response.
     pub fn term(&self) -> u64 {
         self.0.raft.metrics().borrow_watched().current_term
     }
 
-    /// Whether there is a leader: this member, with a majority that answers it, or one that this member has heard from within
-    /// the longest election timeout. As cheap.
+    /// Returns whether there is a live leader: this member with a responding majority, or another member that
+    /// was in contact within the maximum election timeout. Cheap enough to call for every request.
     pub fn has_leader(&self) -> bool {
         self.0.leadership.present().is_some()
     }
 
-    /// Whether this member was added as a learner, and was not promoted yet. As cheap, unless it is one.
+    /// Returns whether this member was added as a learner and has not been promoted. The call is cheap on a
+    /// voter.
     ///
-    /// A member added as a voter is none, though it has no vote until it has caught up.
+    /// Returns `false` for a member that was added as a voter and is still catching up.
     pub fn is_learner(&self) -> bool {
         if self.0.raft.metrics().borrow_watched().state != ServerState::Learner {
             return false;
@@ -229,10 +236,10 @@ impl Member {
             .is_none_or(|member| member.is_learner)
     }
 
-    /// What the member says about itself right now.
+    /// Returns the current status.
     pub fn status(&self) -> MemberStatus {
         let inner = &self.0;
-        // Before the metrics are borrowed: they must not be borrowed twice at once.
+        // These calls borrow the metrics, and two borrows must not overlap.
         let is_learner = self.is_learner();
         let leader_id = inner.leadership.present();
         let receiver = inner.raft.metrics();
@@ -262,29 +269,30 @@ impl Member {
         }
     }
 
-    /// The voters whose disks are full, once those that answer and have room are no majority: what is written takes room that they
-    /// need to make some. Only the leader knows them; others name none.
+    /// Returns the voters whose disks are full, if the reachable voters with free space are not a majority.
+    /// Further writes would then use the space that these voters need to recover. The list is empty unless
+    /// this member leads.
     pub fn full_voters(&self) -> Vec<u64> {
         self.0.changes.lead.full_voters()
     }
 
-    /// Gives a lease its full time to live again; returns that, or 0 when the lease does not exist (any more).
+    /// Renews a lease. Returns its TTL in seconds, or 0 if the lease does not exist.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<i64, ReadError> {
-        let receiver = self.0.lease_calls.ask(Question::Renew, vec![id])?;
-        let answers = self.read_answer(receiver).await?;
-        Ok(answers.first().copied().unwrap_or(0))
+        let receiver = self.0.lease_requests.request(LeaseOperation::Renew, vec![id])?;
+        let responses = self.await_response(receiver).await?;
+        Ok(responses.first().copied().unwrap_or(0))
     }
 
-    /// The members of the cluster as this one knows them, in the order of their ids.
+    /// Returns the members in the locally applied membership, ordered by id.
     pub fn members(&self) -> Vec<MemberInfo> {
         membership::members(&self.0.published.position().membership)
     }
 
-    /// Adds a member: as a learner, or as a voter, which it becomes when it has caught up. It is started with
+    /// Adds a learner, or a voter that starts voting once it has caught up. Start the new member with
     /// [`Bootstrap::Existing`](crate::Bootstrap::Existing) afterwards.
     ///
-    /// Like all changes of the membership this goes to the leader, from whichever member it is asked, and returns once
-    /// this member has applied it.
+    /// Like every membership change, the request is forwarded to the leader and returns once this member has
+    /// applied it.
     pub async fn add_member(
         &self,
         peer_urls: Vec<String>,
@@ -305,12 +313,12 @@ impl Member {
         })
     }
 
-    /// Removes a member for good: its id never comes back. A member that is removed while it runs ends.
+    /// Removes a member permanently. Its id is never reused, and [`Member::removed`] returns on it.
     pub async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
         self.0.changes.change(Change::Remove { id }).await
     }
 
-    /// Gives a member other peer URLs.
+    /// Replaces the peer URLs of a member.
     pub async fn update_member(&self, id: u64, peer_urls: Vec<String>) -> Result<(), MembershipError> {
         self.0.changes.change(Change::Update { id, peer_urls }).await
     }
@@ -320,15 +328,17 @@ impl Member {
         self.0.changes.change(Change::Promote { id }).await
     }
 
-    /// Lets another voter lead, and returns once it does. Only the leader can be asked (as in etcd).
+    /// Transfers leadership to another voter and waits until it leads. As in etcd, this works only on the
+    /// leader.
     pub async fn move_leader(&self, id: u64) -> Result<(), MembershipError> {
         self.0.changes.move_leader(id).await
     }
 
-    /// Waits until the cluster serves through this member: there is a leader, this member has applied what was committed before
-    /// this call, and the others know its name and addresses. Never returns for a member that ends before.
+    /// Waits until this member can serve clients: there is a leader, all entries committed before this call
+    /// are applied, and the membership has this member's name and addresses. Never returns if the member
+    /// stops first.
     pub async fn ready(&self) {
-        let mut published = self.0.standing.published.subscribe();
+        let mut published = self.0.membership_status.published.subscribe();
         // The sender lives as long as this handle.
         let _ = published.wait_for(|published| *published).await;
         loop {
@@ -336,45 +346,48 @@ impl Member {
                 Ok(()) => return,
                 Err(ReadError::ShuttingDown) => return std::future::pending().await,
                 Err(error) => {
-                    tracing::debug!(%error, "the cluster does not serve yet");
+                    tracing::debug!(%error, "the cluster is not ready yet");
                     tokio::time::sleep(Duration::from_millis(self.0.config.heartbeat_interval_ms)).await;
                 }
             }
         }
     }
 
-    /// Waits until this member learns that it was removed from the cluster, for good. It takes no more work then, and
-    /// should be shut down.
+    /// Waits until this member learns that it was removed from the cluster. It can no longer serve requests
+    /// and should be shut down.
     pub async fn removed(&self) {
-        let mut removed = self.0.standing.removed.subscribe();
+        let mut removed = self.0.membership_status.removed.subscribe();
         // The sender lives as long as this handle.
         let _ = removed.wait_for(|removed| *removed).await;
     }
 
-    /// Where this member listens for others: `listen_peers`, with the ports the system chose where they were 0.
+    /// Returns the bound addresses of `listen_peers`, with port 0 replaced by the actual port.
     pub fn peer_addresses(&self) -> Vec<SocketAddr> {
         self.0.listening.clone()
     }
 
-    /// Counters since the member was opened.
+    /// Returns the counters accumulated since the member was opened.
     pub fn stats(&self) -> MemberStats {
         self.0.counters.read()
     }
 
-    /// Seconds that leases have left, rounded up, in the order asked; `None` for one that does not exist. The leader
-    /// knows them, and is asked.
+    /// Queries the leader for the remaining seconds of each lease, rounded up and in the order of `ids`. An
+    /// unknown lease yields `None`.
     pub async fn lease_times(&self, ids: &[i64]) -> Result<Vec<Option<i64>>, ReadError> {
-        let receiver = self.0.lease_calls.ask(Question::Times, ids.to_vec())?;
-        let answers = self.read_answer(receiver).await?;
-        Ok(answers
+        let receiver = self
+            .0
+            .lease_requests
+            .request(LeaseOperation::Times, ids.to_vec())?;
+        let responses = self.await_response(receiver).await?;
+        Ok(responses
             .into_iter()
             .map(|left| (left >= 0).then_some(left))
             .collect())
     }
 
-    /// Ends the member: refuses new work, finishes what is under way, takes a checkpoint, closes all files. Afterwards
-    /// the folder can be opened again, in this process or another. A second call waits for the first and returns the
-    /// same.
+    /// Stops the member: rejects new requests, finishes those in flight, writes a checkpoint and closes all
+    /// files. Any process can then open the directory again. A second call waits for the first and returns
+    /// the same result.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
         let mut ended = self.0.ended.lock().await;
         if let Some(result) = &*ended {
@@ -392,14 +405,15 @@ impl Inner {
         self.changes.lead.hand_over().await;
         self.proposer.close();
         self.barrier.close();
-        self.lease_calls.close();
-        // Bounded: a disk that hangs must not keep the process from ending. What is lost then was not acknowledged.
+        self.lease_requests.close();
+        // The wait is bounded, so that a hanging disk cannot block the shutdown. The remaining writes were
+        // never acknowledged.
         let limit = Duration::from_millis(self.config.propose_timeout_ms);
         if tokio::time::timeout(limit, self.proposer.drained())
             .await
             .is_err()
         {
-            tracing::warn!("some writes were still under way when the member ended");
+            tracing::warn!("some writes were still in flight when the member stopped");
         }
         for task in self.tasks.lock().ignore_poison().drain(..) {
             task.abort();
@@ -409,7 +423,7 @@ impl Inner {
         let checkpoint = self.maintenance.close(self.published.position()).await;
         self.log.writer().close();
         self.log.writer().ended().await;
-        raft.map_err(|error| ShutdownError::Task(format!("the Raft task ended abnormally: {error}")))?;
+        raft.map_err(|error| ShutdownError::Task(format!("the Raft task stopped abnormally: {error}")))?;
         checkpoint.map_err(ShutdownError::Checkpoint)
     }
 }

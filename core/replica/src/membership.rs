@@ -1,7 +1,8 @@
-//! Changes of the membership. The leader makes them, one at a time; other members pass them on to it.
+//! Membership changes. The leader executes them one at a time, and other members forward them to the leader.
 //!
-//! Two entries make a change of voters: a joint membership, then the one it leads to. A member that is to vote begins as
-//! a learner with a mark, and becomes a voter when it has caught up ([`lead`]): so growth never takes a majority away.
+//! A change of voters takes two entries: a joint membership, then the final one. A new voter starts as a
+//! learner with `promote_when_ready` set, and is promoted when it has caught up ([`lead`]). Adding a member
+//! therefore never stops the cluster, however long the member takes to start.
 
 pub(crate) mod forward;
 pub(crate) mod lead;
@@ -15,7 +16,7 @@ use crate::raft::types::{MemberNode, StoredMembership};
 /// A change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Adds a member under an id that was drawn for it.
+    /// Adds a member with a random id that the requesting member chose.
     Add {
         id: u64,
         peer_urls: Vec<String>,
@@ -31,27 +32,27 @@ pub(crate) enum Change {
     Promote {
         id: u64,
     },
-    /// A started member tells who it is now.
-    Publish(Published),
-    /// Lets another member lead; `None` leaves it to the leader to choose.
+    /// Records the attributes of a member that has started.
+    Publish(MemberAttributes),
+    /// Transfers leadership. If `to` is `None`, the leader chooses the target.
     MoveLeader {
         to: Option<u64>,
     },
 }
 
-/// What a member tells of itself.
+/// The attributes that a member publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Published {
+pub(crate) struct MemberAttributes {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) client_urls: Vec<String>,
-    pub(crate) life: u64,
-    /// Only where the membership has none yet: a group of one that becomes a cluster.
+    pub(crate) incarnation: u64,
+    /// Used only if the membership has no peer URLs yet, as when a single member grows into a cluster.
     pub(crate) peer_urls: Vec<String>,
 }
 
-impl Published {
-    /// The member with what it tells.
+impl MemberAttributes {
+    /// Returns `node` updated with these attributes.
     fn merged(&self, node: &MemberNode) -> MemberNode {
         let peer_urls = if node.peer_urls.is_empty() {
             &self.peer_urls
@@ -62,13 +63,13 @@ impl Published {
             name: self.name.clone(),
             peer_urls: peer_urls.clone(),
             client_urls: self.client_urls.clone(),
-            life: self.life,
+            incarnation: self.incarnation,
             promote_when_ready: node.promote_when_ready,
         }
     }
 }
 
-/// The members of a membership, in the order of their ids.
+/// Lists the members, ordered by id.
 pub(crate) fn members(membership: &StoredMembership) -> Vec<MemberInfo> {
     let membership = membership.membership();
     let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
@@ -78,7 +79,7 @@ pub(crate) fn members(membership: &StoredMembership) -> Vec<MemberInfo> {
         peer_urls: node.peer_urls.clone(),
         client_urls: node.client_urls.clone(),
         is_learner: !voters.contains(id) && !node.promote_when_ready,
-        started: node.life != 0,
+        started: node.incarnation != 0,
     };
     membership.nodes().map(info).collect()
 }

@@ -1,4 +1,5 @@
-//! Opening a member: what is on disk, in the order in which it is trusted.
+//! Starts a member: binds its listeners, reads or creates its identity, recovers its data and starts its
+//! parts.
 
 mod force_new;
 mod monitor;
@@ -15,20 +16,20 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::barrier::{Barrier, Confirm};
+use crate::barrier::{Barrier, BarrierTask};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
 use crate::lease::expiry;
 use crate::lease::lessor::Lessor;
-use crate::lease::requests::{Asking, LeaseCalls, LeaseDesk};
+use crate::lease::requests::{LeaseRequests, LeaseService, LeaseTask};
 use crate::maintenance::Maintenance;
 use crate::member::Inner;
 use crate::membership::forward::Changes;
-use crate::membership::lead::Lead;
+use crate::membership::lead::Coordinator;
 use crate::membership::publish;
-use crate::membership::publish::Standing;
+use crate::membership::publish::MembershipStatus;
 use crate::open::recover::{Recovered, prepare, recover};
 use crate::peer::handshake::Refused;
 use crate::peer::link::Peers;
@@ -39,15 +40,15 @@ use crate::proposal::deliver::Deliver;
 use crate::proposal::forward::Forward;
 use crate::proposal::pending::Pending;
 use crate::proposal::queue::{Proposer, QueueLimits};
-use crate::raft::applier::{Applier, Audience};
+use crate::raft::applier::{Applier, Observers};
 use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
 use crate::raft::state_machine::{Published, StateMachine};
 use crate::raft::types::Raft;
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::transfer;
-use crate::space::Room;
-use crate::space::Space;
+use crate::space::DiskSpace;
+use crate::space::LogSpace;
 use crate::stats::Counters;
 use crate::wal::format::LogId;
 use crate::wal::index::next_index;
@@ -55,10 +56,10 @@ use crate::wal::log::Log;
 use crate::wal::writer::Writer;
 use crate::{Bootstrap, MemberConfig, bootstrap, identity, peer, platform};
 
-/// How long a start may take from the moment the log is read until the member serves.
+/// Timeout of each wait for the member to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Opens the member on this disk; sled and nothing else is outside of it.
+/// Opens a member. All files except those of sled are accessed through `disk`.
 pub(crate) async fn open(
     disk: Arc<dyn Disk>,
     config: MemberConfig,
@@ -113,9 +114,9 @@ async fn start(
     let mut tasks = parts.serve_peers(listeners, &services, log_end, is_new).await?;
     let maintenance = parts.start_maintenance(maintenance, keep_from)?;
     let mut member = parts.assemble(&services, listening, maintenance);
-    tasks.push(tokio::spawn(monitor::obey_refusals(
+    tasks.push(tokio::spawn(monitor::handle_refusals(
         refusals,
-        member.standing.removed.clone(),
+        member.membership_status.removed.clone(),
         member.config.fatal.clone(),
     )));
     tasks.extend(parts.spawn_write_tasks(&services));
@@ -144,9 +145,9 @@ fn start_log(
     if next_index(applied) <= next_index(state.last) {
         state.committed = state.committed.max(applied);
     }
-    let space = Room::look(
-        &*log.place.disk,
-        &log.place.dir,
+    let space = DiskSpace::measure(
+        &*log.settings.disk,
+        &log.settings.dir,
         &position.state,
         config.segment_size_bytes,
     );
@@ -214,7 +215,7 @@ impl Parts {
     }
 
     fn start_applier(&self, store: Store) -> Result<StateMachine, OpenError> {
-        let audience = Audience {
+        let observers = Observers {
             published: self.published.clone(),
             lessor: self.lessor.clone(),
             pending: Some(self.pending.clone()),
@@ -223,7 +224,7 @@ impl Parts {
             on_compaction: self.config.on_compaction.clone(),
         };
         Ok(StateMachine {
-            applier: Applier::start(store, audience).map_err(thread_error(&self.config))?,
+            applier: Applier::start(store, observers).map_err(thread_error(&self.config))?,
             published: self.published.clone(),
             snapshots: self.snapshots.clone(),
             log: Some(self.log.clone()),
@@ -275,11 +276,11 @@ impl Parts {
     fn services(&self, raft: Raft, peers: Peers) -> Services {
         let (config, member_id) = (&self.config, self.identity.owner.member_id);
         let appender = Appender::new(config.max_batch_bytes);
-        let space = Space {
+        let space = LogSpace {
             log: self.log.clone(),
             reserve_bytes: (config.max_request_bytes + config.max_batch_bytes) as u64 + (32 << 10),
         };
-        let lead = Lead::new(
+        let lead = Coordinator::new(
             config,
             raft.clone(),
             appender.clone(),
@@ -288,8 +289,13 @@ impl Parts {
             space.clone(),
         );
         let contact = Contact::new();
-        let leadership = Leadership::new(raft.clone(), member_id, contact.clone(), self.timing.silence);
-        let desk = LeaseDesk {
+        let leadership = Leadership::new(
+            raft.clone(),
+            member_id,
+            contact.clone(),
+            self.timing.contact_timeout,
+        );
+        let lease_service = LeaseService {
             barrier: Barrier::default(),
             lessor: self.lessor.clone(),
             published: self.published.clone(),
@@ -303,7 +309,7 @@ impl Parts {
             leadership,
             proposer: self.proposer.clone(),
             appender,
-            desk,
+            lease_service,
             space,
             lead,
             peers,
@@ -326,8 +332,8 @@ impl Parts {
     ) -> Result<Vec<JoinHandle<()>>, OpenError> {
         let member_id = self.identity.owner.member_id;
         if log_end > 0 {
-            // This must finish before peers can call. After `--force-new-cluster` the log lists only this member,
-            // while the last saved state still accepts the former members.
+            // This must finish before peers can call. After `--force-new-cluster` the log lists only this
+            // member, while the last saved state still accepts the former members.
             become_ready(&services.raft, member_id, log_end).await?;
         }
         let tasks = peer::server::serve(listeners, services)?;
@@ -375,19 +381,19 @@ impl Parts {
             owner: self.identity.owner,
             counters: self.counters.clone(),
             listening,
-            standing: Standing::default(),
+            membership_status: MembershipStatus::default(),
             changes,
             raft: services.raft.clone(),
             log: self.log.clone(),
             published: self.published.clone(),
             proposer: self.proposer.clone(),
-            barrier: services.desk.barrier.clone(),
+            barrier: services.lease_service.barrier.clone(),
             maintenance,
             tasks: Default::default(),
             ended: tokio::sync::Mutex::new(None),
             space: services.space.clone(),
             leadership: services.leadership.clone(),
-            lease_calls: LeaseCalls::default(),
+            lease_requests: LeaseRequests::default(),
         }
     }
 
@@ -400,7 +406,7 @@ impl Parts {
             pending: self.pending.clone(),
             published: self.published.clone(),
             deliver: self.deliver.clone(),
-            patience: self.timing.patience,
+            leader_timeout: self.timing.leader_timeout,
             backoff: self.timing.backoff,
         };
         vec![
@@ -411,7 +417,7 @@ impl Parts {
 
     /// Spawns the tasks that serve read barriers and lease requests.
     fn spawn_read_tasks(&self, services: &Services, member: &Inner) -> Vec<JoinHandle<()>> {
-        let reads = Confirm {
+        let reads = BarrierTask {
             leadership: services.leadership.clone(),
             peers: services.peers.clone(),
             published: self.published.clone(),
@@ -420,17 +426,17 @@ impl Parts {
             limit: self.timing.call,
             backoff: self.timing.backoff,
         };
-        let leases = Asking {
+        let leases = LeaseTask {
             leadership: services.leadership.clone(),
             peers: services.peers.clone(),
-            desk: services.desk.clone(),
+            lease_service: services.lease_service.clone(),
             deliver: self.deliver.clone(),
             limit: self.timing.call,
             backoff: self.timing.backoff,
         };
         vec![
             tokio::spawn(member.barrier.clone().run(reads)),
-            tokio::spawn(member.lease_calls.clone().run(leases)),
+            tokio::spawn(member.lease_requests.clone().run(leases)),
         ]
     }
 
@@ -445,20 +451,24 @@ impl Parts {
                     .clone()
                     .send_heartbeats(heartbeat, self.counters.clone()),
             ),
-            tokio::spawn(services.lead.clone().keep_up(heartbeat)),
+            tokio::spawn(services.lead.clone().run(heartbeat)),
             tokio::spawn(peer::removal::probe_while_leaderless(
                 peers.clone(),
                 leadership.clone(),
                 self.published.clone(),
-                timing.silence,
+                timing.contact_timeout,
             )),
-            tokio::spawn(peer::ping::run(peers.clone(), timing.silence, timing.call)),
+            tokio::spawn(peer::ping::run(
+                peers.clone(),
+                timing.contact_timeout,
+                timing.call,
+            )),
             tokio::spawn(publish::run(
                 self.config.clone(),
                 self.identity,
                 self.published.clone(),
                 member.changes.clone(),
-                member.standing.clone(),
+                member.membership_status.clone(),
             )),
         ]
     }
@@ -479,19 +489,20 @@ impl Parts {
     }
 }
 
-/// Times that follow from the settings.
+/// Timeouts derived from the settings.
 struct Timing {
-    /// A leader that is silent for this long is none: elections begin before.
-    silence: Duration,
-    /// How long a small call to another member may take: several round trips on a long link.
+    /// A leader that is silent for this long is considered lost. Elections start earlier.
+    contact_timeout: Duration,
+    /// Timeout of a small peer call. It allows several round trips on a high-latency link.
     call: Duration,
-    /// How long a member that has called this one may be silent before it is asked for a sign of life, and how long that may
-    /// take: it may have a lot to send over a slow link.
+    /// Keep-alive interval and timeout of incoming peer connections. It is long because a peer may be sending
+    /// much data over a slow link.
     keep_alive: Duration,
-    /// How long to wait before what failed is tried again.
+    /// Delay before a retry.
     backoff: Duration,
-    /// How long a proposal waits for a leader. Less than its caller waits, who then learns that nothing was written.
-    patience: Duration,
+    /// How long a proposal waits for a leader. It is shorter than the caller's timeout, so the caller learns
+    /// that nothing was written.
+    leader_timeout: Duration,
 }
 
 impl Timing {
@@ -499,11 +510,11 @@ impl Timing {
         let millis = Duration::from_millis;
         let propose = config.propose_timeout_ms;
         Self {
-            silence: millis(config.election_timeout_max_ms),
+            contact_timeout: millis(config.election_timeout_max_ms),
             call: millis(config.election_timeout_max_ms),
             keep_alive: millis(5 * config.election_timeout_min_ms),
             backoff: millis((config.heartbeat_interval_ms / 2).clamp(1, 50)),
-            patience: millis(propose - (propose / 10).min(500)),
+            leader_timeout: millis(propose - (propose / 10).min(500)),
         }
     }
 }
@@ -511,29 +522,32 @@ impl Timing {
 fn raft_config(config: &MemberConfig, group_id: u64) -> Result<Arc<Config>, OpenError> {
     let raft = Config {
         cluster_name: format!("{group_id:016x}"),
-        // A follower counts on its leader for openraft's longer time, and campaigns after another that lies between the two: within
-        // our longest in all.
+        // A follower first waits for openraft's maximum (the leader lease), and then for a random time
+        // between the minimum and the maximum. The sum stays within `election_timeout_max_ms`.
         election_timeout_min: config.election_timeout_max_ms * 3 / 10,
         election_timeout_max: config.election_timeout_max_ms / 2,
-        // To openraft this is also how long the answer to a heartbeat may take, so it bounds the length of a link. Heartbeats are
-        // sent more often than that: see `Leadership::send_heartbeats`.
+        // openraft also uses this as the heartbeat timeout, so it limits the link latency.
+        // `Leadership::send_heartbeats` sends heartbeats more often.
         heartbeat_interval: config.election_timeout_max_ms / 4,
         // Snapshots and purges are decided by the maintenance thread.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 256,
-        // Raft waits when it is full, heartbeats included: there has to be room for all that is committed while a command is applied.
+        // A full channel blocks Raft and its heartbeats, so it must hold everything that is committed while a
+        // slow command is applied.
         state_machine_channel_size: Some(1 << 20),
         install_snapshot_timeout: 60_000,
         enable_pre_vote: Some(true),
-        // A member that restarts asks for votes again: its log may have lost entries that others committed.
+        // A restarted leader must be elected again, because its log may lack entries that the other members
+        // committed.
         enable_leader_restore: Some(false),
         ..Config::default()
     };
     raft.validate().map(Arc::new).map_err(OpenError::raft)
 }
 
-/// Waits until everything in the log when it was opened is applied. A group of one also elects itself, at once.
+/// Waits until Raft knows its membership. A single voter also elects itself immediately and applies all
+/// entries before `next_index`.
 async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<(), OpenError> {
     let mut receiver = raft.metrics();
     let mut elected = false;
@@ -546,7 +560,7 @@ async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<()
                 let first = voters.next();
                 let alone = first == Some(member_id) && voters.next().is_none();
                 let applied = metrics.last_applied.next_index();
-                // Until the Raft task has run for the first time, the metrics say nothing.
+                // The metrics are empty until the Raft task has run once.
                 (
                     first.is_some(),
                     alone,
@@ -554,7 +568,7 @@ async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<()
                     applied,
                 )
             };
-            // In a cluster the log's end may be uncommitted; it is up to the leader to say.
+            // With several voters, only the leader knows whether the end of the log is committed.
             if known && (!alone || (leader && applied >= next_index.max(1))) {
                 return Ok(());
             }
@@ -574,7 +588,7 @@ async fn become_ready(raft: &Raft, member_id: u64, next_index: u64) -> Result<()
     }
 }
 
-/// Waits until a new member's state is one that knows the member: what comes before is older than itself.
+/// Waits until a joining member has applied a membership that lists it.
 async fn joined(published: &Published, member_id: u64) -> Result<(), OpenError> {
     let mut applied = published.applied_index();
     let joined = applied.wait_for(|_| {
@@ -585,7 +599,7 @@ async fn joined(published: &Published, member_id: u64) -> Result<(), OpenError> 
         Ok(_) => Ok(()),
         Err(_) => Err(OpenError::NotReady {
             waited_ms: READY_TIMEOUT.as_millis() as u64,
-            state: "the leader has not brought it in".to_owned(),
+            state: "the leader has not sent a membership that lists this member".to_owned(),
         }),
     }
 }

@@ -1,8 +1,8 @@
-//! What a member runs on besides its disk: threads for its workers, threads for work that blocks, and connections to others.
+//! Threads and sockets of a member.
 //!
-//! A worker is an async function that is handed its work through a queue. Here, a thread of its own drives it, so it may block.
-//! Nothing else in this crate starts a thread, calls `spawn_blocking` or opens a socket: so the tests can simulate a whole cluster
-//! on one thread, in virtual time (`simulation`).
+//! A worker is an async function that receives its work through a queue. It runs on its own thread, so it may
+//! block. No other module of this crate starts a thread, calls `spawn_blocking` or opens a socket. Tests can
+//! therefore run a whole cluster deterministically on one thread, in virtual time (`simulation`).
 
 use std::future::Future;
 use std::io::{self, ErrorKind};
@@ -24,12 +24,12 @@ use crate::peer::accept::arrivals;
 #[cfg(test)]
 use crate::simulation;
 
-/// How long a thread for work that blocks is kept without work: for ever, as there may be none to be had later, and Raft can't go on without.
+/// Idle blocking threads are kept forever. Raft needs them, and creating a thread may fail later.
 const KEEP_THREADS: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// How long work that blocks may go on after its worker has ended.
-const LEFTOVERS: Duration = Duration::from_secs(1);
+/// How long a stopped worker waits for its remaining blocking tasks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A worker that was started.
+/// Handle to a running worker.
 pub(crate) struct Worker(Mutex<Option<oneshot::Receiver<()>>>);
 
 impl Worker {
@@ -54,7 +54,7 @@ impl Worker {
         let (ended, ending) = oneshot::channel();
         let work = async move {
             work.await;
-            // Nobody may be waiting for the end.
+            // The handle may have been dropped.
             let _ = ended.send(());
         };
         let worker = Worker(Mutex::new(Some(ending)));
@@ -66,12 +66,13 @@ impl Worker {
         let runtime = runtime.thread_keep_alive(KEEP_THREADS).build()?;
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             runtime.block_on(work);
-            runtime.shutdown_timeout(LEFTOVERS);
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         })?;
         Ok(worker)
     }
 
-    /// Waits until the worker has ended and has closed its files; `false` when it panicked. Only the first call waits.
+    /// Waits until the worker has stopped and closed its files. Returns `false` if it panicked. Only the
+    /// first call waits.
     pub(crate) async fn ended(&self) -> bool {
         let ending = self.0.lock().ignore_poison().take();
         match ending {
@@ -81,7 +82,7 @@ impl Worker {
     }
 }
 
-/// Runs work that blocks where it holds up nothing else; an error says that it panicked.
+/// Runs blocking work on a separate thread. Returns an error if the work panicked.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     #[cfg(test)]
     if simulation::is_running() {
@@ -92,25 +93,26 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }
 
-/// Frees something large where it holds up nothing else.
+/// Drops a large value on a separate thread.
 pub(crate) fn free<T: Send + 'static>(large: T) {
     #[cfg(test)]
     if simulation::is_running() {
         return;
     }
-    // Without a thread to be had, it is freed here.
+    // If no thread can be created, the value is dropped here.
     let _ = std::thread::Builder::new()
         .name("cfgstore-free".to_owned())
         .spawn(move || drop(large));
 }
 
-/// Waits for as long as a simulated disk takes to make something durable. A real one has taken its time already.
+/// Waits for the sync latency of a simulated disk. Does nothing outside the simulation.
 pub(crate) async fn disk_time() {
     #[cfg(test)]
     simulation::disk_time().await;
 }
 
-/// Whether there are checkpoints: sled brings its own threads and files, so the simulation does without.
+/// Returns whether checkpoints are enabled. The simulation disables them, because sled uses its own threads
+/// and files.
 pub(crate) fn has_checkpoints() -> bool {
     #[cfg(test)]
     return !simulation::is_running();
@@ -118,7 +120,7 @@ pub(crate) fn has_checkpoints() -> bool {
     true
 }
 
-/// A channel to another member, which connects when it is first used.
+/// Creates a channel to another member that connects on first use.
 pub(crate) fn channel(endpoint: &Endpoint) -> Channel {
     #[cfg(test)]
     if simulation::is_running() {
@@ -127,7 +129,7 @@ pub(crate) fn channel(endpoint: &Endpoint) -> Channel {
     endpoint.connect_lazy()
 }
 
-/// Connects to another member at once.
+/// Connects to another member immediately.
 pub(crate) async fn connect(endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
     #[cfg(test)]
     if simulation::is_running() {
@@ -136,7 +138,7 @@ pub(crate) async fn connect(endpoint: &Endpoint) -> Result<Channel, tonic::trans
     endpoint.connect().await
 }
 
-/// A socket on which other members are answered.
+/// A socket that accepts connections from other members.
 pub(crate) enum Listener {
     Tcp(TcpListener, SocketAddr),
     Unix(UnixListener, SocketFile),
@@ -149,13 +151,13 @@ pub(crate) struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // If it stays, the next start finds nobody behind it.
+        // If this fails, the next start replaces the stale file.
         let _ = std::fs::remove_file(&self.0);
     }
 }
 
 impl Listener {
-    /// Takes the address.
+    /// Binds a TCP address.
     pub(crate) fn bind(address: SocketAddr) -> io::Result<Listener> {
         #[cfg(test)]
         if simulation::is_running() {
@@ -167,7 +169,7 @@ impl Listener {
         Ok(Listener::Tcp(listener, address))
     }
 
-    /// Takes the path for a unix socket. One that nobody listens on any more is replaced.
+    /// Binds a Unix socket, replacing a stale socket file.
     pub(crate) fn bind_unix(path: &Path) -> io::Result<Listener> {
         let is_left_behind = || {
             let refused =
@@ -185,7 +187,7 @@ impl Listener {
         Ok(Listener::Unix(listener, SocketFile(path.to_path_buf())))
     }
 
-    /// The address taken, with the port that the system chose where it was left to it; `None` for a unix socket.
+    /// Returns the bound address, or `None` for a Unix socket.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         match self {
             Listener::Tcp(_, address) => Some(*address),
@@ -195,11 +197,11 @@ impl Listener {
         }
     }
 
-    /// Answers until the task is aborted.
+    /// Serves peers until the returned task is aborted.
     pub(crate) fn serve(self, router: Router) -> io::Result<JoinHandle<()>> {
         let report = |result: Result<(), tonic::transport::Error>| {
             if let Err(error) = result {
-                tracing::error!(%error, "other members are no longer answered");
+                tracing::error!(%error, "the peer server has stopped");
             }
         };
         match self {

@@ -1,4 +1,4 @@
-//! A state together with the log position it is the result of: what checkpoints and snapshots hold.
+//! A state with its log position, as stored in checkpoints and snapshots.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Position {
         }
     }
 
-    /// Index of the last entry applied; 0 also when there is none.
+    /// Returns the index of the last applied entry, or 0 if no entry was applied.
     pub(crate) fn index(&self) -> u64 {
         self.log_id.map_or(0, |log_id| log_id.index)
     }
@@ -36,7 +36,7 @@ impl Position {
 /// Length of an encoded optional log id.
 const LOG_ID_BYTES: usize = 32;
 
-/// Takes an optional log id off the front.
+/// Decodes an optional log id from the front of `bytes`.
 pub(crate) fn take_log_id(bytes: &mut Bytes) -> Option<Option<LogId>> {
     if bytes.len() < LOG_ID_BYTES {
         return None;
@@ -54,13 +54,13 @@ pub(crate) fn take_log_id(bytes: &mut Bytes) -> Option<Option<LogId>> {
     }
 }
 
-/// Appends a membership and the entry that made it.
+/// Encodes a membership with the id of its log entry.
 pub(crate) fn put_membership(membership: &StoredMembership, out: &mut BytesMut) {
     put_log_id(membership.log_id().as_ref().map(to_wal_id), out);
     encode_membership(membership.membership(), out);
 }
 
-/// Takes a membership and the entry that made it off the front.
+/// Decodes a membership with the id of its log entry from the front of `bytes`.
 pub(crate) fn take_membership(bytes: &mut Bytes) -> Option<StoredMembership> {
     let log_id = take_log_id(bytes)?.map(from_wal_id);
     Some(StoredMembership::new(log_id, decode_membership(bytes).ok()?))

@@ -1,5 +1,5 @@
-//! How far the member has got, in a small file that is quick to read: which start is the cheapest, and whether the log
-//! has lost its end. Its bytes are described in `docs/checkpoint-format.md`.
+//! The progress file. Startup uses it to choose the fastest way to recover and to detect a log that has lost
+//! its end. `docs/checkpoint-format.md` describes the format.
 
 use std::path::Path;
 
@@ -15,11 +15,11 @@ const MAGIC: [u8; 8] = *b"CFGSPRG\x1a";
 const FORMAT_VERSION: u32 = 2;
 const FILE_BYTES: usize = 112;
 
-/// What the file says. It is written now and then, so the member may have got further.
+/// Contents of the file. It is written periodically, so the values are lower bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) owner: Owner,
-    /// An entry that was applied, and so committed.
+    /// An entry that was applied and is therefore committed.
     pub(crate) applied: Option<LogId>,
     /// Last entry in the checkpoint.
     pub(crate) checkpoint: Option<LogId>,
@@ -29,13 +29,13 @@ pub(crate) struct Progress {
     pub(crate) next_frame: u64,
 }
 
-/// Reads the file. It only saves time and notices a lost log, so one that cannot be used is as good as none.
+/// Reads the file. The member can start without it, so an invalid file is treated as missing.
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, owner: Owner) -> Option<Progress> {
     let file = disk.open(&data_dir.join(FILE_NAME)).ok()?;
     decode(&read_file(&*file).ok()?).filter(|progress| progress.owner == owner)
 }
 
-/// Writes the file, durable when this returns.
+/// Writes the file durably.
 pub(crate) fn write(disk: &dyn Disk, data_dir: &Path, progress: &Progress) -> std::io::Result<()> {
     write_file_atomically(disk, data_dir, FILE_NAME, &encode(progress))
 }
@@ -84,7 +84,7 @@ mod tests {
     use crate::disk::RealDisk;
 
     #[test]
-    fn a_damaged_file_or_one_of_another_member_is_as_good_as_none() {
+    fn a_damaged_or_foreign_file_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let owner = Owner {
             group_id: 1,

@@ -1,4 +1,4 @@
-//! The thread on which Raft and the traffic with other members run, so that no load of clients can keep a heartbeat waiting.
+//! The thread for Raft and peer traffic. Nothing else runs on it, so client load cannot delay a heartbeat.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use crate::proposal::deliver::Deliver;
 
 type Ended = oneshot::Sender<Result<(), ShutdownError>>;
 
-/// A member that runs. When this is dropped, it ends.
+/// A running member, which stops when this is dropped.
 pub(crate) struct Running {
     inner: Arc<Inner>,
     end: Mutex<Option<oneshot::Sender<Ended>>>,
@@ -47,7 +47,7 @@ impl Running {
         })
     }
 
-    /// Ends the member and waits for it.
+    /// Stops the member and waits for it.
     pub(crate) async fn end(&self) -> Result<(), ShutdownError> {
         let gone = || Err(ShutdownError::Task("the Raft thread panicked".to_owned()));
         let end = self.end.lock().ignore_poison().take();
@@ -69,20 +69,20 @@ async fn run(
     let inner = match crate::open::open(disk, config, deliver).await {
         Ok(inner) => inner,
         Err(error) => {
-            // The caller may have given up, here and below.
+            // The caller may have cancelled.
             let _ = opened.send(Err(error));
             return;
         }
     };
     let _ = opened.send(Ok(inner.clone()));
-    // An error says that every handle was dropped; then nobody waits for the end.
+    // An error means that all handles were dropped, so no caller waits for the result.
     let ended = ending.await;
     let result = inner.end().await;
     match ended {
         Ok(ended) => drop(ended.send(result)),
         Err(_) => {
             if let Err(error) = result {
-                tracing::warn!(%error, "a member that was dropped did not end cleanly");
+                tracing::warn!(%error, "a dropped member did not stop cleanly");
             }
         }
     }

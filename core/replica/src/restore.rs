@@ -1,9 +1,9 @@
-//! Making the data folder of one first member of a new cluster that begins with a given state.
+//! Creates the data directory of an initial member from a given state.
 //!
-//! The folder is as if the member had installed a snapshot: a snapshot file that covers entry 1, and a log that is
-//! purged up to it. Every member's first entry is the same by construction, as with `Raft::initialize`; that it is not
-//! entry 0, with which a cluster without a past begins, lets a member that was not restored find that it lags, and get
-//! the state from the others. Members that began with different states refuse each other: see `peer/handshake.rs`.
+//! The directory looks as if the member had installed a snapshot: a snapshot covers entry 1, and the log is
+//! purged up to it. This entry is identical on all restored members. An empty cluster starts at entry 0, so a
+//! member that was not restored appears to lag and receives the state, unless a majority has already started
+//! without data. Members that were restored from different backups refuse each other (`peer::handshake`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,17 +21,17 @@ use crate::raft::types::{MemberNode, Membership, StoredMembership, from_wal_id};
 use crate::snapshot::SnapshotDir;
 use crate::wal;
 use crate::wal::format::{LogId, Record};
-use crate::wal::log::Place;
+use crate::wal::log::LogSettings;
 
-/// The entry that the restored state stands for. In the order of log ids it comes after the first entry of a member that
-/// began without data, which has term 0 and the member's own id as leader, and before every entry that an elected leader made.
+/// Log id of the restored state. It sorts after the first entry of an empty member (term 0, with that member
+/// as the leader) and before every entry of an elected leader.
 const RESTORED: LogId = LogId {
     term: 0,
     leader: u64::MAX,
     index: 1,
 };
 
-/// Who a restored member is.
+/// The ids of a restored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredMember {
     /// Id of the new cluster.
@@ -40,15 +40,17 @@ pub struct RestoredMember {
     pub member_id: u64,
 }
 
-/// Makes `config.data_dir`, which must be missing or empty, the data folder of a member of a new cluster whose first
-/// state is `store`: the cluster of its own or the one that `config.bootstrap` describes. Durable when this returns;
-/// [`Member::open`](crate::Member::open) starts from it. Blocks for as long as it takes to write the state.
+/// Durably creates `config.data_dir` for a member of a new cluster whose initial state is `store`. The
+/// directory must be missing or empty, and `config.bootstrap` describes the cluster.
+/// [`Member::open`](crate::Member::open) can then start from it. Blocks until the state is written.
 ///
-/// Every member of the new cluster must be restored from the same state, which names the store that it continues
-/// ([`Store::succeed`]): by that, members that were restored from different backups know each other.
+/// All members must be restored from the same state. The state records its ancestor ([`Store::succeed`]),
+/// which lets members detect that they were restored from different backups.
 ///
 /// # Errors
-/// [`OpenError`]. A folder that was begun is left behind; a member refuses to start from it.
+///
+/// Returns an [`OpenError`]. A partly written directory is left behind, and a member refuses to start from
+/// it.
 pub fn restore(config: &MemberConfig, store: &Store) -> Result<RestoredMember, OpenError> {
     restore_on(Arc::new(RealDisk), config, store)
 }
@@ -72,13 +74,13 @@ pub(crate) fn restore_on(
     disk.create_dir(&wal_dir, true)
         .map_err(OpenError::io("create", &wal_dir))?;
 
-    let place = Place {
+    let settings = LogSettings {
         disk: disk.clone(),
         dir: wal_dir.clone(),
         owner,
         segment_size_bytes: config.segment_size_bytes,
     };
-    let (mut log, _) = wal::recover::open(place)?;
+    let (mut log, _) = wal::recover::open(settings)?;
     log.commit_without_writer(&[Record::Purge(RESTORED)])
         .map_err(OpenError::io("write the log in", &wal_dir))?;
 
@@ -92,7 +94,7 @@ pub(crate) fn restore_on(
     SnapshotDir::open(disk.clone(), dir.join("snapshot"), owner.group_id)
         .and_then(|snapshots| snapshots.write(&position))
         .map_err(OpenError::snapshot)?;
-    // Last: without it, a folder that holds a log is refused.
+    // The identity is written last, so that an incomplete restore is refused at startup.
     identity::write(&*disk, dir, identity)?;
     Ok(RestoredMember {
         group_id: owner.group_id,
@@ -100,7 +102,7 @@ pub(crate) fn restore_on(
     })
 }
 
-/// Who this member is, and all first members.
+/// Returns this member's identity and the initial members.
 fn first_members(config: &MemberConfig) -> Result<(Identity, BTreeMap<u64, MemberNode>), OpenError> {
     match &config.bootstrap {
         Bootstrap::Alone => {
@@ -113,12 +115,13 @@ fn first_members(config: &MemberConfig) -> Result<(Identity, BTreeMap<u64, Membe
         }
         Bootstrap::Discovered(_) => Err(OpenError::Config(ConfigError {
             setting: "bootstrap",
-            reason: "a restore makes a new cluster, whose members have to be listed".to_owned(),
+            reason: "a restore creates a new cluster, whose members have to be listed".to_owned(),
         })),
         Bootstrap::Existing { .. } => Err(OpenError::Config(ConfigError {
             setting: "bootstrap",
-            reason: "a restore makes a new cluster; a member that joins one gets its data from the others"
-                .to_owned(),
+            reason:
+                "a restore creates a new cluster; a member that joins a cluster gets its data from the leader"
+                    .to_owned(),
         })),
     }
 }

@@ -1,7 +1,14 @@
-//! What the disk has room for, and what the member needs of it.
+//! Disk space accounting.
 //!
-//! The log only shrinks when a snapshot covers it, and for a moment both are on the disk. So the disk must never get so full that no
-//! snapshot fits any more: nothing that the member could do by itself would help then.
+//! The log shrinks only after a snapshot covers it, so both must fit on the disk together. The log therefore
+//! always leaves space for one snapshot. Before that space is needed, the checkpoint and the older snapshot
+//! are removed. If that is not enough, the member refuses writes that grow the data. It still accepts writes
+//! that free space, serves reads, and recovers automatically when space is available. Startup writes nothing
+//! that a full disk could refuse.
+//!
+//! A full disk stops the cluster only if the members with free space are not a majority. Followers report a
+//! full disk in their heartbeat responses, and a leader with a full disk transfers leadership
+//! (`membership::lead`). A full member takes part for as long as it can and catches up later.
 
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,29 +19,29 @@ use tokio::time::Instant;
 
 use crate::disk::Disk;
 
-/// What a snapshot has besides keys, history and changes, at most, for a store without very many leases.
+/// Allowance for the snapshot contents other than keys, history and changes. It suffices unless there are
+/// very many leases.
 const SNAPSHOT_EXTRA_BYTES: u64 = 1 << 20;
 
-/// The room on a member's disk, in bytes.
+/// Free disk space and the member's requirements, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
-    /// That nobody uses.
+pub(crate) struct DiskSpace {
     free: u64,
-    /// That a snapshot of the present state takes.
+    /// Size of a snapshot of the current state.
     snapshot: u64,
-    /// That one takes once all history is compacted.
+    /// Size of a snapshot after all history is compacted.
     least_snapshot: u64,
-    /// A segment of the log.
+    /// Size of a log segment.
     segment: u64,
 }
 
-impl Room {
-    pub(crate) fn look(disk: &dyn Disk, dir: &Path, state: &State, segment_bytes: u64) -> Room {
+impl DiskSpace {
+    pub(crate) fn measure(disk: &dyn Disk, dir: &Path, state: &State, segment_bytes: u64) -> DiskSpace {
         let history = state.history_bytes() + state.history_key_bytes();
         let least_snapshot =
             state.size_bytes() - state.history_bytes() + state.change_log_bytes() + SNAPSHOT_EXTRA_BYTES;
-        Room {
-            // Where that is not known, writing will tell.
+        DiskSpace {
+            // If the free space is unknown, only a failed write reveals a full disk.
             free: disk.free_bytes(dir).unwrap_or(u64::MAX),
             snapshot: least_snapshot + history,
             least_snapshot,
@@ -42,59 +49,59 @@ impl Room {
         }
     }
 
-    /// Whether it is time to save room: with a little more log, a snapshot would no longer fit.
+    /// Returns whether a few more log segments would leave no space for a snapshot.
     pub(crate) fn is_tight(&self) -> bool {
         self.free < self.snapshot.saturating_add(4 * self.segment)
     }
 
-    /// Whether there is so much that a checkpoint, which only makes starts faster, won't make it tight.
+    /// Returns whether the optional checkpoint fits without making space tight.
     pub(crate) fn is_ample(&self) -> bool {
         self.free >= self.snapshot.saturating_mul(4).saturating_add(5 * self.segment)
     }
 
-    /// Whether a snapshot of the present state fits.
+    /// Returns whether a snapshot of the current state fits.
     pub(crate) fn fits_snapshot(&self) -> bool {
         self.free >= self.snapshot
     }
 
-    /// What the log must leave free.
+    /// Returns the space that the log must leave free.
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.least_snapshot
     }
 }
 
-/// Whether the log has room for more.
+/// Decides whether the log has space for a command.
 #[derive(Clone)]
-pub(crate) struct Space {
+pub(crate) struct LogSpace {
     pub(crate) log: crate::raft::log_store::LogStore,
-    /// What one more entry, and the one on its way, may take.
+    /// Maximum size of one entry. A command that grows the data needs twice this space.
     pub(crate) reserve_bytes: u64,
 }
 
-/// How long a command waits for room that the member may be making for itself, and how often it looks.
-const ROOM_WAIT: Duration = Duration::from_secs(2);
-const ROOM_LOOK: Duration = Duration::from_millis(100);
+/// How long a command waits for the member to free space, and how often it checks.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
+const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Space {
-    /// Whether there is room for a command, perhaps after a moment.
-    pub(crate) async fn has_room_for(&self, command: &Command) -> bool {
+impl LogSpace {
+    /// Returns whether there is space for a command, waiting briefly if necessary.
+    pub(crate) async fn has_space_for(&self, command: &Command) -> bool {
         let started = Instant::now();
         while self.is_short_for(command) {
-            if started.elapsed() >= ROOM_WAIT {
+            if started.elapsed() >= SPACE_TIMEOUT {
                 return false;
             }
-            tokio::time::sleep(ROOM_LOOK).await;
+            tokio::time::sleep(SPACE_POLL_INTERVAL).await;
         }
         true
     }
 
-    /// Whether the disk has no room for more of the log than was prepared.
+    /// Returns whether the disk is too full for another log segment.
     pub(crate) fn is_full(&self) -> bool {
         self.log.writer().stats().no_space.load(Relaxed)
     }
 
-    /// Whether there is too little for a command. What makes the data no larger, such as a compaction, gives space back, and is
-    /// taken for longer.
+    /// Returns whether space is too low for a command. Commands that do not grow the data, such as
+    /// compactions, have a lower threshold because they can free space.
     pub(crate) fn is_short_for(&self, command: &Command) -> bool {
         let reserve = if command.grows() {
             2 * self.reserve_bytes
@@ -110,16 +117,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_saved_before_a_snapshot_no_longer_fits() {
-        let at = |free| Room {
+    fn space_is_tight_before_a_snapshot_no_longer_fits() {
+        let at = |free| DiskSpace {
             free,
             snapshot: 50,
             least_snapshot: 10,
             segment: 16,
         };
         let known = |free| {
-            let room = at(free);
-            (room.is_ample(), room.is_tight(), room.fits_snapshot())
+            let space = at(free);
+            (space.is_ample(), space.is_tight(), space.fits_snapshot())
         };
         assert_eq!(known(u64::MAX), (true, false, true));
         assert_eq!(known(280), (true, false, true));

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 
-/// A histogram as Prometheus has it. `counts` has one element more than `bounds_secs`: those above the last bound.
+/// A Prometheus-style histogram. The extra last element of `counts` is for values above the last bound.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Histogram {
     /// Upper bounds, ascending, in seconds.
     pub bounds_secs: &'static [f64],
-    /// Observations in each bucket, not cumulated.
+    /// Number of observations in each bucket (not cumulative).
     pub counts: Vec<u64>,
     /// Sum of all observations, in seconds.
     pub sum_secs: f64,
@@ -21,15 +21,15 @@ pub struct Histogram {
 /// Counters of one member since it was opened.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberStats {
-    /// Changes of the leader seen.
+    /// Number of leader changes observed.
     pub leader_changes: u64,
-    /// Commands handed to Raft and not answered yet.
+    /// Number of proposed commands that wait for their result.
     pub proposals_pending: u64,
-    /// Commands whose outcome was an error of Raft, not of the state machine.
+    /// Number of commands that failed in Raft. Errors of the state machine are not counted.
     pub proposals_failed: u64,
-    /// Confirmations of leadership for reads that failed.
+    /// Number of failed read index requests.
     pub read_indexes_failed: u64,
-    /// Confirmations that took longer than a second.
+    /// Number of read index requests that took longer than a second.
     pub read_indexes_slow: u64,
     /// Entries whose application took longer than 100 ms.
     pub slow_applies: u64,
@@ -39,23 +39,23 @@ pub struct MemberStats {
     pub learner_promotions: u64,
     /// Snapshots being installed now.
     pub snapshot_installs_in_progress: u64,
-    /// Snapshots of a leader that took the place of this member's state.
+    /// Number of snapshots installed from a leader.
     pub snapshots_installed: u64,
-    /// Leases granted, revoked and renewed, as this member saw it.
+    /// Number of lease grants applied.
     pub leases_granted: u64,
-    /// See `leases_granted`.
+    /// Number of lease revocations applied.
     pub leases_revoked: u64,
-    /// See `leases_granted`.
+    /// Number of leases renewed while this member led.
     pub leases_renewed: u64,
-    /// fdatasync of the log.
+    /// Duration of log syncs.
     pub wal_fsync: Histogram,
-    /// How long applying an entry, and publishing the state, held up the next one.
+    /// Time to apply an entry and publish the state, in the buckets of etcd's backend commit metric.
     pub backend_commit: Histogram,
-    /// Writes of a checkpoint.
+    /// Duration of checkpoint updates.
     pub checkpoint: Histogram,
-    /// Writes of a snapshot file.
+    /// Time to write a snapshot file.
     pub snapshot_save: Histogram,
-    /// Application of an entry.
+    /// Time to apply an entry.
     pub apply: Histogram,
     /// One element per other member.
     pub peers: Vec<PeerStats>,
@@ -64,38 +64,38 @@ pub struct MemberStats {
 /// Counters of the connection to one other member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PeerStats {
-    /// The other member.
+    /// Id of the peer.
     pub id: u64,
-    /// Whether it answered lately.
+    /// Whether the peer responded to the last call.
     pub active: bool,
-    /// From a question that is answered from memory to its answer.
+    /// Round-trip time of a request that the peer serves from memory.
     pub round_trip: Histogram,
-    /// Bytes of messages sent and received, by calls of either member.
+    /// Bytes of requests and responses sent to the peer.
     pub sent_bytes: u64,
-    /// See `sent_bytes`.
+    /// Bytes of requests and responses received from the peer.
     pub received_bytes: u64,
     /// Calls that failed.
     pub sent_failures: u64,
-    /// Snapshots sent to it.
+    /// Snapshots sent to the peer.
     pub snapshots_sent: TransferStats,
-    /// Snapshots received from it.
+    /// Snapshots received from the peer.
     pub snapshots_received: TransferStats,
 }
 
-/// Counters of the snapshots that went one way between two members.
+/// Counters of snapshot transfers in one direction.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TransferStats {
-    /// Transfers that ended well: the receiver has installed the snapshot, or found that it does not need it.
+    /// Number of successful transfers, including those that the receiver did not need to install.
     pub succeeded: u64,
-    /// Transfers that failed, or were given up. Each is tried again.
+    /// Number of failed or cancelled transfers. They are retried.
     pub failed: u64,
-    /// Transfers under way.
+    /// Number of transfers in progress.
     pub in_progress: u64,
-    /// How long those took that ended well.
+    /// Duration of the successful transfers.
     pub took: Histogram,
 }
 
-/// `first`, and each bound twice the one before: the buckets etcd's histograms have.
+/// Returns bucket bounds that double from `first`, as in etcd's histograms.
 const fn doubling<const N: usize>(first: f64) -> [f64; N] {
     let mut bounds = [first; N];
     let mut bucket = 1;
@@ -106,9 +106,9 @@ const fn doubling<const N: usize>(first: f64) -> [f64; N] {
     bounds
 }
 
-/// Buckets for what a disk does: 1 ms to 8.192 s.
+/// Buckets for disk operations: 1 ms to 8.192 s.
 pub(crate) static DISK_BOUNDS: [f64; 14] = doubling(0.001);
-/// Buckets for an answer over the network: 0.1 ms to 3.2768 s.
+/// Buckets for network round trips: 0.1 ms to 3.2768 s.
 pub(crate) static ROUND_TRIP_BOUNDS: [f64; 16] = doubling(0.0001);
 /// Buckets for applying an entry: 0.1 ms to 52.4288 s.
 pub(crate) static APPLY_BOUNDS: [f64; 20] = doubling(0.0001);
@@ -125,7 +125,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// An empty one; `bounds` in seconds, ascending.
+    /// Creates an empty histogram. `bounds` are in seconds, ascending.
     pub(crate) fn new(bounds: &'static [f64]) -> Self {
         Self {
             bounds,
@@ -143,7 +143,6 @@ impl Recorder {
         self.sum_nanos.fetch_add(nanos, Relaxed);
     }
 
-    /// What was recorded so far.
     pub(crate) fn read(&self) -> Histogram {
         Histogram {
             bounds_secs: self.bounds,
@@ -153,12 +152,12 @@ impl Recorder {
     }
 }
 
-/// What is counted about the connection to one other member.
+/// Live counters behind [`PeerStats`].
 #[derive(Debug)]
 pub(crate) struct PeerCounters {
-    /// It answered the last call.
+    /// Whether the peer responded to the last call.
     pub(crate) active: AtomicBool,
-    /// It said last that its disk is full.
+    /// Whether the peer's last heartbeat response reported a full disk.
     pub(crate) no_space: AtomicBool,
     pub(crate) round_trip: Recorder,
     pub(crate) sent_bytes: AtomicU64,
@@ -168,7 +167,7 @@ pub(crate) struct PeerCounters {
     pub(crate) snapshots_received: TransferCounters,
 }
 
-/// What is counted about snapshots that go one way between two members.
+/// Live counters behind [`TransferStats`].
 #[derive(Debug)]
 pub(crate) struct TransferCounters {
     failed: AtomicU64,
@@ -187,7 +186,7 @@ impl Default for TransferCounters {
 }
 
 impl TransferCounters {
-    /// Counts a transfer that begins.
+    /// Records the start of a transfer.
     pub(crate) fn begin(&self) -> Transfer<'_> {
         Transfer {
             counters: self,
@@ -208,7 +207,7 @@ impl TransferCounters {
     }
 }
 
-/// A transfer under way. It has failed when it is dropped without having been told that it succeeded.
+/// A transfer in progress. It counts as failed unless [`Transfer::succeeded`] is called.
 pub(crate) struct Transfer<'a> {
     counters: &'a TransferCounters,
     _in_progress: InProgress<'a>,
@@ -248,8 +247,8 @@ impl Default for PeerCounters {
 }
 
 impl PeerCounters {
-    /// Counts a call that was answered.
-    pub(crate) fn answered(&self) {
+    /// Records a successful call.
+    pub(crate) fn succeeded(&self) {
         self.active.store(true, Relaxed);
     }
 
@@ -273,7 +272,7 @@ impl PeerCounters {
     }
 }
 
-/// What a member counts, each where it happens.
+/// Live counters behind [`MemberStats`].
 #[derive(Debug)]
 pub(crate) struct Counters {
     pub(crate) leader_changes: AtomicU64,
@@ -323,7 +322,7 @@ impl Default for Counters {
     }
 }
 
-/// Counts one for as long as it lives: for gauges of what is under way.
+/// Guard that increments a gauge until it is dropped.
 #[derive(Debug)]
 pub(crate) struct InProgress<'a>(&'a AtomicU64);
 
@@ -344,12 +343,12 @@ impl Drop for InProgress<'_> {
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 impl Counters {
-    /// The counters of the connection to another member, made at the first call.
+    /// Returns the counters of a peer, creating them on first use.
     pub(crate) fn peer(&self, id: u64) -> Arc<PeerCounters> {
         self.lock().entry(id).or_default().clone()
     }
 
-    /// The counters of a member that calls this one. It is there, though this member may never have called it.
+    /// Returns the counters of a peer that is calling this member. New counters start as active.
     pub(crate) fn calling_peer(&self, id: u64) -> Arc<PeerCounters> {
         let active = || {
             let peer = PeerCounters::default();
@@ -359,7 +358,7 @@ impl Counters {
         self.lock().entry(id).or_insert_with(active).clone()
     }
 
-    /// Forgets the connections to all but these members, so that those removed don't pile up.
+    /// Discards the counters of peers for which `kept` is false, so that removed members do not accumulate.
     pub(crate) fn keep_peers(&self, kept: impl Fn(u64) -> bool) {
         self.lock().retain(|id, _| kept(*id));
     }
@@ -377,7 +376,6 @@ impl Counters {
         }
     }
 
-    /// Everything counted so far.
     pub(crate) fn read(&self) -> MemberStats {
         let get = |counter: &AtomicU64| counter.load(Relaxed);
         MemberStats {
@@ -426,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_is_counted_until_it_ends() {
+    fn a_gauge_counts_until_its_guard_is_dropped() {
         let counters = Counters::default();
         let one = InProgress::new(&counters.snapshot_installs_in_progress);
         assert_eq!(counters.read().snapshot_installs_in_progress, 1);
@@ -435,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_that_is_given_up_has_failed() {
+    fn a_cancelled_transfer_counts_as_failed() {
         let counters = TransferCounters::default();
         let transfer = counters.begin();
         assert_eq!(counters.read().in_progress, 1);
@@ -446,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_are_kept_apart_and_forgotten_when_removed() {
+    fn peers_are_counted_separately_and_pruned_when_removed() {
         let counters = Counters::default();
         counters.peer(1).sent_bytes.fetch_add(5, Relaxed);
         counters.peer(2).active.store(true, Relaxed);

@@ -1,28 +1,28 @@
-//! What a member says about itself.
+//! The status that a member reports.
 
 /// Bytes on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskUsage {
-    /// Of log segments, preallocated ones included.
+    /// Size of the log segments, including the preallocated spare.
     pub log_bytes: u64,
-    /// Of the checkpoint.
+    /// Size of the checkpoint.
     pub checkpoint_bytes: u64,
-    /// Of snapshot files.
+    /// Size of the snapshot files.
     pub snapshot_bytes: u64,
 }
 
 impl DiskUsage {
-    /// Of everything.
+    /// Returns the total size.
     pub fn total_bytes(&self) -> u64 {
         self.log_bytes + self.checkpoint_bytes + self.snapshot_bytes
     }
 }
 
-/// A moment's view of a member, cheap to take.
+/// Status of a member at one point in time. It is cheap to obtain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Identity of the cluster among members, settled when it was created; never 0. Clients are shown
-    /// [`Member::cluster_id`](crate::Member::cluster_id).
+    /// Id of the Raft group, fixed when the cluster is created. Never 0. Clients see
+    /// [`Member::cluster_id`](crate::Member::cluster_id) instead.
     pub group_id: u64,
     /// Identity of this member, never reused; never 0.
     pub member_id: u64,
@@ -30,9 +30,9 @@ pub struct MemberStatus {
     pub name: String,
     /// The leader this member knows of.
     pub leader_id: Option<u64>,
-    /// True when this member is the leader.
+    /// Whether this member is the leader.
     pub is_leader: bool,
-    /// True when this member only learns and has no vote.
+    /// Whether this member is a learner.
     pub is_learner: bool,
     /// Raft term.
     pub term: u64,
@@ -46,16 +46,16 @@ pub struct MemberStatus {
     pub snapshot_index: u64,
     /// Index up to which the log has been purged, 0 when none.
     pub purged_index: u64,
-    /// Bytes of the data, history included: what a quota is compared with.
+    /// Size of the data including history. The quota applies to this value.
     pub data_bytes: u64,
-    /// What the files take.
+    /// Disk space used by the member's files.
     pub disk_usage: DiskUsage,
     /// Syncs of the log since the member was opened: each made one group of writes durable.
     pub log_syncs: u64,
     /// Bytes written to the log since the member was opened, padding included.
     pub log_bytes_written: u64,
-    /// Bytes that may still be written to the disk; `None` when that is not known.
+    /// Free disk space, or `None` if it is unknown.
     pub disk_free_bytes: Option<u64>,
-    /// The disk is full: this member refuses writes soon, until space returns there.
+    /// Whether the disk is full. The member then soon refuses writes until space is freed.
     pub no_space: bool,
 }

@@ -1,4 +1,4 @@
-//! Damaged, missing, foreign and mixed-up files: what a start repairs, what it falls back to, what it refuses.
+//! Tests how startup handles damaged, missing, foreign and mixed-up files.
 
 mod support;
 
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 type Dump = (StateHeader, Vec<Vec<u8>>);
 
-/// A folder whose log has been purged, left by a clean shutdown; and what its state was.
+/// Returns a cleanly closed directory with a purged log, and its state.
 async fn purged() -> (TempDir, Dump) {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(small(&dir.path().join("data"))).await.unwrap();
@@ -29,7 +29,7 @@ async fn purged() -> (TempDir, Dump) {
 async fn open(data: &Path) -> Result<Dump, OpenError> {
     let member = Member::open(small(data)).await?;
     let found = dump(&member.state());
-    // It goes on working, and the next start finds that, too.
+    // The member must accept a write, which must survive another restart.
     apply(&member, put("after", "wards")).await;
     let after = dump(&member.state());
     member.shutdown().await.unwrap();
@@ -42,10 +42,10 @@ async fn open(data: &Path) -> Result<Dump, OpenError> {
     Ok(found)
 }
 
-/// Why the folder is refused.
+/// Returns the error with which opening the directory fails.
 async fn refusal(data: &Path) -> OpenError {
     match Member::open(small(data)).await {
-        Ok(_) => panic!("it was opened"),
+        Ok(_) => panic!("the directory was not refused"),
         Err(error) => error,
     }
 }
@@ -88,7 +88,7 @@ async fn a_broken_checkpoint_costs_no_data() {
         }),
         ("a file in its place", |checkpoint| {
             fs::remove_dir_all(checkpoint).unwrap();
-            fs::write(checkpoint, "no folder").unwrap();
+            fs::write(checkpoint, "no directory").unwrap();
         }),
         ("bytes changed everywhere", |checkpoint| {
             let mut bytes = fs::read(checkpoint.join("db")).unwrap();
@@ -98,7 +98,7 @@ async fn a_broken_checkpoint_costs_no_data() {
     ];
     let (dir, expected) = purged().await;
     for (name, damage) in breakages {
-        // The start that would begin with it, and the one that only brings it up to date later.
+        // Test both a start that loads the checkpoint and a start that only updates it later.
         for begin in [true, false] {
             let data = dir.path().join(format!("{name} {begin}"));
             copy(&dir.path().join("data"), &data);
@@ -162,7 +162,7 @@ async fn without_checkpoint_and_snapshots_a_purged_log_is_refused() {
 }
 
 #[tokio::test]
-async fn a_damaged_log_is_refused_with_place_and_way_out() {
+async fn a_damaged_log_is_refused_with_its_location_and_recovery_advice() {
     let (dir, _) = purged().await;
     let data = dir.path().join("data");
     let segments = files(&data.join("wal"), ".wal");
@@ -189,7 +189,7 @@ async fn a_torn_tail_is_repaired() {
 }
 
 #[tokio::test]
-async fn a_log_without_its_end_is_noticed() {
+async fn a_log_without_its_end_is_detected() {
     let (dir, _) = purged().await;
     for witness in ["checkpoint", "progress"] {
         let data = dir.path().join(witness);
@@ -242,7 +242,7 @@ async fn files_of_another_member_are_refused_or_ignored() {
         .unwrap();
     }
     assert!(open(&data).await.unwrap() == expected);
-    // Its log is refused.
+    // A log segment of another member is refused.
     let segment = files(&data.join("wal"), ".wal").remove(0);
     fs::copy(files(&other.path().join("data/wal"), ".wal").remove(0), segment).unwrap();
     let error = refusal(&data).await;
@@ -253,10 +253,10 @@ async fn files_of_another_member_are_refused_or_ignored() {
 }
 
 #[tokio::test]
-async fn a_folder_in_use_is_refused_untouched() {
+async fn a_directory_in_use_is_refused_untouched() {
     let (dir, expected) = purged().await;
     let data = dir.path().join("data");
-    // So that the first start begins with the checkpoint, and keeps it open.
+    // Without the progress file, the member loads the checkpoint and keeps it open.
     fs::remove_file(data.join("progress")).unwrap();
     let member = Member::open(small(&data)).await.unwrap();
     let error = refusal(&data).await;
@@ -274,7 +274,7 @@ fn make_newer(path: &Path) {
     fs::write(path, bytes).unwrap();
 }
 
-/// The same for a checkpoint, whose version is in its manifest.
+/// Increments the format version in a checkpoint's manifest.
 fn make_newer_checkpoint(dir: &Path) {
     let db = sled::open(dir).unwrap();
     let mut manifest = db.get(b"m").unwrap().unwrap().to_vec();
@@ -285,7 +285,7 @@ fn make_newer_checkpoint(dir: &Path) {
     db.flush().unwrap();
 }
 
-/// The files of a folder, and what is in them; but for unfinished ones and room for the log, which hold nothing.
+/// Returns the files of a directory with their contents, except temporary files.
 fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     files(dir, "")
         .into_iter()
@@ -294,9 +294,9 @@ fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         .collect()
 }
 
-/// Checks that the folder is refused for the sake of that file, and that nothing in it has changed.
+/// Checks that the directory is refused because of the file `newer`, and is left unchanged.
 async fn is_refused_as_newer(data: &Path, newer: &Path, kind: &str) {
-    let before = ["", "wal", "snapshot"].map(|folder| contents(&data.join(folder)));
+    let before = ["", "wal", "snapshot"].map(|directory| contents(&data.join(directory)));
     let error = refusal(data).await;
     assert!(
         matches!(&error, OpenError::NewerFormat { file, kind: of, found, supported }
@@ -308,8 +308,8 @@ async fn is_refused_as_newer(data: &Path, newer: &Path, kind: &str) {
         text.contains(newer.to_str().unwrap()) && text.contains("start the newer version"),
         "{text}"
     );
-    let after = ["", "wal", "snapshot"].map(|folder| contents(&data.join(folder)));
-    assert!(after == before, "{kind}: the folder has changed");
+    let after = ["", "wal", "snapshot"].map(|directory| contents(&data.join(directory)));
+    assert!(after == before, "{kind}: the directory has changed");
 }
 
 #[tokio::test]
@@ -328,7 +328,7 @@ async fn files_of_a_newer_format_are_refused_where_they_are_needed() {
     let data = copied("snapshots");
     fs::remove_dir_all(data.join("checkpoint")).unwrap();
     let snapshots = files(&data.join("snapshot"), ".snap");
-    // The newest alone can be done without, and stays.
+    // If only the newest snapshot is unreadable, it is ignored and left unchanged.
     make_newer(&snapshots[1]);
     let newer = fs::read(&snapshots[1]).unwrap();
     assert!(open(&data).await.unwrap() == expected);
@@ -345,7 +345,7 @@ async fn files_of_a_newer_format_are_refused_where_they_are_needed() {
     let data = copied("checkpoint");
     fs::remove_file(data.join("progress")).unwrap();
     make_newer_checkpoint(&data.join("checkpoint"));
-    // Never the only copy: it is moved aside.
+    // The checkpoint is not the only copy, so it is quarantined.
     assert!(open(&data).await.unwrap() == expected);
     assert_eq!(files(&data, "checkpoint.damaged").len(), 1);
     let data = copied("checkpoint too");

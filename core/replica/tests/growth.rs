@@ -1,4 +1,4 @@
-//! What grows must stop growing.
+//! Tests that disk usage stays bounded.
 
 mod support;
 
@@ -11,7 +11,7 @@ async fn endless_overwrites_with_compaction_take_bounded_space() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let member = Member::open(small(&data)).await.unwrap();
-    // The change log has a bound of its own, which is larger than all that is written here.
+    // The change log's default limit is larger than everything this test writes.
     let retention = Some(Retention {
         count: 1,
         max_age_secs: 0,

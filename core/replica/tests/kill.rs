@@ -1,4 +1,4 @@
-//! `kill -9` at random moments under load: everything acknowledged is there afterwards.
+//! Tests that acknowledged writes survive `kill -9` at random times under load.
 
 mod support;
 
@@ -17,13 +17,13 @@ use support::{apply, copy, dump, put, small};
 const DIR: &str = "CFGSTORE_TEST_KILL_DIR";
 const WRITERS: u64 = 16;
 
-/// The process that is killed: started by the test below, it tells of each acknowledged write on its standard output.
-/// In an ordinary run of the tests it does nothing.
+/// The child process of the test below. It prints each acknowledged write to standard output. In a normal
+/// test run it does nothing.
 #[tokio::test]
 async fn child() {
     let Some(dir) = std::env::var_os(DIR) else { return };
     let member = Member::open(small(Path::new(&dir))).await.unwrap();
-    say(&format!("open {}", member.state().revision()));
+    report(&format!("open {}", member.state().revision()));
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| tokio::spawn(write(member.clone(), writer)))
         .collect();
@@ -41,9 +41,9 @@ async fn write(member: Member, writer: u64) {
         .map_or(0, |record| next(record.value()));
     loop {
         let revision = apply(&member, put(&key, n.to_string())).await;
-        say(&format!("ack {writer} {n} {revision}"));
+        report(&format!("ack {writer} {n} {revision}"));
         if n % 50 == writer {
-            // Others may have compacted further already; that changes nothing.
+            // Another writer may have compacted further, so the result is ignored.
             let compact = Command::Compact(Compact {
                 revision: revision - 20,
             });
@@ -56,9 +56,9 @@ async fn write(member: Member, writer: u64) {
     }
 }
 
-fn say(line: &str) {
+fn report(line: &str) {
     let mut out = std::io::stdout().lock();
-    // One write for a line: the pipe keeps it whole. When the other end is gone, so is the reason to go on.
+    // A single write keeps the line intact in the pipe. The child exits if the parent has closed the pipe.
     if out
         .write_all(format!("@{line}\n").as_bytes())
         .and_then(|()| out.flush())
@@ -88,7 +88,7 @@ async fn nothing_acknowledged_is_lost_by_kills_under_load() {
             .by_ref()
             .map_while(Result::ok)
             .filter_map(|line| Some(line.split_once('@')?.1.to_owned()));
-        // The killer's clock starts when the member serves; sometimes it strikes before.
+        // Most rounds kill a serving member. Some kill it during startup.
         let early = round % 5 == 4;
         if !early {
             let opened = events.next().unwrap();
@@ -104,7 +104,8 @@ async fn nothing_acknowledged_is_lost_by_kills_under_load() {
         let delay = Duration::from_micros(rng.random_range(if early { 0..40_000 } else { 5_000..250_000 }));
         let killer = std::thread::spawn(move || {
             std::thread::sleep(delay);
-            // SAFETY: kill takes numbers only; the child has not been waited for yet, so the id is still its own.
+            // SAFETY: kill takes numbers only; the child has not been waited for yet, so the id is still its
+            // own.
             assert_eq!(unsafe { libc::kill(pid as i32, libc::SIGKILL) }, 0);
         });
         for event in first_writes.into_iter().chain(events) {
@@ -143,7 +144,7 @@ async fn nothing_acknowledged_is_lost_by_kills_under_load() {
             let found: u64 = std::str::from_utf8(record.value()).unwrap().parse().unwrap();
             assert!(
                 found >= *n,
-                "round {round}: writer {writer} was told of {n}, found is {found}"
+                "round {round}: write {n} of writer {writer} was acknowledged, but {found} was found"
             );
         }
         last_revision = state.revision();
@@ -152,7 +153,7 @@ async fn nothing_acknowledged_is_lost_by_kills_under_load() {
             started.elapsed()
         );
         if without_checkpoint.exists() {
-            // Snapshot and log alone must lead to the same.
+            // Snapshot and log alone must produce the same state.
             let other = Member::open(small(&without_checkpoint)).await.unwrap();
             assert!(
                 dump(&other.state()) == dump(&state),

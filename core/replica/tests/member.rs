@@ -1,4 +1,4 @@
-//! A member as its callers see it: what it acknowledges, serves, keeps over a restart and refuses.
+//! Tests of a single member through its public API.
 
 mod support;
 
@@ -94,7 +94,7 @@ async fn many_proposers_share_syncs_and_lose_nothing() {
 }
 
 #[tokio::test]
-async fn refused_commands_change_nothing_and_say_why() {
+async fn refused_commands_change_nothing_and_return_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     let applied = member.propose(Caller::default(), put("", "x")).await.unwrap();
@@ -117,7 +117,7 @@ async fn a_full_queue_refuses_at_once() {
     let mut config = config(&dir);
     config.max_queued_commands = 1;
     let member = Member::open(config).await.unwrap();
-    // Far more than two entries, each of which waits for the disk, can take from the queue meanwhile.
+    // This is far more than the two batches in flight can take from the queue meanwhile.
     let mut proposals: Vec<_> = (0..1000)
         .map(|n| Box::pin(member.propose(Caller::default(), put(format!("{n}"), "x"))))
         .collect();
@@ -129,7 +129,7 @@ async fn a_full_queue_refuses_at_once() {
                 assert_eq!(error, ProposeError::TooManyRequests);
                 refused += 1;
             }
-            std::task::Poll::Ready(Ok(_)) => panic!("answered before it was asked"),
+            std::task::Poll::Ready(Ok(_)) => panic!("a proposal completed on its first poll"),
             std::task::Poll::Pending => waiting.push(proposal),
         }
     }
@@ -144,7 +144,7 @@ async fn a_full_queue_refuses_at_once() {
 }
 
 #[tokio::test]
-async fn shutdown_answers_what_is_under_way() {
+async fn shutdown_completes_the_writes_in_flight() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     let writers: Vec<_> = (0..50)
@@ -220,7 +220,7 @@ async fn a_lease_expires_unless_it_is_kept_alive() {
     assert_eq!(member.lease_times(&[1]).await.unwrap(), [None]);
     assert_eq!(member.lease_keep_alive(1).await.unwrap(), 0);
     assert!(member.state().get(b"long").is_some());
-    // Through a restart: by the log, then, since the member ended cleanly, by the checkpoint.
+    // The lease survives restarts and gets its full TTL again.
     for _ in 0..2 {
         member.shutdown().await.unwrap();
         let opened = Instant::now();
@@ -260,7 +260,7 @@ async fn contradicting_settings_are_refused_before_anything_is_touched() {
 }
 
 #[tokio::test]
-async fn a_folder_that_cannot_be_used_is_named() {
+async fn the_error_names_an_unusable_directory() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("data"), "a file").unwrap();
     let error = Member::open(config(&dir)).await.err().unwrap();
@@ -269,7 +269,7 @@ async fn a_folder_that_cannot_be_used_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_runs_on_a_multi_thread_runtime_too() {
+async fn a_member_runs_on_a_multi_thread_runtime() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     for n in 0..20 {

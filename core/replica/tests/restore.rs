@@ -1,4 +1,4 @@
-//! A folder that was restored to is one a member starts from, with the state that was given.
+//! Tests that a member starts from a restored directory with the given state.
 
 mod support;
 
@@ -41,7 +41,7 @@ fn initial(name: &str) -> InitialMember {
 }
 
 async fn assert_starts(config: MemberConfig) {
-    let folder = config.data_dir.clone();
+    let directory = config.data_dir.clone();
     let store = store();
     let restored = restore(&config, &store).unwrap();
     for round in 0..3 {
@@ -58,28 +58,28 @@ async fn assert_starts(config: MemberConfig) {
         assert_eq!(apply(&member, put("new", "value")).await, revision + 1);
         member.shutdown().await.unwrap();
     }
-    assert!(matches!(restore(&config, &store), Err(OpenError::NotEmpty(path)) if path == folder));
+    assert!(matches!(restore(&config, &store), Err(OpenError::NotEmpty(path)) if path == directory));
 }
 
 #[tokio::test]
-async fn a_member_alone_starts_from_it() {
-    let folder = tempfile::tempdir().unwrap();
-    assert_starts(quick(MemberConfig::new(folder.path().join("member")))).await;
+async fn a_single_member_starts_from_a_restore() {
+    let directory = tempfile::tempdir().unwrap();
+    assert_starts(quick(MemberConfig::new(directory.path().join("member")))).await;
 }
 
 #[tokio::test]
-async fn a_first_member_of_one_starts_from_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut config = quick(MemberConfig::new(folder.path()));
+async fn a_listed_initial_member_starts_from_a_restore() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut config = quick(MemberConfig::new(directory.path()));
     restored_in(vec![initial("a")], &mut config);
     assert_starts(config).await;
 }
 
 #[test]
-fn members_of_one_cluster_get_the_ids_of_one_cluster() {
-    let folder = tempfile::tempdir().unwrap();
+fn restored_members_share_a_group_id() {
+    let directory = tempfile::tempdir().unwrap();
     let restored = ["a", "b"].map(|name| {
-        let mut config = MemberConfig::new(folder.path().join(name));
+        let mut config = MemberConfig::new(directory.path().join(name));
         let other = if name == "a" { "b" } else { "a" };
         restored_in(vec![initial(name), initial(other)], &mut config);
         restore(&config, &store()).unwrap()
@@ -88,19 +88,19 @@ fn members_of_one_cluster_get_the_ids_of_one_cluster() {
     assert_ne!(restored[0].member_id, restored[1].member_id);
 }
 
-/// What is left of it must not be mistaken for a member without data.
+/// An incomplete restore must not be mistaken for a new member.
 #[tokio::test]
 async fn an_unfinished_restore_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = MemberConfig::new(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let config = MemberConfig::new(directory.path());
     restore(&config, &store()).unwrap();
-    std::fs::remove_file(folder.path().join("identity")).unwrap();
+    std::fs::remove_file(directory.path().join("identity")).unwrap();
     assert!(matches!(
         Member::open(config.clone()).await,
         Err(OpenError::IdentityMissing(_))
     ));
 
-    let mut joins = MemberConfig::new(folder.path().join("joins"));
+    let mut joins = MemberConfig::new(directory.path().join("joins"));
     joins.bootstrap = Bootstrap::Existing {
         members: vec![initial("a")],
     };

@@ -1,4 +1,4 @@
-//! The first members of a new cluster, when no setting lists them.
+//! Discovery of the initial members of a cluster when the settings do not list them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,19 +10,21 @@ use crate::cluster::InitialMember;
 
 type Find = dyn Fn(u64) -> BoxFuture<'static, Result<Vec<InitialMember>, String>> + Send + Sync;
 
-/// How the first members of a new cluster find each other.
+/// A method by which the initial members of a new cluster find each other.
 #[derive(Clone)]
 pub struct Discovery {
-    /// Tells clusters apart that were made with the same URLs.
+    /// Distinguishes clusters that use the same URLs.
     pub(crate) token: String,
     find: Arc<Find>,
     found: Arc<OnceCell<Vec<InitialMember>>>,
 }
 
 impl Discovery {
-    /// `find` is given the id of this member, makes it known to the others, and returns once it knows all of them: in the same
-    /// order on each, with this one. Its error says why there is no place for this one. A start that did not get far is followed by
-    /// another, which asks again.
+    /// Creates a discovery method.
+    ///
+    /// `find` registers the given member id and returns the complete member list, including this member and
+    /// in the same order on every member. Its error explains why this member cannot join. It is called again
+    /// after a start that failed early.
     pub fn new(
         token: String,
         find: impl Fn(u64) -> BoxFuture<'static, Result<Vec<InitialMember>, String>> + Send + Sync + 'static,
@@ -40,7 +42,7 @@ impl Discovery {
     }
 }
 
-/// The same one, not one that would find the same.
+/// Compares by identity: only clones are equal.
 impl PartialEq for Discovery {
     fn eq(&self, other: &Discovery) -> bool {
         Arc::ptr_eq(&self.find, &other.find)

@@ -1,4 +1,4 @@
-//! Asking other members what cluster they are, before this one is a member itself.
+//! Queries other members about their cluster before this member has an identity.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,38 +14,37 @@ use crate::cluster::InitialMember;
 use crate::platform;
 use crate::raft::types::MemberNode;
 
-/// How long one member is given to answer.
+/// Timeout of a query.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// What a member says of its cluster.
+/// A member's description of its cluster.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(super) struct ClusterInfo {
     pub(super) group_id: u64,
-    /// Empty when it knows of none itself.
+    /// Empty if the member has no membership yet.
     pub(super) members: BTreeMap<u64, MemberNode>,
-    /// How much of the log it has seen.
     pub(super) applied_index: u64,
 }
 
-/// A peer URL, and what came back from there.
+/// Result of querying one peer URL.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct QueryResult {
     pub(super) url: String,
-    pub(super) answer: Result<Answer, String>,
+    pub(super) response: Result<ClusterInfo, String>,
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for QueryResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.answer {
-            Ok(answer) if answer.members.is_empty() => write!(f, "{} knows no members itself", self.url),
-            Ok(answer) => write!(f, "{} belongs to cluster {:016x}", self.url, answer.group_id),
+        match &self.response {
+            Ok(response) if response.members.is_empty() => write!(f, "{} has no membership yet", self.url),
+            Ok(response) => write!(f, "{} belongs to cluster {:016x}", self.url, response.group_id),
             Err(error) => write!(f, "{}: {error}", self.url),
         }
     }
 }
 
-/// Asks all of these members but this one, all at once.
-pub(super) async fn all(config: &MemberConfig, members: &[InitialMember]) -> Vec<Asked> {
+/// Queries all listed members except this one, concurrently.
+pub(super) async fn all(config: &MemberConfig, members: &[InitialMember]) -> Vec<QueryResult> {
     let urls = members
         .iter()
         .filter(|member| member.name != config.name)
@@ -54,7 +53,7 @@ pub(super) async fn all(config: &MemberConfig, members: &[InitialMember]) -> Vec
     join_all(urls.map(|url| one(config, url))).await
 }
 
-async fn one(config: &MemberConfig, url: &str) -> Asked {
+async fn one(config: &MemberConfig, url: &str) -> QueryResult {
     #[cfg(test)]
     let reached = config.reach.get(url).cloned().unwrap_or_else(|| url.to_owned());
     #[cfg(not(test))]
@@ -62,20 +61,20 @@ async fn one(config: &MemberConfig, url: &str) -> Asked {
         let _ = config;
         url.to_owned()
     };
-    let answer = match tokio::time::timeout(LIMIT, ask(reached)).await {
-        Ok(answer) => answer,
-        Err(_) => Err(format!("no answer within {LIMIT:?}")),
+    let response = match tokio::time::timeout(LIMIT, query(reached)).await {
+        Ok(response) => response,
+        Err(_) => Err(format!("no response within {LIMIT:?}")),
     };
-    Asked {
+    QueryResult {
         url: url.to_owned(),
-        answer,
+        response,
     }
 }
 
-async fn ask(url: String) -> Result<Answer, String> {
+async fn query(url: String) -> Result<ClusterInfo, String> {
     let endpoint = Endpoint::from_shared(url).map_err(|error| error.to_string())?;
     let channel = platform::connect(&endpoint).await.map_err(|error| {
-        // tonic's own text says no more than "transport error".
+        // tonic's own message is only "transport error".
         std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
     })?;
     let response = JoinClient::new(channel).cluster(pb::ClusterRequest {}).await;
@@ -87,12 +86,12 @@ async fn ask(url: String) -> Result<Answer, String> {
             name: member.name,
             peer_urls: member.peer_urls,
             client_urls: member.client_urls,
-            life: member.life,
+            incarnation: member.incarnation,
             promote_when_ready: false,
         };
         (member.id, node)
     };
-    Ok(Answer {
+    Ok(ClusterInfo {
         group_id: response.group_id,
         members: response.members.into_iter().map(member).collect(),
         applied_index: response.applied_index,

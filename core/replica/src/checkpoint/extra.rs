@@ -1,4 +1,4 @@
-//! What the checkpoint holds beside leases and records: rules, and the changes of the change log.
+//! Stores the rules and the change log in the checkpoint.
 
 use cfgstore_store::codec;
 
@@ -11,7 +11,7 @@ use super::sled_db::SledDb;
 use super::{CheckpointError, Update};
 
 impl Update<'_> {
-    /// All rules, whenever one of their parts differs: there are few.
+    /// Encodes all rules, of which there are few, and rewrites the parts that differ.
     pub(super) fn rules(&mut self) -> Result<(), CheckpointError> {
         let mut bytes = Vec::new();
         let _: Result<(), std::convert::Infallible> = codec::encode_rules(&self.position.state, |item| {
@@ -40,52 +40,52 @@ impl Update<'_> {
         Ok(())
     }
 
-    /// Removes the changes that are no longer kept, and adds those made since.
+    /// Removes pruned changes and adds the changes since the last update.
     pub(super) fn changes(&mut self) -> Result<(), CheckpointError> {
-        let held = match self.held.changes.take() {
-            Some(held) => held,
-            None => held_changes(self.db)?,
+        let stored = match self.stored.changes.take() {
+            Some(stored) => stored,
+            None => stored_changes(self.db)?,
         };
         let state = &self.position.state;
-        let mut kept: Vec<(i64, u32)> = Vec::with_capacity(held.len());
-        for &place in &held {
-            if state.logged_change(place).is_some() {
-                kept.push(place);
+        let mut kept: Vec<(i64, u32)> = Vec::with_capacity(stored.len());
+        for &change_id in &stored {
+            if state.logged_change(change_id).is_some() {
+                kept.push(change_id);
                 continue;
             }
             for part in 0.. {
-                let key = change_key(place, part);
+                let key = change_key(change_id, part);
                 let Some(value) = self.db.get(&key)? else { break };
                 self.remove(&key, &value)?;
             }
         }
-        let last = held.last().copied().unwrap_or_default();
+        let last = stored.last().copied().unwrap_or_default();
         let mut bytes = Vec::new();
         for change in state.logged_changes_after(last) {
             bytes.clear();
             codec::encode_change(change, &mut bytes);
-            let place = (change.record.mod_revision(), change.record.sub());
+            let change_id = (change.record.mod_revision(), change.record.sub());
             for (part, content) in bytes.chunks(PART_BYTES).enumerate() {
-                self.insert(&change_key(place, part as u32), content)?;
+                self.insert(&change_key(change_id, part as u32), content)?;
             }
-            kept.push(place);
+            kept.push(change_id);
         }
-        self.held.changes = Some(kept);
+        self.stored.changes = Some(kept);
         Ok(())
     }
 }
 
-/// The places of the changes that sled holds.
-fn held_changes(db: &SledDb) -> Result<Vec<(i64, u32)>, CheckpointError> {
-    let mut places = Vec::new();
+/// Returns the revision and sub-revision of every stored change.
+fn stored_changes(db: &SledDb) -> Result<Vec<(i64, u32)>, CheckpointError> {
+    let mut change_ids = Vec::new();
     for item in db.with_prefix(CHANGE_PREFIX) {
         match parse_change_key(&item?.0) {
-            Some((place, 0)) => places.push(place),
+            Some((change_id, 0)) => change_ids.push(change_id),
             Some(_) => {}
             None => return damaged("the key of a change is malformed"),
         }
     }
-    Ok(places)
+    Ok(change_ids)
 }
 
 impl Reading {
@@ -102,7 +102,7 @@ impl Reading {
         let mut rest = bytes.as_slice();
         while !rest.is_empty() {
             let Some(item) = take_item(&mut rest) else {
-                return damaged("the rules end within one");
+                return damaged("the last rule is truncated");
             };
             let rule = codec::decode_rule(item).or_else(damaged)?;
             self.loader.rule(rule).or_else(damaged)?;
@@ -112,10 +112,10 @@ impl Reading {
 
     pub(super) fn changes(&mut self, db: &SledDb) -> Result<(), CheckpointError> {
         let (mut bytes, mut present) = (Vec::new(), None);
-        let mut places = Vec::new();
+        let mut change_ids = Vec::new();
         for item in db.with_prefix(CHANGE_PREFIX) {
             let (key, value) = item?;
-            let Some((place, part)) = parse_change_key(&key) else {
+            let Some((change_id, part)) = parse_change_key(&key) else {
                 return damaged("the key of a change is malformed");
             };
             let Some(content) = unseal(&key, &value) else {
@@ -124,20 +124,20 @@ impl Reading {
             if part == 0 {
                 self.change(&bytes)?;
                 bytes.clear();
-                present = Some(place);
-                places.push(place);
-            } else if present != Some(place) {
+                present = Some(change_id);
+                change_ids.push(change_id);
+            } else if present != Some(change_id) {
                 return damaged("a change does not begin with its first part");
             }
             bytes.extend_from_slice(content);
             self.count(&key, &value);
         }
         self.change(&bytes)?;
-        self.changes = places;
+        self.changes = change_ids;
         Ok(())
     }
 
-    /// Nothing, before the first.
+    /// Loads one change. `bytes` is empty before the first change.
     fn change(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
         if bytes.is_empty() {
             return Ok(());

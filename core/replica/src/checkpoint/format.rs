@@ -8,7 +8,7 @@ use crate::raft::types::StoredMembership;
 use crate::wal::format::{LogId, put_log_id};
 use crate::wal::log::Owner;
 
-/// Newest format this program reads, and the one it writes. Version 1 knows no alarms, version 2 neither rules nor changes.
+/// The only format that this program reads and writes.
 pub(crate) const FORMAT_VERSION: u32 = 3;
 /// Key of the manifest.
 pub(crate) const MANIFEST_KEY: &[u8] = b"m";
@@ -16,15 +16,15 @@ pub(crate) const MANIFEST_KEY: &[u8] = b"m";
 pub(crate) const LEASE_PREFIX: u8 = b'l';
 /// First byte of a record's keys.
 pub(crate) const RECORD_PREFIX: u8 = b'r';
-/// First byte of the keys of the rules: one after the other, as in a page, cut into parts.
+/// First byte of the rules' keys. The rules are concatenated as in a page and split into parts.
 pub(crate) const RULES_PREFIX: u8 = b'x';
 /// First byte of a change's keys.
 pub(crate) const CHANGE_PREFIX: u8 = b'c';
-/// Records are packed into pages of at most this size, so that sled has few items to keep; a larger record is a page of
-/// its own, cut into parts of this size. So no value is ever large enough for sled to put it into a file of its own (a
-/// "blob"), which it would not sync.
+/// Maximum size of a page part. Small records share a page, which reduces the number of sled items. A larger
+/// record gets its own page of several parts. No value is then large enough for sled to store it in a
+/// separate "blob" file, which it would not sync.
 pub(crate) const PART_BYTES: usize = 4096;
-/// Bytes of a record in a page before the record: its length.
+/// Size of the length prefix of an item in a page.
 pub(crate) const ITEM_PREFIX_BYTES: usize = 4;
 
 /// Adds a record's bytes to a page.
@@ -34,7 +34,7 @@ pub(crate) fn put_item(page: &mut Vec<u8>, bytes: &[u8]) {
     page.put_slice(bytes);
 }
 
-/// Takes a record's bytes off the front of a page.
+/// Removes a length-prefixed item from the front of a page or snapshot block.
 pub(crate) fn take_item<'a>(page: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, rest) = page.split_first_chunk::<ITEM_PREFIX_BYTES>()?;
     let (item, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
@@ -42,7 +42,7 @@ pub(crate) fn take_item<'a>(page: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(item)
 }
 
-/// What the checkpoint holds, and how much: enough to notice anything missing, surplus or changed.
+/// Describes the checkpoint's contents, so that missing, extra and changed items are detected.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Manifest {
     pub(crate) owner: Owner,
@@ -51,9 +51,9 @@ pub(crate) struct Manifest {
     pub(crate) log_id: Option<LogId>,
     pub(crate) state: StateHeader,
     pub(crate) membership: StoredMembership,
-    /// Items of leases and records.
+    /// Number of items other than the manifest.
     pub(crate) items: u64,
-    /// Sum of [`item_hash`] over them, modulo 2^64.
+    /// Sum of [`item_hash`] over those items, modulo 2^64.
     pub(crate) sum: u64,
     pub(crate) alarms: Vec<Alarm>,
 }
@@ -157,14 +157,15 @@ fn take_alarms(bytes: &mut Bytes) -> Option<Vec<Alarm>> {
         .collect()
 }
 
-/// Key of a lease.
+/// Returns the key of a lease.
 pub(crate) fn lease_key(id: i64) -> [u8; 9] {
     let mut key = [LEASE_PREFIX; 9];
     key[1..].copy_from_slice(&id.to_be_bytes());
     key
 }
 
-/// Key of a part of a page: the seq of the first record that was in it. Keys sort by seq, then part.
+/// Returns the key of a page part. `seq` is that of the page's original first record. Keys sort by seq, then
+/// part.
 pub(crate) fn record_key(seq: u64, part: u32) -> [u8; 13] {
     let mut key = [RECORD_PREFIX; 13];
     key[1..9].copy_from_slice(&seq.to_be_bytes());
@@ -172,14 +173,14 @@ pub(crate) fn record_key(seq: u64, part: u32) -> [u8; 13] {
     key
 }
 
-/// Key of a part of the rules.
+/// Returns the key of a part of the rules.
 pub(crate) fn rules_key(part: u32) -> [u8; 5] {
     let mut key = [RULES_PREFIX; 5];
     key[1..].copy_from_slice(&part.to_be_bytes());
     key
 }
 
-/// Key of a part of a change: its revision and sub-revision.
+/// Returns the key of a part of a change: its revision and sub-revision.
 pub(crate) fn change_key((revision, sub): (i64, u32), part: u32) -> [u8; 17] {
     let mut key = [CHANGE_PREFIX; 17];
     key[1..9].copy_from_slice(&revision.to_be_bytes());
@@ -188,16 +189,16 @@ pub(crate) fn change_key((revision, sub): (i64, u32), part: u32) -> [u8; 17] {
     key
 }
 
-/// Revision, sub-revision and part in the key of a part of a change.
+/// Parses a change key into revision, sub-revision and part.
 pub(crate) fn parse_change_key(key: &[u8]) -> Option<((i64, u32), u32)> {
     let rest = key.strip_prefix(&[CHANGE_PREFIX])?;
     let (revision, rest) = rest.split_first_chunk::<8>()?;
     let (sub, part) = rest.split_first_chunk::<4>()?;
-    let place = (i64::from_be_bytes(*revision), u32::from_be_bytes(*sub));
-    Some((place, u32::from_be_bytes(part.try_into().ok()?)))
+    let change_id = (i64::from_be_bytes(*revision), u32::from_be_bytes(*sub));
+    Some((change_id, u32::from_be_bytes(part.try_into().ok()?)))
 }
 
-/// Seq and part in the key of a part of a page.
+/// Parses a page key into seq and part.
 pub(crate) fn parse_record_key(key: &[u8]) -> Option<(u64, u32)> {
     let rest = key.strip_prefix(&[RECORD_PREFIX])?;
     let (seq, part) = rest.split_first_chunk::<8>()?;
@@ -207,7 +208,7 @@ pub(crate) fn parse_record_key(key: &[u8]) -> Option<(u64, u32)> {
     ))
 }
 
-/// A value: checksum of key and content, then the content.
+/// Prefixes `content` with a checksum of the key and the content.
 pub(crate) fn seal(key: &[u8], content: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(4 + content.len());
     value.put_u32_le(checksum(key, content));
@@ -215,7 +216,7 @@ pub(crate) fn seal(key: &[u8], content: &[u8]) -> Vec<u8> {
     value
 }
 
-/// Content of a value; `None` when the checksum is wrong.
+/// Returns the content of a value, or `None` if its checksum is wrong.
 pub(crate) fn unseal<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (crc, content) = value.split_first_chunk::<4>()?;
     (checksum(key, content) == u32::from_le_bytes(*crc)).then_some(content)
@@ -225,7 +226,7 @@ fn checksum(key: &[u8], content: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), content)
 }
 
-/// What an item adds to the manifest's sum: its checksum, which covers the key, and its length, well mixed.
+/// Hashes an item's checksum, which covers its key, and its length for the manifest's sum.
 pub(crate) fn item_hash(value: &[u8]) -> u64 {
     let crc = value.first_chunk::<4>().map_or(0, |crc| u32::from_le_bytes(*crc));
     let mut hash = (u64::from(crc) << 32) | (value.len() as u64 & 0xffff_ffff);
@@ -244,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn manifest_round_trips_and_every_flipped_bit_is_noticed() {
+    fn manifest_round_trips_and_every_flipped_bit_is_detected() {
         let manifest = Manifest {
             owner: Owner {
                 group_id: 1,

@@ -1,4 +1,4 @@
-//! Loading the checkpoint: everything in it is checked before anything of it is believed.
+//! Loads the checkpoint. All of it is verified before any of it is used.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,12 +8,12 @@ use cfgstore_store::{StateLoader, Store, codec};
 use super::format::{LEASE_PREFIX, MANIFEST_KEY, Manifest, ManifestError, item_hash, unseal};
 use super::pages::{Page, Pages};
 use super::sled_db::{SledDb, remove};
-use super::{Checkpoint, CheckpointError, Held};
+use super::{Checkpoint, CheckpointError, Stored};
 use crate::raft::types::StoredMembership;
 use crate::wal::format::LogId;
 use crate::wal::log::Owner;
 
-/// What a valid checkpoint holds.
+/// Contents of a valid checkpoint.
 pub(crate) struct Loaded {
     pub(crate) checkpoint: Checkpoint,
     pub(crate) store: Store,
@@ -25,15 +25,15 @@ pub(super) fn damaged<T>(reason: impl ToString) -> Result<T, CheckpointError> {
     Err(CheckpointError::Damaged(reason.to_string()))
 }
 
-/// Opens the checkpoint and reads what it says of itself. `None` when there is none. One that was being written when the process ended
-/// is removed: nothing is wrong with it that anybody could look for.
+/// Opens the checkpoint and reads its manifest, or returns `None` if it does not exist. An incomplete
+/// checkpoint is normal after a crash, so it is removed instead of quarantined.
 fn open(dir: &Path, owner: Owner) -> Result<Option<(SledDb, Manifest)>, CheckpointError> {
     if std::fs::symlink_metadata(dir).is_err() {
         return Ok(None);
     }
     let db = SledDb::open(dir)?;
     let Some(manifest) = db.get(MANIFEST_KEY)? else {
-        // Created, but never written to.
+        // The database may have been created but never written.
         return match db.any().next() {
             None => Ok(None),
             Some(_) => damaged("it has no manifest"),
@@ -49,8 +49,8 @@ fn open(dir: &Path, owner: Owner) -> Result<Option<(SledDb, Manifest)>, Checkpoi
     }
     if manifest.incomplete {
         tracing::info!(
-            folder = %dir.display(),
-            "the checkpoint was being written when the process ended; it is removed, and built anew"
+            directory = %dir.display(),
+            "the checkpoint was being written when the process stopped; it will be rebuilt"
         );
         drop(db);
         remove(dir)?;
@@ -59,8 +59,7 @@ fn open(dir: &Path, owner: Owner) -> Result<Option<(SledDb, Manifest)>, Checkpoi
     Ok(Some((db, manifest)))
 }
 
-/// Opens the checkpoint to bring it up to date, though nothing was loaded from it. What it holds is only checked when
-/// it is loaded one day.
+/// Opens the checkpoint for updates without loading it. Its contents are verified by the next load.
 pub(super) fn attach(
     dir: &Path,
     owner: Owner,
@@ -78,25 +77,25 @@ pub(super) fn attach(
         let lease = codec::decode_lease(content).or_else(damaged)?;
         leases.insert(lease.id, lease.ttl_secs);
     }
-    let held = Held {
+    let stored = Stored {
         state: manifest.state,
         log_id: manifest.log_id,
         leases,
         changes: None,
         items: manifest.items,
         sum: manifest.sum,
-        // Near enough to notice when sled takes a multiple of it.
+        // This estimate is good enough to detect a bloated database.
         bytes: state.size_bytes(),
     };
     Ok(Some(Checkpoint {
         dir: dir.to_owned(),
         owner,
         db,
-        held: Some(held),
+        stored: Some(stored),
     }))
 }
 
-/// Opens the checkpoint and reads all of it. `None` when there is none.
+/// Opens and loads the checkpoint, or returns `None` if it does not exist.
 pub(crate) fn load(dir: &Path, owner: Owner) -> Result<Option<Loaded>, CheckpointError> {
     let Some((db, manifest)) = open(dir, owner)? else {
         return Ok(None);
@@ -123,12 +122,12 @@ pub(crate) fn load(dir: &Path, owner: Owner) -> Result<Option<Loaded>, Checkpoin
     reading.changes(&db)?;
     if (reading.items, reading.sum) != (manifest.items, manifest.sum) {
         return damaged(format!(
-            "of {} items, {} with the right sum were found",
+            "the items do not match the manifest's count or checksum: expected {}, found {}",
             manifest.items, reading.items
         ));
     }
     let store = reading.loader.finish().or_else(damaged)?;
-    let held = Held {
+    let stored = Stored {
         state: manifest.state,
         log_id: manifest.log_id,
         leases: reading.leases,
@@ -141,7 +140,7 @@ pub(crate) fn load(dir: &Path, owner: Owner) -> Result<Option<Loaded>, Checkpoin
         dir: dir.to_owned(),
         owner,
         db,
-        held: Some(held),
+        stored: Some(stored),
     };
     Ok(Some(Loaded {
         checkpoint,

@@ -1,8 +1,8 @@
-//! The checkpoint: the state in a sled database, kept up to date in the background with what changed.
+//! The checkpoint: a copy of the state in a sled database, updated incrementally in the background.
 //!
-//! It makes starts fast, and it is never the only copy: the log is purged only up to a snapshot file. So whatever goes
-//! wrong with it (an error, a panic inside sled, a wrong checksum) costs time at the next start, not data: it is moved
-//! aside and built anew.
+//! It speeds up startup but is never the only copy, because the log is purged only up to a snapshot. After an
+//! error, a panic in sled or a wrong checksum, the checkpoint is quarantined and rebuilt. That can slow down
+//! a start but never loses data.
 
 mod extra;
 pub(crate) mod format;
@@ -39,7 +39,7 @@ pub(crate) enum CheckpointError {
     },
     #[error("the checkpoint is closed")]
     Closed,
-    #[error("sled panicked while it was to {0}")]
+    #[error("sled panicked while trying to {0}")]
     Panicked(&'static str),
     #[error("the checkpoint is damaged: {0}")]
     Damaged(String),
@@ -58,7 +58,7 @@ pub(crate) enum CheckpointError {
 }
 
 impl CheckpointError {
-    /// The disk is full; what the checkpoint takes there is better given back.
+    /// Returns whether the error was caused by a full disk.
     pub(crate) fn is_out_of_space(&self) -> bool {
         match self {
             CheckpointError::Sled {
@@ -73,18 +73,19 @@ impl CheckpointError {
 
 /// Changes above this size are written as several batches, between two manifests.
 const BATCH_BYTES: usize = 4 << 20;
-/// sled does not shrink; when its files exceed live data by this factor and this many bytes, they are built anew.
+/// sled's files never shrink. They are rebuilt when they exceed both this multiple of the live data and
+/// `REBUILD_MIN_BYTES`.
 const REBUILD_FACTOR: u64 = 4;
 const REBUILD_MIN_BYTES: u64 = if cfg!(test) { 8 << 20 } else { 64 << 20 };
 
-/// Bytes on disk of the checkpoint in this folder, and of one that was moved aside.
+/// Returns the disk usage of the checkpoint and of its quarantined predecessor.
 pub(crate) fn disk_bytes(dir: &Path) -> u64 {
-    sled_db::folder_bytes(dir) + sled_db::folder_bytes(&sled_db::aside(dir))
+    sled_db::directory_bytes(dir) + sled_db::directory_bytes(&sled_db::quarantine_path(dir))
 }
 
-/// Gives back all that [`disk_bytes`] counts.
+/// Removes the checkpoint and its quarantined predecessor.
 pub(crate) fn remove(dir: &Path) -> Result<(), CheckpointError> {
-    sled_db::remove(&sled_db::aside(dir))?;
+    sled_db::remove(&sled_db::quarantine_path(dir))?;
     sled_db::remove(dir)
 }
 
@@ -93,16 +94,16 @@ pub(crate) struct Checkpoint {
     dir: PathBuf,
     owner: Owner,
     db: SledDb,
-    /// What sled holds; `None` for nothing usable yet.
-    held: Option<Held>,
+    /// `None` until the first update has succeeded.
+    stored: Option<Stored>,
 }
 
-/// What of the state sled holds.
-struct Held {
+/// Summary of the state stored in sled.
+struct Stored {
     state: StateHeader,
     log_id: Option<LogId>,
     leases: BTreeMap<i64, i64>,
-    /// Places of the changes, ascending; `None` when it is not known which there are.
+    /// Revision and sub-revision of each stored change, ascending. `None` if they have not been read yet.
     changes: Option<Vec<(i64, u32)>>,
     items: u64,
     sum: u64,
@@ -111,20 +112,20 @@ struct Held {
 }
 
 impl Checkpoint {
-    /// An empty one in a fresh folder. What is in the folder's place is moved aside.
+    /// Creates an empty checkpoint. Anything that exists at `dir` is quarantined.
     pub(crate) fn create(dir: &Path, owner: Owner) -> Result<Checkpoint, CheckpointError> {
-        sled_db::move_aside(dir)?;
+        sled_db::quarantine(dir)?;
         let db = SledDb::open(dir)?;
         Ok(Checkpoint {
             dir: dir.to_owned(),
             owner,
             db,
-            held: None,
+            stored: None,
         })
     }
 
-    /// The one in the folder, without reading what it holds; `None` when there is none. `state` is the one it is to be
-    /// brought up to.
+    /// Opens the checkpoint without loading it, or returns `None` if it does not exist. `state` is used to
+    /// estimate its size.
     pub(crate) fn attach(
         dir: &Path,
         owner: Owner,
@@ -133,56 +134,57 @@ impl Checkpoint {
         load::attach(dir, owner, state)
     }
 
-    /// Last entry it holds the effect of.
+    /// Returns the last entry that the checkpoint covers.
     pub(crate) fn log_id(&self) -> Option<LogId> {
-        self.held.as_ref().and_then(|held| held.log_id)
+        self.stored.as_ref().and_then(|stored| stored.log_id)
     }
 
-    /// Bytes of the keys and values it holds.
-    pub(crate) fn held_bytes(&self) -> u64 {
-        self.held.as_ref().map_or(0, |held| held.bytes)
+    /// Returns the size of the stored keys and values.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.stored.as_ref().map_or(0, |stored| stored.bytes)
     }
 
-    /// Bytes on disk.
+    /// Returns the bytes on disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
-        sled_db::folder_bytes(&self.dir)
+        sled_db::directory_bytes(&self.dir)
     }
 
-    /// Brings the checkpoint to the position; durable when this returns. Blocks. After an error it must be recreated.
+    /// Durably updates the checkpoint to `position`. Blocks. After an error, the checkpoint must be
+    /// recreated.
     pub(crate) fn update(&mut self, position: &Position) -> Result<(), CheckpointError> {
         if self
-            .held
+            .stored
             .as_ref()
-            .is_some_and(|held| held.log_id == position.log_id)
+            .is_some_and(|stored| stored.log_id == position.log_id)
         {
             return Ok(());
         }
         if self.is_bloated() {
             tracing::info!(
                 bytes = self.disk_bytes(),
-                "the checkpoint has outgrown its content and is built anew"
+                "the checkpoint is much larger than its contents; rebuilding it"
             );
             self.db.close();
             sled_db::remove(&self.dir)?;
             self.db = SledDb::open(&self.dir)?;
-            self.held = None;
+            self.stored = None;
         }
-        let mut writer = Update::new(&self.db, self.owner, self.held.take(), position);
+        let mut writer = Update::new(&self.db, self.owner, self.stored.take(), position);
         writer.leases()?;
         writer.remove_compacted()?;
         writer.add_records()?;
         writer.rules()?;
         writer.changes()?;
-        let held = writer.finish()?;
+        let stored = writer.finish()?;
         self.db.sync()?;
-        self.held = Some(held);
+        self.stored = Some(stored);
         Ok(())
     }
 
     fn is_bloated(&self) -> bool {
-        let Some(held) = &self.held else { return false };
+        let Some(stored) = &self.stored else { return false };
         let disk = self.disk_bytes();
-        disk > REBUILD_MIN_BYTES && disk > REBUILD_FACTOR * held.bytes
+        disk > REBUILD_MIN_BYTES && disk > REBUILD_FACTOR * stored.bytes
     }
 
     /// Closes sled.
@@ -191,26 +193,26 @@ impl Checkpoint {
     }
 }
 
-/// One update: collects changes, and keeps count and sum of what sled will hold.
+/// An update in progress. It collects changes and tracks the item count and sum for the manifest.
 struct Update<'a> {
     db: &'a SledDb,
     owner: Owner,
     position: &'a Position,
     old: Option<StateHeader>,
-    held: Held,
+    stored: Stored,
     batch: Changes,
-    /// A first part is written already, so the manifest on disk says "incomplete".
+    /// Whether a batch has already been written with a manifest that is marked incomplete.
     split: bool,
 }
 
 impl<'a> Update<'a> {
-    fn new(db: &'a SledDb, owner: Owner, held: Option<Held>, position: &'a Position) -> Self {
-        let old = held.as_ref().map(|held| held.state);
+    fn new(db: &'a SledDb, owner: Owner, stored: Option<Stored>, position: &'a Position) -> Self {
+        let old = stored.as_ref().map(|stored| stored.state);
         let state = StateHeader::of(&position.state);
-        let held = Held {
+        let stored = Stored {
             state,
             log_id: position.log_id,
-            ..held.unwrap_or(Held {
+            ..stored.unwrap_or(Stored {
                 state,
                 log_id: None,
                 leases: BTreeMap::new(),
@@ -225,7 +227,7 @@ impl<'a> Update<'a> {
             owner,
             position,
             old,
-            held,
+            stored,
             batch: Changes::default(),
             split: false,
         }
@@ -233,17 +235,17 @@ impl<'a> Update<'a> {
 
     fn insert(&mut self, key: &[u8], content: &[u8]) -> Result<(), CheckpointError> {
         let value = seal(key, content);
-        self.held.items += 1;
-        self.held.sum = self.held.sum.wrapping_add(item_hash(&value));
-        self.held.bytes += (key.len() + value.len()) as u64;
+        self.stored.items += 1;
+        self.stored.sum = self.stored.sum.wrapping_add(item_hash(&value));
+        self.stored.bytes += (key.len() + value.len()) as u64;
         self.batch.insert(key, value);
         self.flush_if_large()
     }
 
     fn remove(&mut self, key: &[u8], value: &[u8]) -> Result<(), CheckpointError> {
-        self.held.items -= 1;
-        self.held.sum = self.held.sum.wrapping_sub(item_hash(value));
-        self.held.bytes = self.held.bytes.saturating_sub((key.len() + value.len()) as u64);
+        self.stored.items -= 1;
+        self.stored.sum = self.stored.sum.wrapping_sub(item_hash(value));
+        self.stored.bytes = self.stored.bytes.saturating_sub((key.len() + value.len()) as u64);
         self.batch.remove(key);
         self.flush_if_large()
     }
@@ -252,7 +254,7 @@ impl<'a> Update<'a> {
         if self.batch.size_bytes() < BATCH_BYTES {
             return Ok(());
         }
-        // From here until the last batch the manifest says that the checkpoint must not be used.
+        // The manifest marks the checkpoint as incomplete until the last batch.
         let manifest = self.manifest(true);
         let mut batch = std::mem::take(&mut self.batch);
         batch.insert(MANIFEST_KEY, manifest);
@@ -264,18 +266,18 @@ impl<'a> Update<'a> {
         let manifest = Manifest {
             owner: self.owner,
             incomplete,
-            log_id: self.held.log_id,
-            state: self.held.state,
+            log_id: self.stored.log_id,
+            state: self.stored.state,
             membership: (*self.position.membership).clone(),
-            items: self.held.items,
-            sum: self.held.sum,
+            items: self.stored.items,
+            sum: self.stored.sum,
             alarms: self.position.state.alarms().to_vec(),
         };
         manifest.encode()
     }
 
     fn leases(&mut self) -> Result<(), CheckpointError> {
-        let mut gone = std::mem::take(&mut self.held.leases);
+        let mut gone = std::mem::take(&mut self.stored.leases);
         let mut kept = BTreeMap::new();
         let mut bytes = Vec::new();
         for lease in self.position.state.leases() {
@@ -294,7 +296,7 @@ impl<'a> Update<'a> {
         for id in gone.into_keys() {
             self.remove_present(&lease_key(id))?;
         }
-        self.held.leases = kept;
+        self.stored.leases = kept;
         Ok(())
     }
 
@@ -304,11 +306,11 @@ impl<'a> Update<'a> {
         self.remove(key, &value)
     }
 
-    /// Only a compaction drops records. What is left of a page keeps the page's key.
+    /// Removes compacted records. A page keeps its key when it loses records.
     fn remove_compacted(&mut self) -> Result<(), CheckpointError> {
         let Some(old) = self
             .old
-            .filter(|old| old.compact_revision != self.held.state.compact_revision)
+            .filter(|old| old.compact_revision != self.stored.state.compact_revision)
         else {
             return Ok(());
         };
@@ -371,16 +373,16 @@ impl<'a> Update<'a> {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Held, CheckpointError> {
+    fn finish(mut self) -> Result<Stored, CheckpointError> {
         let manifest = self.manifest(false);
         let mut batch = std::mem::take(&mut self.batch);
         if self.split {
-            // The parts must be on disk before the manifest says that they are complete.
+            // The parts must be durable before the manifest is marked complete.
             self.db.sync()?;
         }
         batch.insert(MANIFEST_KEY, manifest);
         self.db.apply(batch)?;
-        Ok(self.held)
+        Ok(self.stored)
     }
 }
 

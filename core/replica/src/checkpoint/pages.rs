@@ -1,4 +1,4 @@
-//! Putting pages of records together again.
+//! Reassembles pages of records from their parts.
 
 use cfgstore_store::codec::{self, RecordView};
 
@@ -6,9 +6,9 @@ use super::CheckpointError;
 use super::format::{parse_record_key, take_item, unseal};
 use crate::checkpoint::load::damaged;
 
-/// A page: records one after the other, as bytes.
+/// A sequence of encoded records.
 pub(super) struct Page {
-    /// Every record in it has this seq or a higher one, and a lower one than the next page.
+    /// Lower bound of the seqs in this page. The next page's `seq` is the exclusive upper bound.
     pub(super) seq: u64,
     /// The content of its parts.
     pub(super) bytes: Vec<u8>,
@@ -30,7 +30,7 @@ impl Page {
         Ok(page)
     }
 
-    /// Whether this is the key of the page's next part.
+    /// Returns whether this is the key of the page's next part.
     fn continues(&self, key: &[u8]) -> bool {
         parse_record_key(key) == Some((self.seq, self.parts.len() as u32))
     }
@@ -44,7 +44,7 @@ impl Page {
         Ok(())
     }
 
-    /// The records, each also as bytes.
+    /// Iterates over the records, each with its encoded bytes.
     pub(super) fn records(&self) -> impl Iterator<Item = Result<(RecordView<'_>, &[u8]), CheckpointError>> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || {
@@ -64,7 +64,7 @@ impl Page {
     }
 }
 
-/// The pages in a sequence of items of records.
+/// Iterator that groups sled items into pages.
 pub(super) struct Pages<I> {
     items: I,
     /// First item of the next page.

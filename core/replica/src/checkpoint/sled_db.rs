@@ -1,4 +1,4 @@
-//! sled, kept at arm's length: no panic of it gets out, and what it calls a flush is made durable.
+//! A wrapper around sled that catches its panics and makes its flushes durable.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,9 +10,9 @@ use super::CheckpointError;
 use super::format::RECORD_PREFIX;
 use crate::disk::is_locked;
 
-/// sled's page cache: the checkpoint is written, not read, while the member runs.
+/// Size of sled's page cache. It is small because a running member rarely reads the checkpoint.
 const CACHE_BYTES: u64 = 16 << 20;
-/// How long another user of the files is waited for: one that is just ending lets go within milliseconds.
+/// How long to wait for the file lock. A database that is closing releases it within milliseconds.
 const LOCK_WAIT: Duration = Duration::from_secs(3);
 
 /// Changes that become one sled batch.
@@ -49,7 +49,7 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Chec
     move |source| CheckpointError::Io { action, path, source }
 }
 
-/// Runs a call into sled; an error or a panic of it becomes ours.
+/// Calls sled and converts its errors and panics to a [`CheckpointError`].
 fn guarded<T>(action: &'static str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, CheckpointError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),
@@ -59,7 +59,7 @@ fn guarded<T>(action: &'static str, call: impl FnOnce() -> sled::Result<T>) -> R
 }
 
 impl SledDb {
-    /// Opens the database, creating it in an empty or missing folder.
+    /// Opens the database, creating it in an empty or missing directory.
     pub(super) fn open(dir: &Path) -> Result<SledDb, CheckpointError> {
         wait_unlocked(dir)?;
         let config = sled::Config::new()
@@ -87,17 +87,17 @@ impl SledDb {
         guarded("read", || db.get(key))
     }
 
-    /// All items in key order.
+    /// Returns all items in key order.
     pub(super) fn any(&self) -> Items {
         Items(self.db.as_ref().map(|db| db.iter()))
     }
 
-    /// The items whose key starts with this byte, in key order.
+    /// Returns the items whose key starts with this byte, in key order.
     pub(super) fn with_prefix(&self, prefix: u8) -> Items {
         Items(self.db.as_ref().map(|db| db.scan_prefix([prefix])))
     }
 
-    /// The items of records, in order of seq and part.
+    /// Returns the items of records, in order of seq and part.
     pub(super) fn records(&self) -> Items {
         self.with_prefix(RECORD_PREFIX)
     }
@@ -107,8 +107,8 @@ impl SledDb {
         guarded("apply a batch", || db.apply_batch(changes.batch))
     }
 
-    /// Makes everything applied durable. sled's own flush is a sync_file_range on Linux, which does not flush the disk's
-    /// cache, syncs no file size and no folder; its blobs are not synced at all, and there must be none.
+    /// Makes all applied batches durable. On Linux, sled's flush calls `sync_file_range`, which syncs neither
+    /// the disk cache, the file size nor the directory. sled never syncs blobs, so a blob is an error.
     pub(super) fn sync(&self) -> Result<(), CheckpointError> {
         let db = self.db()?;
         guarded("flush", || db.flush())?;
@@ -117,7 +117,7 @@ impl SledDb {
             let path = entry.path();
             if entry.file_type().map_err(io_error("examine", &path))?.is_file() {
                 match File::open(&path).and_then(|file| file.sync_all()) {
-                    // sled replaces its own snapshot file whenever it likes.
+                    // sled may replace its own snapshot file at any time.
                     Err(error) if error.kind() != io::ErrorKind::NotFound => {
                         return Err(io_error("sync", &path)(error));
                     }
@@ -136,7 +136,7 @@ impl SledDb {
         sync_dir(&self.dir)
     }
 
-    /// Closes the database; sled's threads end.
+    /// Closes the database and waits until sled has released its files.
     pub(super) fn close(&mut self) {
         if let Some(db) = self.db.take()
             && catch_unwind(AssertUnwindSafe(|| drop(db))).is_err()
@@ -145,7 +145,7 @@ impl SledDb {
         }
         // sled's threads keep the files open for a moment longer.
         if let Err(error) = wait_unlocked(&self.dir) {
-            tracing::warn!(%error, "sled does not let go of its files");
+            tracing::warn!(%error, "sled has not released its files");
         }
     }
 }
@@ -156,7 +156,7 @@ impl Drop for SledDb {
     }
 }
 
-/// Items of the database, or why there are no more.
+/// Iterator over database items that stops after the first error.
 pub(super) struct Items(Option<sled::Iter>);
 
 impl Iterator for Items {
@@ -174,11 +174,11 @@ impl Iterator for Items {
     }
 }
 
-/// Waits, for a few seconds at most, until nobody has the database in `dir` open.
+/// Waits a few seconds at most until the database in `dir` is unlocked.
 pub(crate) fn wait_unlocked(dir: &Path) -> Result<(), CheckpointError> {
     let file = dir.join("db");
     let deadline = Instant::now() + LOCK_WAIT;
-    // What cannot be examined is for sled's own open to report.
+    // If the file cannot be checked, sled reports the error when it opens the database.
     while is_locked(&file).unwrap_or(false) {
         if Instant::now() > deadline {
             return Err(CheckpointError::Locked(dir.to_owned()));
@@ -194,26 +194,26 @@ fn sync_dir(dir: &Path) -> Result<(), CheckpointError> {
         .map_err(io_error("sync", dir))
 }
 
-/// Where a checkpoint that could not be used is kept for inspection.
-pub(super) fn aside(dir: &Path) -> PathBuf {
-    let mut aside = dir.as_os_str().to_owned();
-    aside.push(".damaged");
-    aside.into()
+/// Returns the path at which an unusable checkpoint is kept for inspection.
+pub(super) fn quarantine_path(dir: &Path) -> PathBuf {
+    let mut quarantine_path = dir.as_os_str().to_owned();
+    quarantine_path.push(".damaged");
+    quarantine_path.into()
 }
 
-/// Moves what is in the checkpoint's place aside, replacing what was moved there before.
-pub(super) fn move_aside(dir: &Path) -> Result<(), CheckpointError> {
+/// Quarantines whatever exists at `dir`, replacing an earlier quarantined checkpoint.
+pub(super) fn quarantine(dir: &Path) -> Result<(), CheckpointError> {
     let exists = fs::symlink_metadata(dir).is_ok();
     if !exists {
         return Ok(());
     }
-    let aside = aside(dir);
-    remove(&aside)?;
-    fs::rename(dir, &aside).map_err(io_error("move aside", dir))?;
+    let quarantine_path = quarantine_path(dir);
+    remove(&quarantine_path)?;
+    fs::rename(dir, &quarantine_path).map_err(io_error("quarantine", dir))?;
     sync_dir(dir.parent().unwrap_or(Path::new(".")))
 }
 
-/// Removes a file or a folder with all it holds.
+/// Removes a file, or a directory with its contents.
 pub(super) fn remove(path: &Path) -> Result<(), CheckpointError> {
     let removed = match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
@@ -224,14 +224,14 @@ pub(super) fn remove(path: &Path) -> Result<(), CheckpointError> {
     removed.map_err(io_error("remove", path))
 }
 
-/// Bytes the files in a folder take on disk, files in folders of it included.
-pub(super) fn folder_bytes(dir: &Path) -> u64 {
+/// Returns the disk usage of a directory, including subdirectories.
+pub(super) fn directory_bytes(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
     entries
         .flatten()
         .map(|entry| match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => folder_bytes(&entry.path()),
+            Ok(metadata) if metadata.is_dir() => directory_bytes(&entry.path()),
             Ok(metadata) => metadata.blocks() * 512,
             Err(_) => 0,
         })

@@ -1,4 +1,4 @@
-//! The checkpoint: after any sequence of changes it holds what the state holds, and notices when it does not.
+//! Tests that the checkpoint matches the state after any sequence of changes, and that damage is detected.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn position(store: &Store, index: u64) -> Position {
 }
 
 fn apply(store: &mut Store, command: Command) {
-    // Random commands may be refused; that is no change.
+    // A random command may fail, which changes nothing.
     let _ = store.apply(0, &Caller::default(), &command);
 }
 
@@ -81,7 +81,7 @@ fn random_command(store: &Store, rng: &mut StdRng) -> Command {
 }
 
 #[test]
-fn it_follows_random_histories() {
+fn the_checkpoint_matches_random_histories() {
     for seed in 0..3 {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("checkpoint");
@@ -109,7 +109,7 @@ fn it_follows_random_histories() {
     }
 }
 
-/// A checkpoint of a small state, closed.
+/// Writes and closes a checkpoint of a small state.
 fn small(path: &Path) -> Store {
     let mut store = Store::new();
     apply(
@@ -140,7 +140,7 @@ fn change(path: &Path, change: impl FnOnce(&sled::Db)) {
 }
 
 #[test]
-fn missing_surplus_and_changed_items_are_noticed() {
+fn missing_surplus_and_changed_items_are_detected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
     let first = |db: &sled::Db, prefix: u8| db.scan_prefix([prefix]).next().unwrap().unwrap();
@@ -168,7 +168,7 @@ fn missing_surplus_and_changed_items_are_noticed() {
                     .unwrap(),
             );
         }),
-        ("a value is another's", &|db| {
+        ("a value is stored under the wrong key", &|db| {
             let (key, _) = first(db, RECORD_PREFIX);
             let value = db.scan_prefix([RECORD_PREFIX]).last().unwrap().unwrap().1;
             drop(db.insert(key, value).unwrap());
@@ -194,7 +194,7 @@ fn missing_surplus_and_changed_items_are_noticed() {
 }
 
 #[test]
-fn another_members_and_a_newer_one_are_not_used() {
+fn foreign_and_newer_checkpoints_are_not_used() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
     small(&path);
@@ -228,7 +228,7 @@ fn older_formats_are_refused() {
 }
 
 #[test]
-fn a_change_larger_than_a_batch_is_all_or_unusable() {
+fn an_interrupted_multi_batch_update_is_discarded() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
     let mut store = small(&path);
@@ -245,17 +245,17 @@ fn a_change_larger_than_a_batch_is_all_or_unusable() {
         );
     }
     let position = position(&store, 9);
-    let mut update = Update::new(&checkpoint.db, OWNER, checkpoint.held.take(), &position);
+    let mut update = Update::new(&checkpoint.db, OWNER, checkpoint.stored.take(), &position);
     update.leases().unwrap();
     update.add_records().unwrap();
-    assert!(update.split, "it was larger than a batch");
+    assert!(update.split, "the update is larger than a batch");
     drop(update);
     drop(checkpoint);
     assert!(
         load(&path, OWNER).unwrap().is_none(),
         "the end of the change is missing"
     );
-    assert_eq!(disk_bytes(&path), 0, "it takes no room any more");
+    assert_eq!(disk_bytes(&path), 0, "the checkpoint was removed");
 
     let mut checkpoint = Checkpoint::create(&path, OWNER).unwrap();
     checkpoint.update(&position).unwrap();
@@ -264,7 +264,7 @@ fn a_change_larger_than_a_batch_is_all_or_unusable() {
 }
 
 #[test]
-fn one_that_was_moved_aside_is_counted_and_given_back() {
+fn a_quarantined_checkpoint_is_counted_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
     small(&path);
@@ -280,7 +280,7 @@ fn one_that_was_moved_aside_is_counted_and_given_back() {
 }
 
 #[test]
-fn one_that_has_outgrown_its_content_is_built_anew() {
+fn a_bloated_checkpoint_is_rebuilt() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
     let mut store = small(&path);
@@ -303,7 +303,7 @@ fn one_that_has_outgrown_its_content_is_built_anew() {
 }
 
 #[test]
-fn a_full_disk_is_told_from_damage() {
+fn a_full_disk_is_distinguished_from_damage() {
     let full = || std::io::Error::from(std::io::ErrorKind::StorageFull);
     let path = PathBuf::from("x");
     assert!(

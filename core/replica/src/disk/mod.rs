@@ -1,7 +1,7 @@
-//! The file operations the log, the snapshots and the identity file are built on.
+//! File operations for the log, the snapshots and the identity file.
 //!
-//! Everything that must survive power loss goes through [`Disk`], so that tests can put a simulated disk in its
-//! place that forgets what was not synced. sled does its own file operations and is outside of this.
+//! All data that must survive power loss is written through [`Disk`], so that tests can substitute a
+//! simulated disk that loses unsynced writes. sled accesses its files directly.
 
 mod real;
 #[cfg(test)]
@@ -13,25 +13,26 @@ use std::sync::Arc;
 
 pub(crate) use real::{RealDisk, is_locked};
 
-/// A file system. Nothing is durable until the file's `sync` and, for a created, renamed or removed name, its folder's
-/// `sync_dir` returned without error.
+/// A file system. Nothing is durable until the file's `sync` and, for a created, renamed or removed name, its
+/// directory's `sync_dir` returned without error.
 pub(crate) trait Disk: Send + Sync + 'static {
     /// Creates a file for reading and writing; fails with `AlreadyExists` when the name is taken.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
-    /// Names of the files in a folder, in no order.
+    /// Lists the file names in a directory, in no particular order.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Renames atomically, replacing `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file's name.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Creates a folder (and its parents) if it is missing and makes it durable. A `private` one can be entered by
-    /// its owner only.
+    /// Creates a directory (and its parents) if it is missing and makes it durable. A `private` one can be
+    /// entered by its owner only.
     fn create_dir(&self, dir: &Path, private: bool) -> io::Result<()>;
-    /// Makes creations, renames and removals in a folder durable.
+    /// Makes creations, renames and removals in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// How many bytes may still be written to the file system of a folder; `None` when that is not known, or not limited.
+    /// Returns the free space of the file system that contains a directory, or `None` if it is unknown or
+    /// unlimited.
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None
     }
@@ -75,7 +76,7 @@ pub(crate) trait DiskFile: Send + Sync {
     }
 }
 
-/// True when an error means that the disk, or the user's share of it, is full.
+/// Returns whether an error means that the disk is full or the user's quota is exceeded.
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -83,7 +84,7 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     )
 }
 
-/// Writes a whole file so that after a crash either the old or the new content is there, whole.
+/// Replaces a file atomically and durably. After a crash it has either the old or the new contents.
 pub(crate) fn write_file_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let tmp = dir.join(format!("{name}.tmp"));
     disk.remove_if_exists(&tmp)?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::{Disk, DiskFile};
 
-/// The real file system. Files are created with mode 0600: the log holds all values in clear.
+/// The real file system. Files get mode 0600, because the log stores unsealed values in plaintext.
 #[derive(Debug)]
 pub(crate) struct RealDisk;
 
@@ -75,19 +75,20 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
         let path = CString::new(dir.as_os_str().as_bytes()).ok()?;
-        let mut answer = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-        // SAFETY: the path ends with NUL, and the call fills in `answer`, which has the size it expects, or fails.
-        if unsafe { libc::statvfs(path.as_ptr(), answer.as_mut_ptr()) } != 0 {
+        let mut stat = std::mem::MaybeUninit::<libc::statvfs>::uninit();
+        // SAFETY: the path ends with NUL, and the call fills in `stat`, which has the size it expects, or
+        // fails.
+        if unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
             return None;
         }
         // SAFETY: the call succeeded.
-        let answer = unsafe { answer.assume_init() };
-        if answer.f_files > 0 && answer.f_favail == 0 {
-            // No file can be made, however many bytes are free.
+        let stat = unsafe { stat.assume_init() };
+        if stat.f_files > 0 && stat.f_favail == 0 {
+            // No inodes are free, so no file can be created.
             return Some(0);
         }
-        // A tmpfs without a limit says that it has no blocks at all.
-        (answer.f_blocks > 0).then(|| answer.f_bavail.saturating_mul(answer.f_frsize))
+        // A tmpfs without a size limit reports zero blocks.
+        (stat.f_blocks > 0).then(|| stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 }
 
@@ -106,14 +107,16 @@ impl DiskFile for RealFile {
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         let len_signed = i64::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-        // SAFETY: fallocate reads its integer arguments only; the descriptor stays open while `self` is borrowed.
+        // SAFETY: fallocate reads its integer arguments only; the descriptor stays open while `self` is
+        // borrowed.
         let result = unsafe { libc::fallocate(self.0.as_raw_fd(), 0, 0, len_signed) };
         if result == 0 {
             return Ok(());
         }
         let error = io::Error::last_os_error();
         match error.raw_os_error() {
-            // The file system cannot reserve (NFS, some FUSE): write the zeros, which reserves just as well.
+            // The file system does not support fallocate (NFS, some FUSE). Writing zeros also reserves the
+            // space.
             Some(libc::EOPNOTSUPP | libc::ENOSYS) => {
                 let zeros = vec![0; 1 << 20];
                 let mut offset = self.len()?;
@@ -133,14 +136,14 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Opens a folder to sync it. What was renamed in it must be made durable before anything else is written, so a lack of file
-/// descriptors is waited for: an error would end the process.
+/// Opens a directory for syncing, and waits if no file descriptor is available. A rename must be durable
+/// before the next write, so an error here would abort the process.
 fn open_to_sync(dir: &Path) -> io::Result<File> {
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         match File::open(dir) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
-                if !std::mem::replace(&mut is_told, true) {
+                if !std::mem::replace(&mut is_logged, true) {
                     tracing::error!(%error, "writing waits for a file descriptor: raise the limit on open files");
                 }
                 std::thread::sleep(Duration::from_millis(20));
@@ -150,13 +153,14 @@ fn open_to_sync(dir: &Path) -> io::Result<File> {
     }
 }
 
-/// True when someone, in this process or another, holds an exclusive lock (flock) on the file.
+/// Returns whether any process, including this one, holds a `flock` on the file.
 pub(crate) fn is_locked(path: &Path) -> io::Result<bool> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         file => file?,
     };
-    // SAFETY: flock takes a descriptor, which stays open while `file` lives, and a number. Closing it gives the lock back.
+    // SAFETY: flock takes only integers, and the descriptor stays open while `file` lives. Closing the file
+    // releases the lock.
     if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
         return Ok(false);
     }

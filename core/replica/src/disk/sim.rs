@@ -1,5 +1,5 @@
-//! A simulated disk that forgets what was not synced: power is cut by [`SimDisk::crash`], which keeps an arbitrary part
-//! of unsynced writes, sector by sector, and of unsynced changes of folders.
+//! A simulated disk. [`SimDisk::crash`] simulates a power loss, which keeps an arbitrary subset of the
+//! unsynced sectors and directory changes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,10 +12,10 @@ use rand::rngs::StdRng;
 use super::{Disk, DiskFile};
 
 const SECTOR: usize = 512;
-/// What every operation says once the power has gone off.
+/// Error message of every operation after a power loss.
 pub(crate) const POWER_IS_OFF: &str = "power is off";
 
-/// How much of what was not synced survives a crash.
+/// Which unsynced changes survive a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Survival {
     /// Nothing.
@@ -24,12 +24,12 @@ pub(crate) enum Survival {
     Everything,
     /// Everything up to some write, and part of that.
     Prefix,
-    /// Each sector and each change of a folder by the toss of a coin.
-    Coins,
+    /// A random subset of the sectors and directory changes.
+    Random,
 }
 
 impl Survival {
-    pub(crate) const ALL: [Survival; 4] = [Self::Nothing, Self::Everything, Self::Prefix, Self::Coins];
+    pub(crate) const ALL: [Survival; 4] = [Self::Nothing, Self::Everything, Self::Prefix, Self::Random];
 
     /// Decides whether the unsynced change at `position` survives.
     fn keeps(self, position: usize, prefix: usize, rng: &mut StdRng) -> bool {
@@ -37,7 +37,7 @@ impl Survival {
             Self::Nothing => false,
             Self::Everything => true,
             Self::Prefix => position < prefix,
-            Self::Coins => rng.random(),
+            Self::Random => rng.random(),
         }
     }
 }
@@ -48,7 +48,7 @@ enum Write {
     Length(usize),
 }
 
-/// What a file holds, as seen by the process, and as it would be found after a crash that keeps nothing unsynced.
+/// A file's contents as the process sees them, its durable contents, and the writes in between.
 #[derive(Debug, Default)]
 struct Inode {
     content: Vec<u8>,
@@ -63,7 +63,7 @@ enum NameChange {
     Rename(PathBuf, PathBuf, usize),
 }
 
-/// The operations counted for cut points and faults.
+/// Files and injected faults. A fault is scheduled by operation number.
 #[derive(Default)]
 struct State {
     inodes: Vec<Inode>,
@@ -75,12 +75,12 @@ struct State {
     cut_at: Option<u64>,
     /// This operation fails with an I/O error.
     fail_at: Option<u64>,
-    /// This operation fails because the disk has no room for it.
+    /// This operation fails with a full disk.
     full_at: Option<u64>,
     capacity: Option<usize>,
-    /// What is overwritten takes new space, and gives its old one back only afterwards.
+    /// Whether overwriting data needs free space.
     copies_on_write: bool,
-    /// A file that can't be removed.
+    /// A file that cannot be removed.
     immutable: Option<PathBuf>,
 }
 
@@ -104,7 +104,7 @@ fn apply(content: &mut Vec<u8>, write: &Write) {
     }
 }
 
-/// The sectors of a write as writes of their own.
+/// Splits a write at sector boundaries.
 fn sectors(write: &Write) -> Vec<Write> {
     let Write::Bytes { offset, bytes } = write else {
         return vec![write.clone()];
@@ -195,49 +195,49 @@ impl SimDisk {
         self.0.lock().unwrap()
     }
 
-    /// Writes, syncs and changes of folders so far.
+    /// Returns the number of writes, syncs and directory changes so far.
     pub(crate) fn operations(&self) -> u64 {
         self.lock().operations
     }
 
-    /// Power goes off before the operation with this number, counted from the disk's beginning.
+    /// Cuts the power before the operation with this number.
     pub(crate) fn cut_at(&self, operation: u64) {
         self.lock().cut_at = Some(operation);
     }
 
-    /// Whether power has gone off.
+    /// Returns whether power has gone off.
     pub(crate) fn is_cut(&self) -> bool {
         let state = self.lock();
         state.cut_at.is_some_and(|cut| state.operations >= cut)
     }
 
-    /// The operation with this number fails.
+    /// Makes the operation with this number fail with an I/O error.
     pub(crate) fn fail_at(&self, operation: u64) {
         self.lock().fail_at = Some(operation);
     }
 
-    /// The operation with this number finds no room.
+    /// Makes the operation with this number fail with a full disk.
     pub(crate) fn full_at(&self, operation: u64) {
         self.lock().full_at = Some(operation);
     }
 
-    /// Files may not grow beyond this many bytes together.
+    /// Limits the total size of all files.
     pub(crate) fn set_capacity(&self, bytes: Option<usize>) {
         self.lock().capacity = bytes;
     }
 
-    /// Makes it a disk on which what is overwritten takes new space, as on btrfs and ZFS.
+    /// Makes overwrites need free space, as on btrfs and ZFS.
     pub(crate) fn copy_on_write(&self) {
         self.lock().copies_on_write = true;
     }
 
-    /// This file can't be removed; `None` when all can.
+    /// Makes the removal of this file fail. `None` clears the fault.
     pub(crate) fn set_immutable(&self, path: Option<PathBuf>) {
         self.lock().immutable = path;
     }
 
-    /// The disk as the next process finds it when only the process ended: everything is there, but what was not synced
-    /// still is not.
+    /// Returns the disk after the process was killed. All writes are visible, but unsynced writes are still
+    /// not durable.
     pub(crate) fn kill(&self) -> SimDisk {
         let state = self.lock();
         let copy = |inode: &Inode| Inode {
@@ -255,7 +255,7 @@ impl SimDisk {
         SimDisk(Arc::new(Mutex::new(state)))
     }
 
-    /// The disk as the next process finds it after power was cut.
+    /// Returns the disk after a power loss.
     pub(crate) fn crash(&self, survival: Survival, rng: &mut StdRng) -> SimDisk {
         let state = self.lock();
         let mut inodes = Vec::new();
@@ -290,12 +290,12 @@ impl SimDisk {
         SimDisk(Arc::new(Mutex::new(state)))
     }
 
-    /// Bytes of all files.
+    /// Returns the bytes of all files.
     pub(crate) fn used(&self) -> usize {
         self.lock().used()
     }
 
-    /// The next log segment is prepared, whole and synced.
+    /// Returns whether a spare log segment is prepared and synced.
     pub(crate) fn has_spare(&self) -> bool {
         let state = self.lock();
         state
@@ -305,7 +305,7 @@ impl SimDisk {
             .any(|(_, inode)| !state.inodes[*inode].durable.is_empty())
     }
 
-    /// Content of a file, for tests that damage it.
+    /// Returns the content of a file, for tests that damage it.
     pub(crate) fn content(&self, path: &Path) -> Vec<u8> {
         let state = self.lock();
         state.inodes[state.names[path]].content.clone()

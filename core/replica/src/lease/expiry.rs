@@ -1,4 +1,4 @@
-//! Ends leases whose time is up.
+//! Revokes expired leases.
 
 use cfgstore_store::{AlarmKind, Caller, Command, CommandError, LeaseRevoke};
 
@@ -6,14 +6,16 @@ use crate::lease::lessor::{Lessor, RETRY};
 use crate::proposal::queue::{Origin, Proposer};
 use crate::raft::state_machine::Published;
 
-/// Proposes the end of leases that have expired, each until it is gone or this member no longer leads. Runs as a task.
+/// Proposes the revocation of each expired lease until it succeeds or this member loses leadership. Runs as a
+/// task.
 ///
-/// However many expire together, no more are on their way than [`Lessor::expired`] gives at once: others write meanwhile, and the
-/// thread of Raft has time for its heartbeats.
+/// Only one batch from [`Lessor::expired`] is in flight at a time, so a mass expiry delays neither other
+/// writes nor heartbeats.
 pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer) {
     loop {
         let (leader, ids) = lessor.expired().await;
-        // While members are known to differ nothing is applied: each attempt would only make the log longer.
+        // Revocations are refused while the corruption alarm is raised, so each attempt would only grow the
+        // log.
         if published.state().has_alarm(AlarmKind::Corrupt) {
             ids.into_iter().for_each(|id| lessor.retry(leader, id));
             tokio::time::sleep(RETRY).await;
@@ -81,7 +83,7 @@ mod tests {
         let published = Published::new(Position::initial(state));
         tokio::spawn(run(lessor, published, proposer.clone()));
         tokio::time::sleep(Duration::from_secs(5)).await;
-        let (proposal, _in_flight) = proposer.take().expect("some are proposed");
+        let (proposal, _in_flight) = proposer.take().expect("some revocations are proposed");
         assert!(proposal.len() < 1000, "{} are queued", proposal.len());
         assert!(proposer.take().is_none());
     }

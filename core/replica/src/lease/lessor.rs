@@ -1,9 +1,10 @@
-//! Lease deadlines. They live on the leader only and are never replicated: after a restart or a change of leader, every
-//! lease has its full time again. The end of a lease is a command that is void if this member no longer leads in the term in
-//! which the deadline passed (`expiry`).
+//! Lease deadlines. They exist only on the leader and are not replicated, so every lease gets its full TTL
+//! again after a restart or leader change. The revocation of an expired lease is bound to the term in which
+//! its deadline passed.
 //!
-//! The log says who leads: deadlines begin when the first entry of this member's term is applied, when the state holds all
-//! that its predecessors granted and revoked, and end with the first entry of another term.
+//! The lessor follows the log. It starts the deadlines when the first entry of this member's term is applied,
+//! because the state then contains all grants and revocations of earlier leaders. It discards them at the
+//! first entry of another term.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -17,9 +18,9 @@ use tokio::time::Instant;
 
 use crate::leadership::Leader;
 
-/// Leases revoked in one go, so that a mass expiry leaves room for other writes.
+/// Maximum number of leases revoked together, so that a mass expiry does not crowd out other writes.
 const REVOKED_AT_ONCE: usize = 256;
-/// How long after a failed revocation it is tried again.
+/// Delay before a failed revocation is retried.
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
@@ -31,10 +32,10 @@ struct Deadline {
 
 #[derive(Default)]
 struct Deadlines {
-    /// The leadership for which they count; `None` while another member leads.
+    /// The term to which the deadlines belong, or `None` while another member leads.
     leader: Option<Leader>,
     by_id: HashMap<i64, Deadline>,
-    /// Earliest first. An element counts only if it is the lease's present deadline; others are leftovers.
+    /// Deadlines, earliest first. An element that differs from `by_id` is stale.
     heap: BinaryHeap<Reverse<(Instant, i64)>>,
 }
 
@@ -49,7 +50,7 @@ impl Deadlines {
             },
         );
         self.heap.push(Reverse((at, id)));
-        // Renewals leave old elements behind; when they are the majority, start over.
+        // Renewals leave stale elements behind. Rebuild the heap when they dominate.
         if self.heap.len() > 64 + 4 * self.by_id.len() {
             self.heap = self
                 .by_id
@@ -69,7 +70,7 @@ pub(crate) struct Lessor {
 }
 
 fn after(ttl_secs: i64) -> Instant {
-    // A century is as good as forever, and no overflow.
+    // Limiting the TTL to a century prevents an overflow.
     let secs = u64::try_from(ttl_secs)
         .unwrap_or(0)
         .clamp(1, 100 * 365 * 24 * 3600);
@@ -89,8 +90,9 @@ impl Lessor {
         self.deadlines.lock().ignore_poison()
     }
 
-    /// An entry of this leader is being applied. With the first one of a term that this member leads, every lease gets its full
-    /// time. Called by whoever applies entries, before [`Lessor::granted`] and [`Lessor::revoked`] for the same entry.
+    /// Records that an entry of `leader` is being applied. At the first entry of a term that this member
+    /// leads, every lease gets its full TTL. The applier calls this before [`Lessor::granted`] and
+    /// [`Lessor::revoked`] for the same entry.
     pub(crate) fn follow(&self, leader: Leader, state: impl FnOnce() -> State) {
         let leading = (leader.id == self.own_id).then_some(leader);
         if self.leader() == leading {
@@ -108,24 +110,26 @@ impl Lessor {
         self.replace(deadlines);
     }
 
-    /// Another member leads: it has sent a snapshot.
+    /// Discards all deadlines after another leader has sent a snapshot.
     pub(crate) fn follow_another(&self) {
         self.replace(Deadlines::default());
     }
 
     fn replace(&self, deadlines: Deadlines) {
-        // Neither filled nor dropped while it is locked: there may be many leases, and Raft's thread asks for them.
+        // The deadlines are built and dropped outside the lock, because there may be many and the Raft thread
+        // takes the lock too.
         let before = std::mem::replace(&mut *self.lock(), deadlines);
         self.changed.notify_one();
         drop(before);
     }
 
-    /// The leadership for which deadlines are kept. Leases that were renewed under one need not exist under the next.
+    /// Returns the term for which deadlines are kept. A lease that was renewed in one term may be gone in the
+    /// next.
     pub(crate) fn leader(&self) -> Option<Leader> {
         self.lock().leader
     }
 
-    /// A grant was applied.
+    /// Starts the deadline of a granted lease.
     pub(crate) fn granted(&self, id: i64, ttl_secs: i64) {
         let mut deadlines = self.lock();
         if deadlines.leader.is_some() {
@@ -135,12 +139,12 @@ impl Lessor {
         }
     }
 
-    /// A revocation was applied.
+    /// Removes the deadline of a revoked lease.
     pub(crate) fn revoked(&self, id: i64) {
         self.lock().by_id.remove(&id);
     }
 
-    /// Gives a lease its full time again; its time to live, or `None` when it is unknown or already being revoked.
+    /// Renews a lease and returns its TTL, or `None` if the lease is unknown or being revoked.
     pub(crate) fn renew(&self, id: i64) -> Option<i64> {
         let mut deadlines = self.lock();
         let deadline = *deadlines.by_id.get(&id).filter(|deadline| !deadline.revoking)?;
@@ -148,16 +152,15 @@ impl Lessor {
         Some(deadline.ttl_secs)
     }
 
-    /// Whole seconds left, rounded up; 0 for one that has expired and is being revoked.
+    /// Returns the remaining seconds, rounded up. An expired lease has 0.
     pub(crate) fn remaining_secs(&self, id: i64) -> Option<i64> {
         let deadline = *self.lock().by_id.get(&id)?;
         let left = deadline.at.saturating_duration_since(Instant::now());
         Some(left.as_millis().div_ceil(1000) as i64)
     }
 
-    /// Waits until at least one lease has expired; returns those to be revoked now, and the leadership under which that was
-    /// decided. They are not renewed any more; each stays marked until [`Lessor::revoked`], or is returned again after
-    /// [`Lessor::retry`].
+    /// Waits until at least one lease has expired. Returns the current term and the leases to revoke. These
+    /// leases can no longer be renewed, and are returned again only after [`Lessor::retry`].
     pub(crate) async fn expired(&self) -> (Leader, Vec<i64>) {
         loop {
             let changed = self.changed.notified();
@@ -177,8 +180,8 @@ impl Lessor {
         }
     }
 
-    /// The lease was not revoked, though this was decided under `leader`: it is tried again soon. Does nothing for a lease
-    /// that has a new deadline since, from another leadership or another grant.
+    /// Schedules another attempt for a revocation that failed in the term of `leader`. Does nothing if a new
+    /// term or a new grant has given the lease a new deadline.
     pub(crate) fn retry(&self, leader: Leader, id: i64) {
         let mut deadlines = self.lock();
         if deadlines.leader != Some(leader) {
@@ -194,7 +197,7 @@ impl Lessor {
         self.changed.notify_one();
     }
 
-    /// What is due, and when to look again if nothing is.
+    /// Returns the expired leases and the next deadline.
     fn take_due(&self, now: Instant) -> (Option<(Leader, Vec<i64>)>, Option<Instant>) {
         let mut deadlines = self.lock();
         let Some(leader) = deadlines.leader else {
@@ -249,7 +252,7 @@ mod tests {
         let started = Instant::now();
         assert_eq!(lessor.expired().await, (OWN, vec![2]));
         assert!(started.elapsed() >= Duration::from_secs(5));
-        assert_eq!(lessor.renew(2), None, "it is being revoked");
+        assert_eq!(lessor.renew(2), None, "the lease is being revoked");
         assert_eq!(lessor.remaining_secs(2), Some(0));
         lessor.revoked(2);
         assert_eq!(lessor.remaining_secs(2), None);
@@ -282,9 +285,9 @@ mod tests {
         assert_eq!(lessor.remaining_secs(2), None);
     }
 
-    /// What was decided before this member was deposed must not shorten the time that a lease gets when it leads again.
+    /// An expiry from an earlier term must not shorten a lease when this member leads again.
     #[tokio::test(start_paused = true)]
-    async fn each_leadership_begins_with_full_times_whatever_was_decided_under_the_last() {
+    async fn each_term_starts_with_full_ttls() {
         let mut store = Store::new();
         let grant = Command::LeaseGrant(LeaseGrant { id: 1, ttl_secs: 10 });
         store.apply(0, &Caller::default(), &grant).unwrap();
@@ -294,7 +297,7 @@ mod tests {
         assert_eq!((decided_by, ids), (OWN, vec![1]));
         let again = Leader { term: 3, ..OWN };
         lessor.follow(again, || store.state());
-        // The revocation comes back as refused.
+        // The revocation from the earlier term is refused.
         lessor.retry(decided_by, 1);
         assert_eq!(lessor.remaining_secs(1), Some(10));
         let started = Instant::now();
@@ -322,7 +325,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_mass_expiry_comes_in_parts() {
+    async fn a_mass_expiry_is_split_into_batches() {
         let lessor = leading();
         for id in 1..=1000 {
             lessor.granted(id, 1);

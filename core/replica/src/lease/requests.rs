@@ -1,4 +1,5 @@
-//! What is asked about leases: the leader alone knows their deadlines, so questions go there, all that queued at once.
+//! Lease renewals and TTL queries. Only the leader knows the deadlines, so queued requests are sent to it in
+//! batches.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,91 +20,99 @@ use crate::proposal::deliver::Deliver;
 use crate::raft::state_machine::Published;
 use crate::stats::Counters;
 
-/// Questions that may wait at once.
+/// Maximum number of queued requests.
 const MAX_WAITING: usize = 65_536;
 
-/// What is asked.
+/// Kind of a lease request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
-    /// Gives leases their full time again; the answer is that time in seconds, or 0 for one that does not exist.
+pub(crate) enum LeaseOperation {
+    /// Renews leases. The result is the TTL in seconds, or 0 for an unknown lease.
     Renew,
-    /// Seconds that leases have left, -1 for one that does not exist.
+    /// Queries leases. The result is the remaining seconds, or -1 for an unknown lease.
     Times,
 }
 
-struct Asked {
-    question: Question,
+struct LeaseRequest {
+    operation: LeaseOperation,
     ids: Vec<i64>,
     reply: oneshot::Sender<Result<Vec<i64>, ReadError>>,
 }
 
 #[derive(Default)]
 struct Queue {
-    asked: Vec<Asked>,
+    queued: Vec<LeaseRequest>,
     closed: bool,
 }
 
-/// The queue of questions. Clones share it.
+/// The queue of lease requests. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct LeaseCalls {
+pub(crate) struct LeaseRequests {
     queue: Arc<Mutex<Queue>>,
     wake: Arc<Notify>,
 }
 
-/// Answers, where this member leads.
+/// Serves lease requests on the leader.
 #[derive(Clone)]
-pub(crate) struct LeaseDesk {
+pub(crate) struct LeaseService {
     pub(crate) barrier: Barrier,
     pub(crate) lessor: Lessor,
     pub(crate) published: Published,
     pub(crate) counters: Arc<Counters>,
 }
 
-/// How often leases are looked up for one question, at most.
-const LOOKS: usize = 4;
+/// Maximum number of lookups for one request.
+const MAX_LOOKUPS: usize = 4;
 
-impl LeaseDesk {
-    /// Answers as the leader, or not at all.
+impl LeaseService {
+    /// Serves a request, or fails if this member is not the leader.
     ///
-    /// Leadership is confirmed after the leases were looked up, and renewed: the process may have been paused before, while
-    /// another member led and ended them. Whoever leads after the confirmation gives them their full time, so a client that was
-    /// promised it keeps the lease for as long.
-    pub(crate) async fn answer(&self, question: Question, ids: &[i64]) -> Result<Vec<i64>, ReadError> {
-        let mut before = self.look(question, ids);
-        for _ in 1..LOOKS {
+    /// Leadership is confirmed after the leases are looked up and renewed, because this process may have been
+    /// paused while another leader revoked them. Any leader elected after the confirmation gives the leases
+    /// their full TTL, so the client keeps its lease for at least the time reported.
+    pub(crate) async fn respond(
+        &self,
+        operation: LeaseOperation,
+        ids: &[i64],
+    ) -> Result<Vec<i64>, ReadError> {
+        let mut before = self.look_up(operation, ids);
+        for _ in 1..MAX_LOOKUPS {
             self.confirm().await?;
-            // Only now does the state hold every revocation that was acknowledged before the question.
+            // Only now does the state contain every revocation that was acknowledged before the request.
             let is_known = |id: &i64| self.lessor.remaining_secs(*id).is_some();
             let all_known = before.1.iter().all(Option::is_some) && ids.iter().all(is_known);
             if all_known && self.lessor.leader() == before.0 {
-                return Ok(self.answered(question, before.1));
+                return Ok(self.finish(operation, before.1));
             }
-            // A lease may have been granted just before the question, and applied here only now.
-            let after = self.look(question, ids);
+            // A lease that was granted just before the request may have been applied only now.
+            let after = self.look_up(operation, ids);
             if after == before && after.0.is_some() {
-                return Ok(self.answered(question, after.1));
+                return Ok(self.finish(operation, after.1));
             }
             before = after;
         }
         Err(ReadError::Unavailable {
-            reason: "the leader, or the leases, changed again and again".to_owned(),
+            reason: "the leader or the leases changed repeatedly".to_owned(),
         })
     }
 
-    /// What is known of leases, and under which leadership.
-    fn look(&self, question: Question, ids: &[i64]) -> (Option<Leader>, Vec<Option<i64>>) {
+    /// Renews or queries the leases, and returns the results with the term in which they were obtained.
+    fn look_up(&self, operation: LeaseOperation, ids: &[i64]) -> (Option<Leader>, Vec<Option<i64>>) {
         let leader = self.lessor.leader();
-        let look = |id: &i64| match question {
-            Question::Renew => self.lessor.renew(*id),
-            Question::Times => self.lessor.remaining_secs(*id),
+        let look_up = |id: &i64| match operation {
+            LeaseOperation::Renew => self.lessor.renew(*id),
+            LeaseOperation::Times => self.lessor.remaining_secs(*id),
         };
-        (leader, ids.iter().map(look).collect())
+        (leader, ids.iter().map(look_up).collect())
     }
 
-    /// Waits until a majority has confirmed, after this call, that this member leads, and until the state holds every entry
-    /// before that.
+    /// Waits until a majority has confirmed this member's leadership and the state has reached the read
+    /// index.
     async fn confirm(&self) -> Result<(), ReadError> {
-        let log_id = self.barrier.ask()?.await.map_err(|_| ReadError::ShuttingDown)??;
+        let log_id = self
+            .barrier
+            .read_index()?
+            .await
+            .map_err(|_| ReadError::ShuttingDown)??;
         let mut applied = self.published.applied_index();
         applied
             .wait_for(|applied| *applied >= log_id.index)
@@ -112,40 +121,40 @@ impl LeaseDesk {
         Ok(())
     }
 
-    fn answered(&self, question: Question, leases: Vec<Option<i64>>) -> Vec<i64> {
-        let unknown = match question {
-            Question::Renew => {
+    fn finish(&self, operation: LeaseOperation, leases: Vec<Option<i64>>) -> Vec<i64> {
+        let unknown = match operation {
+            LeaseOperation::Renew => {
                 let renewed = leases.iter().flatten().count() as u64;
                 self.counters.leases_renewed.fetch_add(renewed, Relaxed);
                 0
             }
-            Question::Times => -1,
+            LeaseOperation::Times => -1,
         };
         leases.into_iter().map(|lease| lease.unwrap_or(unknown)).collect()
     }
 }
 
-/// What the task works with.
-pub(crate) struct Asking {
+/// Dependencies and settings of [`LeaseRequests::run`].
+pub(crate) struct LeaseTask {
     pub(crate) leadership: Leadership,
     pub(crate) peers: Peers,
-    pub(crate) desk: LeaseDesk,
+    pub(crate) lease_service: LeaseService,
     pub(crate) deliver: Deliver,
-    /// How long another member may take to answer.
+    /// Timeout of a call to the leader.
     pub(crate) limit: Duration,
     /// How long to wait after a failure.
     pub(crate) backoff: Duration,
 }
 
-impl LeaseCalls {
+impl LeaseRequests {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().ignore_poison()
     }
 
-    /// Queues a question. Without a leader it waits.
-    pub(crate) fn ask(
+    /// Queues a request. It waits while there is no leader.
+    pub(crate) fn request(
         &self,
-        question: Question,
+        operation: LeaseOperation,
         ids: Vec<i64>,
     ) -> Result<oneshot::Receiver<Result<Vec<i64>, ReadError>>, ReadError> {
         let (reply, receiver) = oneshot::channel();
@@ -153,11 +162,15 @@ impl LeaseCalls {
         if queue.closed {
             return Err(ReadError::ShuttingDown);
         }
-        if queue.asked.len() >= MAX_WAITING {
+        if queue.queued.len() >= MAX_WAITING {
             return Err(ReadError::TooManyRequests);
         }
-        queue.asked.push(Asked { question, ids, reply });
-        let first = queue.asked.len() == 1;
+        queue.queued.push(LeaseRequest {
+            operation,
+            ids,
+            reply,
+        });
+        let first = queue.queued.len() == 1;
         drop(queue);
         if first {
             self.wake.notify_one();
@@ -165,95 +178,98 @@ impl LeaseCalls {
         Ok(receiver)
     }
 
-    /// Takes no further questions and answers those waiting.
+    /// Rejects new requests and fails the queued ones.
     pub(crate) fn close(&self) {
-        let asked = {
+        let queued = {
             let mut queue = self.lock();
             queue.closed = true;
-            std::mem::take(&mut queue.asked)
+            std::mem::take(&mut queue.queued)
         };
-        for Asked { reply, .. } in asked {
-            // The caller may have given up waiting, here and below.
+        for LeaseRequest { reply, .. } in queued {
+            // The caller may have cancelled.
             let _ = reply.send(Err(ReadError::ShuttingDown));
         }
     }
 
-    /// Asks until the task is dropped.
-    pub(crate) async fn run(self, asking: Asking) {
+    /// Sends queued requests to the leader until the task is dropped.
+    pub(crate) async fn run(self, task: LeaseTask) {
         loop {
             let wake = self.wake.notified();
-            let asked = std::mem::take(&mut self.lock().asked);
-            if asked.is_empty() {
+            let queued = std::mem::take(&mut self.lock().queued);
+            if queued.is_empty() {
                 wake.await;
                 continue;
             }
-            let (renewals, times): (Vec<_>, Vec<_>) = asked
+            let (renewals, times): (Vec<_>, Vec<_>) = queued
                 .into_iter()
-                .partition(|asked| asked.question == Question::Renew);
-            for (question, asked) in [(Question::Renew, renewals), (Question::Times, times)] {
-                if asked.is_empty() {
+                .partition(|queued| queued.operation == LeaseOperation::Renew);
+            for (operation, queued) in [(LeaseOperation::Renew, renewals), (LeaseOperation::Times, times)] {
+                if queued.is_empty() {
                     continue;
                 }
-                let ids: Vec<i64> = asked.iter().flat_map(|asked| asked.ids.iter().copied()).collect();
-                match asking.ask(question, &ids).await {
-                    Ok(answers) if answers.len() == ids.len() => {
-                        asking.deliver.run(move || hand_out(asked, answers))
+                let ids: Vec<i64> = queued
+                    .iter()
+                    .flat_map(|queued| queued.ids.iter().copied())
+                    .collect();
+                match task.request(operation, &ids).await {
+                    Ok(responses) if responses.len() == ids.len() => {
+                        task.deliver.run(move || distribute(queued, responses))
                     }
                     outcome => {
-                        tracing::debug!(?outcome, "leases are asked for again");
-                        self.put_back(asked);
-                        asking.leadership.changed(asking.backoff).await;
+                        tracing::debug!(?outcome, "a lease request failed; retrying");
+                        self.requeue(queued);
+                        task.leadership.changed(task.backoff).await;
                     }
                 }
             }
         }
     }
 
-    /// They are asked again, in front: each question may be asked twice.
-    fn put_back(&self, mut asked: Vec<Asked>) {
-        asked.retain(|asked| !asked.reply.is_closed());
+    /// Returns requests to the front of the queue. Repeating a request is safe.
+    fn requeue(&self, mut queued: Vec<LeaseRequest>) {
+        queued.retain(|queued| !queued.reply.is_closed());
         let mut queue = self.lock();
         if queue.closed {
             return;
         }
-        asked.append(&mut queue.asked);
-        queue.asked = asked;
+        queued.append(&mut queue.queued);
+        queue.queued = queued;
     }
 }
 
-fn hand_out(asked: Vec<Asked>, answers: Vec<i64>) {
-    let mut answers = answers.into_iter();
-    for Asked { ids, reply, .. } in asked {
-        let _ = reply.send(Ok(answers.by_ref().take(ids.len()).collect()));
+fn distribute(queued: Vec<LeaseRequest>, responses: Vec<i64>) {
+    let mut responses = responses.into_iter();
+    for LeaseRequest { ids, reply, .. } in queued {
+        let _ = reply.send(Ok(responses.by_ref().take(ids.len()).collect()));
     }
 }
 
-impl Asking {
-    async fn ask(&self, question: Question, ids: &[i64]) -> Result<Vec<i64>, ReadError> {
+impl LeaseTask {
+    async fn request(&self, operation: LeaseOperation, ids: &[i64]) -> Result<Vec<i64>, ReadError> {
         let leader = self.leadership.newest().map(|leader| leader.id);
         let Some(leader) = leader.filter(|leader| *leader != self.leadership.own_id()) else {
-            return self.desk.answer(question, ids).await;
+            return self.lease_service.respond(operation, ids).await;
         };
         let ids = ids.to_vec();
-        let answered = match question {
-            Question::Renew => {
-                let ask =
+        let response = match operation {
+            LeaseOperation::Renew => {
+                let send =
                     |mut client: leader::Client, request| async move { client.renew_leases(request).await };
                 let request = pb::RenewLeasesRequest { ids };
-                let answered = leader::call(&self.peers, leader, self.limit, request, ask);
-                let answered = self.leadership.answer(self.limit, answered).await;
-                answered.map(|response| response.ttl_secs)
+                let response = leader::call(&self.peers, leader, self.limit, request, send);
+                let response = self.leadership.await_response(self.limit, response).await;
+                response.map(|response| response.ttl_secs)
             }
-            Question::Times => {
-                let ask =
+            LeaseOperation::Times => {
+                let send =
                     |mut client: leader::Client, request| async move { client.lease_times(request).await };
                 let request = pb::LeaseTimesRequest { ids };
-                let answered = leader::call(&self.peers, leader, self.limit, request, ask);
-                let answered = self.leadership.answer(self.limit, answered).await;
-                answered.map(|response| response.remaining_secs)
+                let response = leader::call(&self.peers, leader, self.limit, request, send);
+                let response = self.leadership.await_response(self.limit, response).await;
+                response.map(|response| response.remaining_secs)
             }
         };
-        answered.map_err(|status: Status| ReadError::Unavailable {
+        response.map_err(|status: Status| ReadError::Unavailable {
             reason: status.message().to_owned(),
         })
     }
@@ -270,12 +286,12 @@ mod tests {
 
     const OWN: Leader = Leader { term: 3, id: 1 };
 
-    /// A leader with lease 7, whose leadership is confirmed by the test.
-    fn desk() -> LeaseDesk {
+    /// Creates a leader with lease 7. The test confirms its leadership.
+    fn lease_service() -> LeaseService {
         let lessor = Lessor::new(OWN.id);
         lessor.follow(OWN, || Store::new().state());
         lessor.granted(7, 10);
-        LeaseDesk {
+        LeaseService {
             barrier: Barrier::default(),
             lessor,
             published: Published::new(Position::initial(Store::new().state())),
@@ -283,18 +299,18 @@ mod tests {
         }
     }
 
-    async fn confirm(desk: &LeaseDesk) {
+    async fn confirm(lease_service: &LeaseService) {
         let nothing = LogId {
             term: 3,
             leader: 1,
             index: 0,
         };
         loop {
-            let askers = desk.barrier.take_askers();
-            if !askers.is_empty() {
-                askers
+            let index_replies = lease_service.barrier.take_index_replies();
+            if !index_replies.is_empty() {
+                index_replies
                     .into_iter()
-                    .for_each(|asker| drop(asker.send(Ok(from_wal_id(nothing)))));
+                    .for_each(|index_reply| drop(index_reply.send(Ok(from_wal_id(nothing)))));
                 return;
             }
             tokio::task::yield_now().await;
@@ -303,57 +319,57 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lease_is_renewed_before_leadership_is_confirmed() {
-        let desk = desk();
+        let lease_service = lease_service();
         tokio::time::advance(Duration::from_secs(6)).await;
-        let answer = tokio::spawn({
-            let desk = desk.clone();
-            async move { desk.answer(Question::Renew, &[7]).await }
+        let response = tokio::spawn({
+            let lease_service = lease_service.clone();
+            async move { lease_service.respond(LeaseOperation::Renew, &[7]).await }
         });
-        // Without a confirmation there is no answer, but the lease has its time already.
+        // The response waits for the confirmation, but the lease is already renewed.
         tokio::task::yield_now().await;
-        assert_eq!(desk.lessor.remaining_secs(7), Some(10));
-        confirm(&desk).await;
-        assert_eq!(answer.await.unwrap(), Ok(vec![10]));
+        assert_eq!(lease_service.lessor.remaining_secs(7), Some(10));
+        confirm(&lease_service).await;
+        assert_eq!(response.await.unwrap(), Ok(vec![10]));
     }
 
-    /// Another member has applied the revocation already, and told its client.
+    /// Another member has already applied the revocation and acknowledged it to its client.
     #[tokio::test(start_paused = true)]
-    async fn a_lease_whose_revocation_is_applied_meanwhile_is_not_promised() {
-        for question in [Question::Renew, Question::Times] {
-            let desk = desk();
-            let answer = tokio::spawn({
-                let desk = desk.clone();
-                async move { desk.answer(question, &[7]).await }
+    async fn a_lease_revoked_during_the_request_is_reported_as_unknown() {
+        for operation in [LeaseOperation::Renew, LeaseOperation::Times] {
+            let lease_service = lease_service();
+            let response = tokio::spawn({
+                let lease_service = lease_service.clone();
+                async move { lease_service.respond(operation, &[7]).await }
             });
             tokio::task::yield_now().await;
-            desk.lessor.revoked(7);
+            lease_service.lessor.revoked(7);
             let confirming = async {
                 loop {
-                    confirm(&desk).await;
+                    confirm(&lease_service).await;
                 }
             };
-            let answer = tokio::select! {
-                answer = answer => answer.unwrap(),
-                () = confirming => unreachable!("it never ends"),
+            let response = tokio::select! {
+                response = response => response.unwrap(),
+                () = confirming => unreachable!("the loop never returns"),
             };
-            let unknown = if question == Question::Renew { 0 } else { -1 };
-            assert_eq!(answer, Ok(vec![unknown]));
+            let unknown = if operation == LeaseOperation::Renew { 0 } else { -1 };
+            assert_eq!(response, Ok(vec![unknown]));
         }
     }
 
-    /// The process was paused; meanwhile another member led and ended the lease, and then this one was elected again.
+    /// While the process was paused, another leader revoked the lease. Then this member was elected again.
     #[tokio::test(start_paused = true)]
-    async fn what_was_renewed_under_one_leadership_is_not_promised_under_another() {
-        let desk = desk();
-        let answer = tokio::spawn({
-            let desk = desk.clone();
-            async move { desk.answer(Question::Renew, &[7]).await }
+    async fn a_renewal_from_an_earlier_term_is_not_acknowledged() {
+        let lease_service = lease_service();
+        let response = tokio::spawn({
+            let lease_service = lease_service.clone();
+            async move { lease_service.respond(LeaseOperation::Renew, &[7]).await }
         });
         tokio::task::yield_now().await;
         let again = Leader { term: 5, ..OWN };
-        desk.lessor.follow(again, || Store::new().state());
-        confirm(&desk).await;
-        confirm(&desk).await;
-        assert_eq!(answer.await.unwrap(), Ok(vec![0]));
+        lease_service.lessor.follow(again, || Store::new().state());
+        confirm(&lease_service).await;
+        confirm(&lease_service).await;
+        assert_eq!(response.await.unwrap(), Ok(vec![0]));
     }
 }

@@ -1,5 +1,5 @@
-//! Power is cut at every single operation while a follower receives and installs a snapshot. Whatever is left of it: the
-//! member starts, has the state it had or the one it was sent (that one, if it said so), and goes on with the log.
+//! Cuts the power at every disk operation while a follower installs a snapshot. The member must restart with
+//! its old or new state (the new one if it acknowledged the snapshot) and continue to follow the log.
 
 use std::path::Path;
 
@@ -27,18 +27,18 @@ use crate::snapshot::transfer;
 use crate::wal::format::{LogId, Vote};
 use crate::{Bootstrap, InitialMember};
 
-/// What the follower has applied before. Its log also holds entries of a leader that could not commit them.
+/// Last entry that the follower has applied. Its log also has uncommitted entries of a former leader.
 const OLD: u64 = 10;
 const UNCOMMITTED: u64 = 14;
 
-/// Far above what anything here takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Much longer than any step of these tests takes.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn url(name: &str) -> String {
     format!("http://{name}.test:2380")
 }
 
-/// One of three members, of which no other one runs. It waits for a leader for longer than any test takes.
+/// Returns the settings of the only running member of three. Its election timeout is longer than any test.
 fn config(dir: &Path) -> MemberConfig {
     let mut config = MemberConfig::new(dir);
     let member = |name: &str| InitialMember {
@@ -57,7 +57,7 @@ fn config(dir: &Path) -> MemberConfig {
         .into();
     config.election_timeout_min_ms = 600_000;
     config.election_timeout_max_ms = 900_000;
-    // Small, so that a full set of operations is soon gone through.
+    // Small files keep the number of disk operations low.
     config.max_request_bytes = 4 << 10;
     config.max_batch_bytes = 4 << 10;
     config.segment_size_bytes = 128 << 10;
@@ -83,11 +83,11 @@ fn batch(index: u64) -> Batch {
     let mut builder = BatchBuilder::new();
     builder
         .push(Caller::default(), command, usize::MAX)
-        .expect("it is small");
+        .expect("the command is within the limit");
     builder.finish(0, origin)
 }
 
-/// The state after the entries up to `index`, of which each but the first writes a key of its own.
+/// Returns the state at entry `last`. Every entry except the first writes its own key.
 fn position(member: &Member, last: LogId) -> Position {
     let mut store = Store::new();
     for index in 1..=last.index {
@@ -102,7 +102,7 @@ fn position(member: &Member, last: LogId) -> Position {
     }
 }
 
-/// Another member, as which the test speaks.
+/// The leader that the test impersonates.
 struct Leader {
     id: u64,
     term: u64,
@@ -166,7 +166,7 @@ impl Leader {
                 group_id,
                 member_id: self.id,
             },
-            life: 1,
+            incarnation: 1,
             since: 0,
         };
         let mut config = member.0.config.clone();
@@ -188,7 +188,7 @@ impl Leader {
     }
 }
 
-/// Opens the follower; the second answer resolves when the process would have ended itself.
+/// Opens the follower. The `Notify` fires when the process would have aborted.
 async fn open(disk: &SimDisk, dir: &Path, context: &str) -> (Member, Arc<Notify>) {
     let ended = Arc::new(Notify::new());
     let mut config = config(dir);
@@ -203,13 +203,13 @@ async fn open(disk: &SimDisk, dir: &Path, context: &str) -> (Member, Arc<Notify>
 async fn applied(member: &Member, index: u64) {
     let mut applied = member.0.published.applied_index();
     let applied = applied.wait_for(|applied| *applied >= index);
-    let applied = tokio::time::timeout(PATIENCE, applied).await;
+    let applied = tokio::time::timeout(TIMEOUT, applied).await;
     applied
-        .unwrap_or_else(|_| panic!("waited in vain for entry {index}"))
+        .unwrap_or_else(|_| panic!("timed out waiting for entry {index}"))
         .unwrap();
 }
 
-/// Up to which entry the state is; it holds all of them and no more.
+/// Returns the applied index, after checking that the state contains exactly those entries.
 fn reached(member: &Member, context: &str) -> u64 {
     let position = member.0.published.position();
     let (index, state) = (position.index(), position.state);
@@ -221,26 +221,26 @@ fn reached(member: &Member, context: &str) -> u64 {
     index
 }
 
-/// Everything in a folder of a few small files.
-fn copy_folder(from: &Path, to: &Path) {
+/// Copies a directory recursively.
+fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
-            copy_folder(&entry.path(), &target);
+            copy_directory(&entry.path(), &target);
         } else {
             std::fs::copy(entry.path(), target).unwrap();
         }
     }
 }
 
-/// A follower to which it can happen.
+/// The saved files of a follower, from which each attempt starts.
 struct Follower {
     disk: SimDisk,
-    /// Holds the checkpoint, which no power cut reaches.
+    /// Contains the checkpoint, which simulated power cuts do not affect.
     dir: tempfile::TempDir,
-    /// Where its data folder is in each life: the checkpoint knows no other place.
+    /// Location of the data directory, which is the same in every attempt.
     scratch: tempfile::TempDir,
     leader: Leader,
 }
@@ -251,7 +251,7 @@ impl Follower {
         let data = scratch.path().join("data");
         std::fs::create_dir_all(&data).unwrap();
         let (member, _) = open(&disk, &data, "the first start").await;
-        // The member itself does not say before it has a leader.
+        // The member does not report the membership before it has a leader.
         let first = match &member.0.config.bootstrap {
             Bootstrap::New { members, token } => {
                 InitialCluster::new(&member.0.config, members, token).unwrap()
@@ -283,7 +283,7 @@ impl Follower {
         }
         member.shutdown().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
-        copy_folder(&data, dir.path());
+        copy_directory(&data, dir.path());
         Follower {
             disk,
             dir,
@@ -296,20 +296,20 @@ impl Follower {
         }
     }
 
-    /// The data folder as it was before, or without its checkpoint.
+    /// Resets the data directory, with or without the checkpoint.
     fn data(&self, with_checkpoint: bool) -> std::path::PathBuf {
         let data = self.scratch.path().join("data");
         std::fs::remove_dir_all(&data).unwrap();
         std::fs::create_dir_all(&data).unwrap();
         if with_checkpoint {
-            copy_folder(self.dir.path(), &data);
+            copy_directory(self.dir.path(), &data);
         }
         data
     }
 
-    /// One life: power is cut before this operation of the installation, and what is found then must do. Whether the
+    /// Cuts the power before operation `cut` of the installation and checks the recovery. Returns whether the
     /// installation had that many operations.
-    async fn life(&self, new: u64, cut: u64, survival: Survival) -> bool {
+    async fn crash_and_recover(&self, new: u64, cut: u64, survival: Survival) -> bool {
         let context = format!("a snapshot up to {new}, cut before operation {cut}, {survival:?} survives");
         let mut rng = StdRng::seed_from_u64(cut);
         let disk = self.disk.kill();
@@ -323,11 +323,11 @@ impl Follower {
         let installed = tokio::select! {
             sent = self.leader.send(&member, last) => sent.is_ok(),
             () = ended.notified() => false,
-            () = tokio::time::sleep(PATIENCE) => panic!("{context}: it neither ended nor went on"),
+            () = tokio::time::sleep(TIMEOUT) => panic!("{context}: the installation hangs"),
         };
         let was_cut = disk.is_cut();
         assert!(installed || was_cut, "{context}: it failed with the power on");
-        // This only ends threads and tasks, if power is off.
+        // After a power cut, this only stops threads and tasks.
         let _ = member.shutdown().await;
         let was_cut = was_cut || disk.is_cut();
 
@@ -341,7 +341,7 @@ impl Follower {
         );
         assert!(!installed || member.term() == self.leader.term, "{context}");
 
-        // The leader goes on where it can.
+        // The leader continues with the log, and resends the snapshot if necessary.
         let next = self.leader.log_id(new + 1);
         let mut response = self.leader.append(&member, last, new + 1..=new + 1, next).await;
         if !matches!(response, AppendEntriesResponse::Success) {
@@ -358,7 +358,7 @@ impl Follower {
         assert_eq!(reached(&member, &context), new + 1);
         let _ = member.shutdown().await;
 
-        // And all of that is as durable as it was said to be.
+        // Everything that was acknowledged must survive another power cut.
         let disk = disk.crash(Survival::Nothing, &mut rng);
         let (member, _) = open(&disk, &self.data(false), &context).await;
         let status = member.status();
@@ -373,7 +373,7 @@ async fn cut_everywhere(new: u64, was_alone: bool) {
     let follower = Follower::new(was_alone).await;
     for survival in Survival::ALL {
         let mut cut = 1;
-        while follower.life(new, cut, survival).await {
+        while follower.crash_and_recover(new, cut, survival).await {
             cut += 1;
         }
         assert!(cut > 8, "an installation has more than {cut} operations");
@@ -385,7 +385,7 @@ async fn power_may_fail_while_a_snapshot_beyond_the_log_is_installed() {
     cut_everywhere(20, false).await;
 }
 
-/// The log holds an entry at the snapshot's end, and some after it, which are not those that were committed.
+/// The log has conflicting uncommitted entries at and after the snapshot's last index.
 #[tokio::test]
 async fn power_may_fail_while_a_snapshot_that_contradicts_the_log_is_installed() {
     cut_everywhere(12, false).await;

@@ -19,7 +19,7 @@ fn config(dir: &tempfile::TempDir) -> MemberConfig {
     config.max_request_bytes = 32 << 10;
     config.max_batch_bytes = 16 << 10;
     config.segment_size_bytes = SEGMENT_BYTES as u64;
-    // sled is on the real disk, which forgets nothing.
+    // Checkpoints are disabled, because sled uses the real disk.
     config.checkpoint_log_entries = u64::MAX;
     config.checkpoint_log_bytes = u64::MAX;
     config.snapshot_log_bytes = u64::MAX;
@@ -40,17 +40,17 @@ async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     while !condition() {
         assert!(
             started.elapsed() < Duration::from_secs(20),
-            "waited in vain until {what}"
+            "timed out waiting until {what}"
         );
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
-/// Writes until the member refuses it, because the disk is full: how many were written, and the error.
+/// Writes until the disk is full. Returns the number of successful writes and the error.
 async fn fill(member: &Member, disk: &SimDisk) -> (usize, ProposeError) {
     for written in 0..100 {
         if !disk.has_spare() {
-            // The thread that tries to prepare the next segment, and so notices, is another one.
+            // Another thread prepares the next segment and detects the full disk.
             wait_until("the full disk is noticed", || member.status().no_space).await;
         }
         let command = put(format!("{written}"), vec![1; 20_000]);
@@ -59,7 +59,7 @@ async fn fill(member: &Member, disk: &SimDisk) -> (usize, ProposeError) {
             Err(error) => return (written, error),
         }
     }
-    panic!("a full disk takes more than two segments hold");
+    panic!("the full disk accepted more than two segments of writes");
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     member.shutdown().await.unwrap();
 }
 
-/// A member that keeps one change of each key, on a disk of 5 MB.
+/// Returns a member that keeps one change of each key, on a disk of 5 MB.
 async fn on_a_small_disk(dir: &tempfile::TempDir) -> (Member, SimDisk, MemberConfig) {
     let disk = SimDisk::default();
     disk.set_capacity(Some(5_000_000));
@@ -114,7 +114,7 @@ async fn on_a_small_disk(dir: &tempfile::TempDir) -> (Member, SimDisk, MemberCon
     (member, disk, config)
 }
 
-/// Writes ten keys again.
+/// Overwrites ten keys.
 async fn rewrite(member: &Member, round: u8) -> Result<(), ProposeError> {
     for key in 0..10 {
         let command = put(format!("{key}"), vec![round; 20_000]);
@@ -131,11 +131,11 @@ async fn compact(member: &Member) {
 }
 
 #[tokio::test]
-async fn a_small_state_is_rewritten_without_end_on_a_small_disk() {
+async fn a_small_state_can_be_overwritten_indefinitely_on_a_small_disk() {
     let dir = tempfile::tempdir().unwrap();
     let (member, _, _) = on_a_small_disk(&dir).await;
     for round in 0..80 {
-        // The writes may be faster than the member makes room, so they wait; but it always does.
+        // Writes may be refused until the member has freed space, which it must always manage.
         let started = Instant::now();
         while rewrite(&member, round).await.is_err() {
             assert!(
@@ -163,16 +163,16 @@ async fn a_disk_filled_with_history_serves_reads_after_a_restart_and_is_emptied_
     let member = Member::open_on(Arc::new(disk), config).await.unwrap();
     member.read_barrier().await.unwrap();
     assert_eq!(member.state().revision(), revision);
-    // The segment that was prepared before the end is there still, but there is no room for another.
+    // The spare segment survived the restart, but there is no space for another one.
     while rewrite(&member, round).await.is_ok() {}
     compact(&member).await;
-    wait_until("the member has made room", || !member.status().no_space).await;
+    wait_until("the member has freed space", || !member.status().no_space).await;
     rewrite(&member, 0).await.unwrap();
     member.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn no_checkpoint_is_built_beside_a_damaged_one_unless_there_is_ample_room() {
+async fn no_checkpoint_is_built_beside_a_damaged_one_unless_there_is_ample_space() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(&dir);
     config.checkpoint_log_entries = 1;
@@ -193,7 +193,7 @@ async fn no_checkpoint_is_built_beside_a_damaged_one_unless_there_is_ample_room(
 }
 
 #[tokio::test]
-async fn what_an_alarm_about_space_forbids_takes_no_room_in_the_log() {
+async fn writes_refused_by_a_space_alarm_are_not_logged() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     for kind in [AlarmKind::NoSpace, AlarmKind::DiskFull] {
@@ -219,7 +219,7 @@ async fn what_an_alarm_about_space_forbids_takes_no_room_in_the_log() {
 }
 
 #[tokio::test]
-async fn a_member_on_a_full_disk_ends_cleanly() {
+async fn a_member_on_a_full_disk_shuts_down_cleanly() {
     let dir = tempfile::tempdir().unwrap();
     let disk = SimDisk::default();
     let member = Member::open_on(Arc::new(disk.clone()), config(&dir))
@@ -292,7 +292,7 @@ async fn a_panic_while_applying_is_fatal() {
     let _ = member.shutdown().await;
 }
 
-/// Power is cut at a random operation, again and again; between the cuts the member works.
+/// Repeatedly cuts the power at a random operation while the member writes.
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_by_power_cuts() {
     let dir = tempfile::tempdir().unwrap();
@@ -301,10 +301,10 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
         let mut disk = SimDisk::default();
         let mut acknowledged = 0;
         let _ = std::fs::remove_dir_all(dir.path().join("data"));
-        for life in 0..6 {
+        for run in 0..6 {
             let mut config = config(&dir);
             config.fatal = FatalHook::new(|_| {});
-            let context = format!("seed {seed}, life {life}");
+            let context = format!("seed {seed}, run {run}");
             let member = Member::open_on(Arc::new(disk.clone()), config).await;
             let member = member.unwrap_or_else(|error| panic!("{context}: {error}"));
             let state = member.state();
@@ -330,7 +330,7 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
                 }
                 acknowledged = n;
             }
-            // Power is off: this only ends threads and tasks.
+            // After a power cut, this only stops threads and tasks.
             let _ = member.shutdown().await;
             let survival = Survival::ALL;
             disk = disk.crash(survival[rng.random_range(0..4)], &mut rng);

@@ -1,4 +1,4 @@
-//! Asking for a change, on any member: the leader makes it, and it counts once it is applied here.
+//! Forwards a membership change to the leader and waits until this member has applied it.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use super::lead::{Lead, Made};
+use super::lead::{ChangeResult, Coordinator};
 use super::{Change, wire};
 use crate::MemberConfig;
 use crate::cluster::MembershipError;
@@ -17,22 +17,22 @@ use crate::peer::link::Peers;
 use crate::raft::state_machine::Published;
 use crate::raft::types::Raft;
 
-/// How long to wait, at most, before the leader is looked for again.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// Maximum delay before a change is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Asks for changes. Clones share it.
+/// Requests membership changes. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct Changes {
-    pub(crate) lead: Lead,
+    pub(crate) lead: Coordinator,
     raft: Raft,
     peers: Peers,
     published: Published,
-    /// The Raft thread's: what talks to other members runs there.
+    /// Runtime of the Raft thread, on which all peer calls must run.
     runtime: Handle,
     timeout: Duration,
 }
 
-/// Ends a task when it is dropped; without effect once the task has ended.
+/// Aborts a task on drop.
 struct AbortOnDrop(AbortHandle);
 
 impl Drop for AbortOnDrop {
@@ -41,19 +41,19 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// What asking once came to.
-enum Asked {
-    Made(Made),
-    /// The leader was not found, or lost; then the change may have been made all the same.
+/// Result of one attempt.
+enum Attempt {
+    Finished(ChangeResult),
+    /// There was no leader, or contact with it was lost.
     Lost {
-        maybe_made: bool,
+        maybe_applied: bool,
     },
 }
 
 impl Changes {
     pub(crate) fn new(
         config: &MemberConfig,
-        lead: Lead,
+        lead: Coordinator,
         raft: Raft,
         peers: Peers,
         published: Published,
@@ -69,8 +69,8 @@ impl Changes {
         }
     }
 
-    /// Has the leader make the change; returns once this member has applied it. When the future is dropped, a change that the
-    /// leader has not begun to make is not made: a caller that has given up may ask again, under another id.
+    /// Sends a change to the leader and waits until this member has applied it. Dropping the future cancels a
+    /// change that the leader has not started, so the caller can retry with another member id.
     pub(crate) async fn change(&self, change: Change) -> Result<(), MembershipError> {
         let this = self.clone();
         let changing = self.runtime.spawn(async move { this.change_here(change).await });
@@ -78,17 +78,17 @@ impl Changes {
         changing.await.unwrap_or(Err(MembershipError::ShuttingDown))
     }
 
-    /// Lets another member lead, if this one does.
+    /// Transfers leadership. Fails unless this member leads.
     pub(crate) async fn move_leader(&self, to: u64) -> Result<(), MembershipError> {
         let lead = self.lead.clone();
-        let moving = async move { lead.make(&Change::MoveLeader { to: Some(to) }).await };
+        let moving = async move { lead.execute(&Change::MoveLeader { to: Some(to) }).await };
         let moved = self.runtime.spawn(moving).await;
         moved.unwrap_or(Err(MembershipError::ShuttingDown)).map(|_| ())
     }
 
     async fn change_here(&self, change: Change) -> Result<(), MembershipError> {
         let deadline = Instant::now() + self.timeout;
-        let mut maybe_made = false;
+        let mut maybe_applied = false;
         let mut seen_leader = false;
         let index = loop {
             if Instant::now() >= deadline {
@@ -99,22 +99,23 @@ impl Changes {
                 });
             }
             let leader = self.raft.metrics().borrow_watched().current_leader;
-            let asked = match leader {
+            let attempt = match leader {
                 Some(leader) => {
                     seen_leader = true;
-                    self.ask(leader, &change, deadline).await
+                    self.attempt(leader, &change, deadline).await
                 }
-                None => Asked::Lost { maybe_made: false },
+                None => Attempt::Lost { maybe_applied: false },
             };
-            match asked {
-                Asked::Made(Ok(index)) => break index,
-                Asked::Made(Err(error)) if maybe_made && is_done(&change, &error) => {
+            match attempt {
+                Attempt::Finished(Ok(index)) => break index,
+                Attempt::Finished(Err(error)) if maybe_applied && is_done(&change, &error) => {
                     break self.published.position().index();
                 }
-                Asked::Made(Err(error)) => return Err(error),
-                Asked::Lost { maybe_made: maybe } => maybe_made |= maybe,
+                Attempt::Finished(Err(error)) => return Err(error),
+                Attempt::Lost { maybe_applied: maybe } => maybe_applied |= maybe,
             }
-            // The metrics change with each question that a former leader is asked: only another leader is worth an earlier look.
+            // Every request to a former leader updates its metrics, so retry early only if the leader has
+            // changed.
             let mut receiver = self.raft.metrics();
             let another = async {
                 while receiver.borrow_watched().current_leader == leader {
@@ -124,7 +125,7 @@ impl Changes {
                 }
                 true
             };
-            if let Ok(false) = tokio::time::timeout(LOOK_AGAIN, another).await {
+            if let Ok(false) = tokio::time::timeout(RETRY_DELAY, another).await {
                 return Err(MembershipError::ShuttingDown);
             }
         };
@@ -133,7 +134,7 @@ impl Changes {
                 id: self.peers.own_id(),
             })
         {
-            // Nobody will tell this member that it is done.
+            // A removed member does not learn through the log that its removal was committed.
             return Ok(());
         }
         let mut applied = self.published.applied_index();
@@ -150,39 +151,44 @@ impl Changes {
         }
     }
 
-    async fn ask(&self, leader: u64, change: &Change, deadline: Instant) -> Asked {
+    async fn attempt(&self, leader: u64, change: &Change, deadline: Instant) -> Attempt {
         let made = if leader == self.peers.own_id() {
-            self.lead.make(change).await
+            self.lead.execute(change).await
         } else {
-            match self.ask_other(leader, change, deadline).await {
+            match self.send_to_leader(leader, change, deadline).await {
                 Ok(made) => made,
-                Err(_) => return Asked::Lost { maybe_made: true },
+                Err(_) => return Attempt::Lost { maybe_applied: true },
             }
         };
         match made {
-            // Also when leadership ended while the change was under way.
-            Err(MembershipError::NotLeader) => Asked::Lost { maybe_made: true },
-            made => Asked::Made(made),
+            // This error also occurs when leadership is lost during the change.
+            Err(MembershipError::NotLeader) => Attempt::Lost { maybe_applied: true },
+            made => Attempt::Finished(made),
         }
     }
 
-    async fn ask_other(&self, leader: u64, change: &Change, deadline: Instant) -> Result<Made, Status> {
+    async fn send_to_leader(
+        &self,
+        leader: u64,
+        change: &Change,
+        deadline: Instant,
+    ) -> Result<ChangeResult, Status> {
         let peer = self.peers.peer(leader, None);
         let (channel, generation) = self.peers.channel(&peer, &peer.leader)?;
         let request = self.peers.request(&peer, wire::from_change(change));
         let mut client = LeaderClient::new(channel);
         match timeout_at(deadline, client.change_membership(request)).await {
-            Ok(Ok(response)) => Ok(wire::to_made(response.into_inner())),
+            Ok(Ok(response)) => Ok(wire::to_result(response.into_inner())),
             Ok(Err(status)) => {
                 self.peers.failed(&peer.leader, generation, &status);
                 Err(status)
             }
-            Err(_) => Err(Status::unavailable("the leader did not answer in time")),
+            Err(_) => Err(Status::unavailable("the leader did not respond in time")),
         }
     }
 }
 
-/// Whether the refusal of a change that was asked for before means that it was made then.
+/// Returns whether this error of a retry means that an earlier attempt succeeded.
 fn is_done(change: &Change, error: &MembershipError) -> bool {
     matches!(
         (change, error),

@@ -1,55 +1,54 @@
-//! What a change makes of a membership, or why it is refused: etcd's rules, without any I/O.
+//! Validates a membership change by etcd's rules and translates it for openraft. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
 
-use super::{Change, Published};
+use super::{Change, MemberAttributes};
 use crate::cluster::MembershipError;
 use crate::raft::types::{MemberNode, Membership};
 
-/// What a plan depends on besides the membership.
-pub(super) struct Circumstances {
-    /// The leader, which plans.
+/// The leader's view of the cluster, and the settings that a plan depends on.
+pub(super) struct ClusterHealth {
     pub(super) leader: u64,
     pub(super) max_learners: usize,
     pub(super) strict: bool,
-    /// Members that the leader has heard from lately, itself among them.
-    pub(super) heard: BTreeSet<u64>,
+    /// Members that recently responded to the leader, including the leader itself.
+    pub(super) reachable: BTreeSet<u64>,
     /// Learners that have caught up with the leader.
     pub(super) ready: BTreeSet<u64>,
 }
 
-/// What is to be asked of openraft.
+/// The action to request from openraft.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Plan {
-    /// The membership is like that already.
+    /// The change is already in effect.
     Nothing,
     Change(ChangeMembers<u64, MemberNode>),
-    /// The leader steps aside.
+    /// Transfers leadership to this member.
     MoveLeader(u64),
 }
 
 type Planned = Result<Plan, MembershipError>;
 
 /// Plans a change of a membership that is not joint.
-pub(super) fn plan(membership: &Membership, change: &Change, now: &Circumstances) -> Planned {
+pub(super) fn plan(membership: &Membership, change: &Change, health: &ClusterHealth) -> Planned {
     let view = View::of(membership);
     match change {
         Change::Add {
             id,
             peer_urls,
             learner,
-        } => view.add(*id, peer_urls, *learner, now),
-        Change::Remove { id } => view.remove(*id, now),
+        } => view.add(*id, peer_urls, *learner, health),
+        Change::Remove { id } => view.remove(*id, health),
         Change::Update { id, peer_urls } => view.update(*id, peer_urls),
-        Change::Promote { id } => view.promote(*id, now),
+        Change::Promote { id } => view.promote(*id, health),
         Change::Publish(published) => view.publish(published),
-        Change::MoveLeader { to } => view.move_leader(*to, now),
+        Change::MoveLeader { to } => view.move_leader(*to, health),
     }
 }
 
-/// The voters' change that a learner with the mark becomes by being caught up.
+/// Returns the change that promotes a learner and clears its `promote_when_ready` flag.
 pub(super) fn promotion(id: u64, node: &MemberNode) -> ChangeMembers<u64, MemberNode> {
     let node = MemberNode {
         promote_when_ready: false,
@@ -65,7 +64,7 @@ fn majority(members: usize) -> usize {
     members / 2 + 1
 }
 
-/// Whether a peer URL is of the form that the transport can use.
+/// Checks that there is at least one peer URL and that the transport supports all of them.
 pub(super) fn check_urls(urls: &[String]) -> Result<(), MembershipError> {
     let is_valid = |url: &str| {
         if let Some(path) = url.strip_prefix("unix://") {
@@ -133,9 +132,9 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    fn add(&self, id: u64, peer_urls: &[String], learner: bool, now: &Circumstances) -> Planned {
+    fn add(&self, id: u64, peer_urls: &[String], learner: bool, health: &ClusterHealth) -> Planned {
         if let Some(node) = self.nodes.get(&id) {
-            // Asked a second time, since the first answer was lost.
+            // Equal URLs mean that this is a retry after a lost response.
             return if node.peer_urls == peer_urls {
                 Ok(Plan::Nothing)
             } else {
@@ -144,22 +143,25 @@ impl<'a> View<'a> {
         }
         self.check_free(peer_urls, id)?;
         let learners = self.nodes.keys().filter(|id| self.is_learner(**id)).count();
-        if learner && learners >= now.max_learners {
+        if learner && learners >= health.max_learners {
             return Err(MembershipError::TooManyLearners {
-                limit: now.max_learners,
+                limit: health.max_learners,
             });
         }
-        if now.strict {
+        if health.strict {
             let voting = self.voting().count() + 1;
-            let started = self.voting().filter(|(_, node)| node.life != 0).count();
-            // A group of one may always get a second member, though it then waits for it.
+            let started = self.voting().filter(|(_, node)| node.incarnation != 0).count();
+            // A single member may always add a second member.
             if !learner && started < majority(voting) && !(started == 1 && voting == 2) {
                 return Err(MembershipError::NotEnoughStarted);
             }
-            // etcd's rule, also for learners: the members that answer must be a majority even if the new one never starts. A
-            // group of one may always grow.
-            let heard = self.voting().filter(|(id, _)| now.heard.contains(id)).count();
-            if voting > 2 && heard < majority(voting) {
+            // etcd's rule, which also applies to learners: the reachable members must be a majority even if
+            // the new member never starts. A single member may always grow.
+            let reachable = self
+                .voting()
+                .filter(|(id, _)| health.reachable.contains(id))
+                .count();
+            if voting > 2 && reachable < majority(voting) {
                 return Err(MembershipError::Unhealthy);
             }
         }
@@ -173,31 +175,31 @@ impl<'a> View<'a> {
         )]))))
     }
 
-    fn remove(&self, id: u64, now: &Circumstances) -> Planned {
+    fn remove(&self, id: u64, health: &ClusterHealth) -> Planned {
         self.node(id)?;
         if self.voters.len() == 1 && self.voters.contains(&id) {
-            // Nobody would be left to decide anything.
+            // The last voter cannot be removed.
             return Err(MembershipError::NotEnoughStarted);
         }
-        if now.strict && !self.is_learner(id) {
+        if health.strict && !self.is_learner(id) {
             let rest = self.voting().filter(|(other, _)| *other != id);
             let (voting, started) = rest.fold((0, 0), |(voting, started), (_, node)| {
-                (voting + 1, started + usize::from(node.life != 0))
+                (voting + 1, started + usize::from(node.incarnation != 0))
             });
             if started < majority(voting) {
                 return Err(MembershipError::NotEnoughStarted);
             }
             let is_enough = |members: BTreeSet<u64>| {
-                let heard = members.iter().filter(|other| now.heard.contains(other));
-                heard.count() >= majority(members.len())
+                let reachable = members.iter().filter(|other| health.reachable.contains(other));
+                reachable.count() >= majority(members.len())
             };
             let without =
                 |members: &mut dyn Iterator<Item = u64>| members.filter(|other| *other != id).collect();
-            // One that is down already is no loss. etcd counts all voting members; those that have a vote already must be
-            // enough on their own.
+            // Removing a member that is down is always safe. etcd counts all voting members. Here the members
+            // that already vote must also keep their own majority.
             let is_safe = is_enough(without(&mut self.voting().map(|(id, _)| id)))
                 && is_enough(without(&mut self.voters.iter().copied()));
-            if now.heard.contains(&id) && !is_safe {
+            if health.reachable.contains(&id) && !is_safe {
                 return Err(MembershipError::Unhealthy);
             }
         }
@@ -226,18 +228,18 @@ impl<'a> View<'a> {
         Ok(Self::set(id, old, node))
     }
 
-    fn promote(&self, id: u64, now: &Circumstances) -> Planned {
+    fn promote(&self, id: u64, health: &ClusterHealth) -> Planned {
         let node = self.node(id)?;
         if !self.is_learner(id) {
             return Err(MembershipError::NotLearner { id });
         }
-        if !now.ready.contains(&id) {
+        if !health.ready.contains(&id) {
             return Err(MembershipError::LearnerNotReady { id });
         }
-        if now.strict {
-            // The learner counts, and has started: it has caught up.
+        if health.strict {
+            // The learner has caught up, so it counts as started.
             let voting = self.voting().count() + 1;
-            let started = 1 + self.voting().filter(|(_, node)| node.life != 0).count();
+            let started = 1 + self.voting().filter(|(_, node)| node.incarnation != 0).count();
             if started < majority(voting) {
                 return Err(MembershipError::NotEnoughStarted);
             }
@@ -245,22 +247,22 @@ impl<'a> View<'a> {
         Ok(Plan::Change(promotion(id, node)))
     }
 
-    fn publish(&self, published: &Published) -> Planned {
+    fn publish(&self, published: &MemberAttributes) -> Planned {
         let old = self.node(published.id)?;
         Ok(Self::set(published.id, old, published.merged(old)))
     }
 
-    fn move_leader(&self, to: Option<u64>, now: &Circumstances) -> Planned {
-        let can_lead = |id: u64| self.voters.contains(&id) && now.heard.contains(&id);
+    fn move_leader(&self, to: Option<u64>, health: &ClusterHealth) -> Planned {
+        let can_lead = |id: u64| self.voters.contains(&id) && health.reachable.contains(&id);
         match to {
-            Some(to) if to == now.leader => Ok(Plan::Nothing),
+            Some(to) if to == health.leader => Ok(Plan::Nothing),
             Some(to) if can_lead(to) => Ok(Plan::MoveLeader(to)),
             Some(to) => Err(MembershipError::BadTransferee { id: to }),
             None => self
                 .voters
                 .iter()
                 .copied()
-                .find(|id| *id != now.leader && can_lead(*id))
+                .find(|id| *id != health.leader && can_lead(*id))
                 .map(Plan::MoveLeader)
                 .ok_or(MembershipError::BadTransferee { id: 0 }),
         }
@@ -273,16 +275,16 @@ mod tests {
 
     const URL: &str = "http://10.0.0.9:2380";
 
-    fn node(id: u64, life: u64) -> MemberNode {
+    fn node(id: u64, incarnation: u64) -> MemberNode {
         MemberNode {
             name: format!("m{id}"),
             peer_urls: vec![format!("http://10.0.0.{id}:2380")],
-            life,
+            incarnation,
             ..MemberNode::default()
         }
     }
 
-    /// Started voters 1 to `voters`.
+    /// Returns a membership of the started voters 1 to `voters`.
     fn cluster(voters: u64) -> Membership {
         with(voters, [])
     }
@@ -294,20 +296,20 @@ mod tests {
         Membership::new(vec![ids], nodes).unwrap()
     }
 
-    fn pending(id: u64, life: u64) -> (u64, MemberNode) {
+    fn pending(id: u64, incarnation: u64) -> (u64, MemberNode) {
         let node = MemberNode {
             promote_when_ready: true,
-            ..node(id, life)
+            ..node(id, incarnation)
         };
         (id, node)
     }
 
-    fn now(heard: impl IntoIterator<Item = u64>) -> Circumstances {
-        Circumstances {
+    fn health(reachable: impl IntoIterator<Item = u64>) -> ClusterHealth {
+        ClusterHealth {
             leader: 1,
             max_learners: 1,
             strict: true,
-            heard: heard.into_iter().collect(),
+            reachable: reachable.into_iter().collect(),
             ready: BTreeSet::new(),
         }
     }
@@ -321,16 +323,17 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_is_added_as_a_learner_with_a_mark() {
-        let Plan::Change(ChangeMembers::AddNodes(nodes)) = plan(&cluster(1), &add(false), &now([1])).unwrap()
+    fn a_voter_is_added_as_a_learner_to_be_promoted() {
+        let Plan::Change(ChangeMembers::AddNodes(nodes)) =
+            plan(&cluster(1), &add(false), &health([1])).unwrap()
         else {
             panic!()
         };
         assert!(nodes[&9].promote_when_ready);
-        assert_eq!(nodes[&9].life, 0);
-        // Asked again, with the answer lost.
+        assert_eq!(nodes[&9].incarnation, 0);
+        // The request is retried after a lost response.
         let added = with(1, [(9, nodes[&9].clone())]);
-        assert_eq!(plan(&added, &add(false), &now([1])), Ok(Plan::Nothing));
+        assert_eq!(plan(&added, &add(false), &health([1])), Ok(Plan::Nothing));
     }
 
     #[test]
@@ -352,14 +355,14 @@ mod tests {
         ] {
             assert!(
                 matches!(
-                    plan(&cluster(1), &change(url), &now([1])),
+                    plan(&cluster(1), &change(url), &health([1])),
                     Err(MembershipError::InvalidUrl { .. })
                 ),
                 "{url}"
             );
         }
         assert_eq!(
-            plan(&cluster(3), &change("http://10.0.0.2:2380"), &now([1, 2, 3])),
+            plan(&cluster(3), &change("http://10.0.0.2:2380"), &health([1, 2, 3])),
             Err(MembershipError::PeerUrlExists {
                 url: "http://10.0.0.2:2380".to_owned(),
                 id: 2
@@ -370,15 +373,15 @@ mod tests {
             peer_urls: vec![url.to_owned()],
         };
         assert!(matches!(
-            plan(&cluster(3), &update(2, "http://10.0.0.3:2380"), &now([1])),
+            plan(&cluster(3), &update(2, "http://10.0.0.3:2380"), &health([1])),
             Err(MembershipError::PeerUrlExists { id: 3, .. })
         ));
         assert_eq!(
-            plan(&cluster(3), &update(2, "http://10.0.0.2:2380"), &now([1])),
+            plan(&cluster(3), &update(2, "http://10.0.0.2:2380"), &health([1])),
             Ok(Plan::Nothing)
         );
         assert_eq!(
-            plan(&cluster(3), &update(5, URL), &now([1])),
+            plan(&cluster(3), &update(5, URL), &health([1])),
             Err(MembershipError::NotFound { id: 5 })
         );
     }
@@ -386,88 +389,89 @@ mod tests {
     #[test]
     fn growth_waits_for_members_to_start() {
         // 1 → 2 is always allowed; 2 → 3 only once the second has started.
-        assert!(plan(&cluster(1), &add(false), &now([1])).is_ok());
+        assert!(plan(&cluster(1), &add(false), &health([1])).is_ok());
         assert_eq!(
-            plan(&with(1, [pending(2, 0)]), &add(false), &now([1])),
+            plan(&with(1, [pending(2, 0)]), &add(false), &health([1])),
             Err(MembershipError::NotEnoughStarted)
         );
-        assert!(plan(&with(1, [pending(2, 7)]), &add(false), &now([1, 2])).is_ok());
-        let lenient = Circumstances {
+        assert!(plan(&with(1, [pending(2, 7)]), &add(false), &health([1, 2])).is_ok());
+        let lenient = ClusterHealth {
             strict: false,
-            ..now([1])
+            ..health([1])
         };
         assert!(plan(&with(1, [pending(2, 0)]), &add(false), &lenient).is_ok());
     }
 
     #[test]
-    fn a_member_is_added_only_while_enough_answer_without_it() {
+    fn adding_a_member_requires_a_reachable_majority_without_it() {
         for learner in [false, true] {
-            for heard in [vec![1], vec![1, 2], vec![1, 2, 9]] {
+            for reachable in [vec![1], vec![1, 2], vec![1, 2, 9]] {
                 assert_eq!(
-                    plan(&cluster(3), &add(learner), &now(heard)),
+                    plan(&cluster(3), &add(learner), &health(reachable)),
                     Err(MembershipError::Unhealthy)
                 );
             }
-            assert!(plan(&cluster(3), &add(learner), &now([1, 2, 3])).is_ok());
+            assert!(plan(&cluster(3), &add(learner), &health([1, 2, 3])).is_ok());
         }
-        // Of four or five, one may be down.
-        for (voters, heard) in [(4, vec![1, 2, 3]), (5, vec![1, 2, 3, 4])] {
+        // With four or five voters, one may be down.
+        for (voters, reachable) in [(4, vec![1, 2, 3]), (5, vec![1, 2, 3, 4])] {
             for learner in [false, true] {
-                assert!(plan(&cluster(voters), &add(learner), &now(heard.clone())).is_ok());
+                assert!(plan(&cluster(voters), &add(learner), &health(reachable.clone())).is_ok());
                 assert_eq!(
-                    plan(&cluster(voters), &add(learner), &now([1, 2])),
+                    plan(&cluster(voters), &add(learner), &health([1, 2])),
                     Err(MembershipError::Unhealthy)
                 );
             }
         }
-        // One that was added as a voter counts, whether it has its vote yet or not; a learner does not.
+        // A member that was added as a voter counts even before its promotion. A learner does not count.
         let started = with(2, [pending(3, 7)]);
         assert_eq!(
-            plan(&started, &add(false), &now([1, 2])),
+            plan(&started, &add(false), &health([1, 2])),
             Err(MembershipError::Unhealthy)
         );
-        assert!(plan(&started, &add(false), &now([1, 2, 3])).is_ok());
+        assert!(plan(&started, &add(false), &health([1, 2, 3])).is_ok());
         let learner = with(3, [(4, node(4, 7))]);
-        assert!(plan(&learner, &add(false), &now([1, 2, 3])).is_ok());
-        let lenient = Circumstances {
+        assert!(plan(&learner, &add(false), &health([1, 2, 3])).is_ok());
+        let lenient = ClusterHealth {
             strict: false,
-            ..now([1])
+            ..health([1])
         };
         assert!(plan(&cluster(3), &add(false), &lenient).is_ok());
     }
 
     #[test]
-    fn a_member_is_removed_only_while_enough_others_answer() {
+    fn removing_a_member_requires_a_reachable_majority_of_the_rest() {
         let remove = |id| Change::Remove { id };
-        // Of 1, 2, 3 the third is down: removing it is fine, removing the second would leave one of two.
-        assert!(plan(&cluster(3), &remove(3), &now([1, 2])).is_ok());
+        // Member 3 is down. Removing it is safe, but removing member 2 would leave one reachable voter of
+        // two.
+        assert!(plan(&cluster(3), &remove(3), &health([1, 2])).is_ok());
         assert_eq!(
-            plan(&cluster(3), &remove(2), &now([1, 2])),
+            plan(&cluster(3), &remove(2), &health([1, 2])),
             Err(MembershipError::Unhealthy)
         );
-        // A fourth is about to vote, but does not yet.
+        // Member 4 waits for its promotion.
         let growing = with(3, [pending(4, 7)]);
         assert_eq!(
-            plan(&growing, &remove(2), &now([1, 2, 4])),
+            plan(&growing, &remove(2), &health([1, 2, 4])),
             Err(MembershipError::Unhealthy)
         );
-        assert!(plan(&growing, &remove(2), &now([1, 2, 3])).is_ok());
+        assert!(plan(&growing, &remove(2), &health([1, 2, 3])).is_ok());
         assert_eq!(
             plan(
                 &with(3, [pending(4, 7), pending(5, 7)]),
                 &remove(2),
-                &now([1, 2, 3])
+                &health([1, 2, 3])
             ),
             Err(MembershipError::Unhealthy)
         );
-        // A learner is never missed.
-        assert!(plan(&with(3, [(4, node(4, 7))]), &remove(4), &now([1, 4])).is_ok());
+        // Removing a learner is always safe.
+        assert!(plan(&with(3, [(4, node(4, 7))]), &remove(4), &health([1, 4])).is_ok());
     }
 
     #[test]
-    fn what_is_removed_decides_how() {
+    fn removal_distinguishes_voters_learners_and_unknown_members() {
         let remove = |id| Change::Remove { id };
-        let all = now([1, 2, 3]);
+        let all = health([1, 2, 3]);
         assert_eq!(
             plan(&cluster(3), &remove(2), &all),
             Ok(Plan::Change(ChangeMembers::RemoveVoters(BTreeSet::from([2]))))
@@ -480,9 +484,9 @@ mod tests {
             plan(&cluster(3), &remove(8), &all),
             Err(MembershipError::NotFound { id: 8 })
         );
-        let lenient = Circumstances {
+        let lenient = ClusterHealth {
             strict: false,
-            ..now([1])
+            ..health([1])
         };
         assert_eq!(
             plan(&cluster(1), &remove(1), &lenient),
@@ -492,26 +496,26 @@ mod tests {
 
     #[test]
     fn only_real_learners_count_as_learners() {
-        assert!(plan(&with(3, [pending(4, 7)]), &add(true), &now([1, 2, 3, 4])).is_ok());
+        assert!(plan(&with(3, [pending(4, 7)]), &add(true), &health([1, 2, 3, 4])).is_ok());
         assert_eq!(
-            plan(&with(3, [(4, node(4, 7))]), &add(true), &now([1, 2])),
+            plan(&with(3, [(4, node(4, 7))]), &add(true), &health([1, 2])),
             Err(MembershipError::TooManyLearners { limit: 1 })
         );
         let promote = |id| Change::Promote { id };
         let membership = with(3, [(4, node(4, 7)), pending(5, 7)]);
         assert_eq!(
-            plan(&membership, &promote(4), &now([1, 2])),
+            plan(&membership, &promote(4), &health([1, 2])),
             Err(MembershipError::LearnerNotReady { id: 4 })
         );
         for voter in [1, 5] {
             assert_eq!(
-                plan(&membership, &promote(voter), &now([1, 2])),
+                plan(&membership, &promote(voter), &health([1, 2])),
                 Err(MembershipError::NotLearner { id: voter })
             );
         }
-        let ready = Circumstances {
+        let ready = ClusterHealth {
             ready: BTreeSet::from([4]),
-            ..now([1, 2])
+            ..health([1, 2])
         };
         assert!(matches!(
             plan(&membership, &promote(4), &ready),
@@ -520,9 +524,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_voter_that_answers_is_given_the_lead() {
+    fn leadership_moves_only_to_a_reachable_voter() {
         let membership = with(3, [(4, node(4, 7))]);
-        let to = |id| plan(&membership, &Change::MoveLeader { to: id }, &now([1, 2, 4]));
+        let to = |id| plan(&membership, &Change::MoveLeader { to: id }, &health([1, 2, 4]));
         assert_eq!(to(Some(2)), Ok(Plan::MoveLeader(2)));
         assert_eq!(to(Some(1)), Ok(Plan::Nothing));
         for bad in [3, 4, 9] {
@@ -532,24 +536,24 @@ mod tests {
     }
 
     #[test]
-    fn a_member_tells_its_peer_urls_only_where_there_are_none() {
-        let published = Published {
+    fn publishing_does_not_overwrite_peer_urls() {
+        let published = MemberAttributes {
             id: 2,
             name: "new".to_owned(),
             client_urls: vec!["http://c:2379".to_owned()],
-            life: 8,
+            incarnation: 8,
             peer_urls: vec!["http://other:1".to_owned()],
         };
         let Plan::Change(ChangeMembers::SetNodes(nodes)) =
-            plan(&cluster(3), &Change::Publish(published.clone()), &now([1])).unwrap()
+            plan(&cluster(3), &Change::Publish(published.clone()), &health([1])).unwrap()
         else {
             panic!()
         };
         assert_eq!(nodes[&2].peer_urls, ["http://10.0.0.2:2380"]);
-        assert_eq!((nodes[&2].name.as_str(), nodes[&2].life), ("new", 8));
+        assert_eq!((nodes[&2].name.as_str(), nodes[&2].incarnation), ("new", 8));
         let again = with(1, [(2, nodes[&2].clone())]);
         assert_eq!(
-            plan(&again, &Change::Publish(published), &now([1])),
+            plan(&again, &Change::Publish(published), &health([1])),
             Ok(Plan::Nothing)
         );
     }

@@ -1,42 +1,43 @@
-//! Every member tells the others who it is, and notices when it is no member any more.
+//! Publishes this member's attributes in the membership, and detects its removal.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::forward::Changes;
-use super::{Change, Published};
+use super::{Change, MemberAttributes};
 use crate::MemberConfig;
 use crate::cluster::MembershipError;
 use crate::identity::Identity;
-use crate::raft::state_machine::Published as State;
+use crate::raft::state_machine::Published;
 
-/// How long after a failure it is tried again.
+/// Delay before a retry.
 const RETRY: Duration = Duration::from_millis(300);
 
-/// What a member learns of itself from the membership.
+/// This member's status in the membership.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Standing {
-    /// Becomes true once the membership says of this member what the member says.
+pub(crate) struct MembershipStatus {
+    /// Becomes true once the membership has this member's current attributes.
     pub(crate) published: watch::Sender<bool>,
     /// Becomes true when this member learns that it was removed.
     pub(crate) removed: watch::Sender<bool>,
 }
 
-/// Tells the cluster this member's name, addresses and life whenever the membership says something else, and sets
-/// `removed` when a membership that this member was in comes to be without it, be it before this start. Runs as a task.
+/// Publishes this member's name, addresses and incarnation whenever the membership differs from them. Sets
+/// `removed` when the membership no longer lists this member, even if the removal happened before this start.
+/// Runs as a task.
 pub(crate) async fn run(
     config: MemberConfig,
     identity: Identity,
-    state: State,
+    state: Published,
     changes: Changes,
-    standing: Standing,
+    membership_status: MembershipStatus,
 ) {
-    let own = Published {
+    let own = MemberAttributes {
         id: identity.owner.member_id,
         name: config.name,
         client_urls: config.client_urls,
-        life: identity.life,
+        incarnation: identity.incarnation,
         peer_urls: config.peer_urls,
     };
     let mut applied = state.applied_index();
@@ -56,20 +57,21 @@ pub(crate) async fn run(
             None if was_member
                 || (membership.log_id().is_some() && identity.was_member_by(applied_index)) =>
             {
-                if !standing.removed.send_replace(true) {
+                if !membership_status.removed.send_replace(true) {
                     tracing::warn!("this member was removed from the cluster");
                 }
                 return;
             }
-            // One that has lost its folder must not publish itself as if it had not: the others refuse it.
-            Some(node) if node.life != 0 && node.life != own.life => was_member = true,
+            // A member that lost its data directory must not overwrite its recorded incarnation. The other
+            // members refuse it.
+            Some(node) if node.incarnation != 0 && node.incarnation != own.incarnation => was_member = true,
             Some(node) if own.merged(node) != *node => {
                 was_member = true;
                 match changes.change(Change::Publish(own.clone())).await {
                     Ok(()) => {}
                     Err(MembershipError::ShuttingDown) => return,
                     Err(error) => {
-                        tracing::debug!(%error, "this member tells the others about itself later");
+                        tracing::debug!(%error, "cannot publish this member's attributes; retrying");
                         tokio::time::sleep(RETRY).await;
                         continue;
                     }
@@ -78,7 +80,7 @@ pub(crate) async fn run(
             }
             Some(_) => {
                 was_member = true;
-                standing.published.send_replace(true);
+                membership_status.published.send_replace(true);
             }
             None => {}
         }

@@ -1,10 +1,10 @@
-//! Changes of the membership, and why they were refused, as messages between members.
+//! Converts membership changes and their results to and from peer messages.
 
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::change_membership_request as request;
 
-use super::lead::Made;
-use super::{Change, Published};
+use super::lead::ChangeResult;
+use super::{Change, MemberAttributes};
 use crate::cluster::MembershipError;
 
 pub(crate) fn from_change(change: &Change) -> pb::ChangeMembershipRequest {
@@ -25,7 +25,7 @@ pub(crate) fn from_change(change: &Change) -> pb::ChangeMembershipRequest {
             id: published.id,
             name: published.name,
             client_urls: published.client_urls,
-            life: published.life,
+            incarnation: published.incarnation,
             peer_urls: published.peer_urls,
         }),
         Change::MoveLeader { to } => request::Change::MoveLeader(to.unwrap_or(0)),
@@ -33,7 +33,7 @@ pub(crate) fn from_change(change: &Change) -> pb::ChangeMembershipRequest {
     pb::ChangeMembershipRequest { change: Some(change) }
 }
 
-/// `None` for a change of a newer version.
+/// Decodes a change. Returns `None` for a kind of change that only a newer version knows.
 pub(crate) fn to_change(request: pb::ChangeMembershipRequest) -> Option<Change> {
     Some(match request.change? {
         request::Change::Add(add) => Change::Add {
@@ -47,11 +47,11 @@ pub(crate) fn to_change(request: pb::ChangeMembershipRequest) -> Option<Change> 
             peer_urls: update.peer_urls,
         },
         request::Change::Promote(id) => Change::Promote { id },
-        request::Change::Publish(publish) => Change::Publish(Published {
+        request::Change::Publish(publish) => Change::Publish(MemberAttributes {
             id: publish.id,
             name: publish.name,
             client_urls: publish.client_urls,
-            life: publish.life,
+            incarnation: publish.incarnation,
             peer_urls: publish.peer_urls,
         }),
         request::Change::MoveLeader(to) => Change::MoveLeader {
@@ -60,8 +60,8 @@ pub(crate) fn to_change(request: pb::ChangeMembershipRequest) -> Option<Change> 
     })
 }
 
-pub(crate) fn from_made(made: &Made) -> pb::ChangeMembershipResponse {
-    let error = match made {
+pub(crate) fn from_result(result: &ChangeResult) -> pb::ChangeMembershipResponse {
+    let error = match result {
         Ok(index) => {
             return pb::ChangeMembershipResponse {
                 index: *index,
@@ -95,8 +95,8 @@ pub(crate) fn from_made(made: &Made) -> pb::ChangeMembershipResponse {
     }
 }
 
-/// An answer that a newer version gives counts as one that may come true yet.
-pub(crate) fn to_made(response: pb::ChangeMembershipResponse) -> Made {
+/// Decodes a result. An unknown error becomes a timeout, which means that the change may still be applied.
+pub(crate) fn to_result(response: pb::ChangeMembershipResponse) -> ChangeResult {
     let pb::ChangeMembershipResponse {
         index,
         refusal,
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_and_refusals_arrive_as_they_were_sent() {
+    fn changes_and_errors_round_trip() {
         let urls = vec!["http://a:1".to_owned(), "http://b:2".to_owned()];
         for change in [
             Change::Add {
@@ -149,11 +149,11 @@ mod tests {
                 peer_urls: urls.clone(),
             },
             Change::Promote { id: 9 },
-            Change::Publish(Published {
+            Change::Publish(MemberAttributes {
                 id: 1,
                 name: "n".to_owned(),
                 client_urls: urls.clone(),
-                life: 5,
+                incarnation: 5,
                 peer_urls: urls.clone(),
             }),
             Change::MoveLeader { to: Some(4) },
@@ -162,7 +162,7 @@ mod tests {
             assert_eq!(to_change(from_change(&change)), Some(change));
         }
         let id = 0xabcd_0123_4567_89ef;
-        for made in [
+        for result in [
             Ok(17),
             Err(MembershipError::NotFound { id }),
             Err(MembershipError::PeerUrlExists {
@@ -185,7 +185,7 @@ mod tests {
             Err(MembershipError::Busy),
             Err(MembershipError::Timeout { timeout_ms: 7000 }),
         ] {
-            assert_eq!(to_made(from_made(&made)), made);
+            assert_eq!(to_result(from_result(&result)), result);
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Makes a member the only one of its cluster, for when the majority is lost for good (etcd's `--force-new-cluster`).
+//! Turns a member into a single-member cluster after the majority is permanently lost (etcd's
+//! `--force-new-cluster`).
 //!
-//! Its log gets one more entry: a membership that names this member alone. Everything the log holds is kept, even what this member does
-//! not know to be committed, since it may have been acknowledged by members that are gone. The member also gets a new life: should
-//! others come back, they refuse it, so that it never is part of two clusters.
+//! A membership that lists only this member is appended to the log. All earlier entries are kept, even those
+//! not known to be committed, because the lost members may have acknowledged them. The member also gets a new
+//! incarnation. Former members that come back therefore refuse it, and it never belongs to two clusters.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +21,10 @@ use crate::wal::format::{LogId, Record, Vote};
 use crate::wal::index::next_index;
 use crate::wal::log::Log;
 
-/// Changes the log and the identity of a member that is not running. `position` is the state found on disk, `applied` the last entry that
-/// this member is known to have applied before. Durable when this returns.
+/// Durably rewrites the log and identity of a member that is not running. `position` is the recovered state,
+/// and `applied` is the last entry known to have been applied.
 ///
-/// If it is interrupted, the others refuse this member already, and it has to be done again.
+/// An interrupted call must be repeated, because the other members may already refuse this member.
 pub(crate) fn force(
     disk: &dyn Disk,
     config: &MemberConfig,
@@ -32,7 +33,7 @@ pub(crate) fn force(
     position: &Position,
     applied: Option<LogId>,
 ) -> Result<Identity, OpenError> {
-    // A state that came from a leader may be ahead of the log.
+    // A snapshot from a leader may be ahead of the log.
     let is_behind = next_index(position.log_id) > next_index(log.state.last);
     let last = if is_behind {
         position.log_id
@@ -40,7 +41,7 @@ pub(crate) fn force(
         log.state.last
     };
     if next_index(applied) > next_index(last) {
-        // With the others, what is missing would come from them.
+        // No other member is left to supply the missing entries.
         return Err(OpenError::LogTooShort {
             applied_index: applied.map_or(0, |log_id| log_id.index),
             last_index: last.map_or(0, |log_id| log_id.index),
@@ -71,8 +72,8 @@ pub(crate) fn force(
         .map_err(OpenError::io("write the log in", &config.data_dir))?;
     tracing::warn!(
         index = entry.log_id.index,
-        "this member is the only one of its cluster now. Remove the data folders of the others before they join again, and start this \
-         one without --force-new-cluster from now on"
+        "this member is now the only member of its cluster. Remove the data directories of the other \
+         members before they rejoin, and start this member without --force-new-cluster from now on"
     );
     Ok(identity)
 }

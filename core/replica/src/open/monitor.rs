@@ -13,8 +13,8 @@ use crate::peer::handshake::Refused;
 use crate::raft::types::Raft;
 use crate::stats::Counters;
 
-/// Ends this member's part in the cluster when the others say that it has none any more.
-pub(super) async fn obey_refusals(
+/// Handles permanent refusals from peers: reports a removal, and aborts on an incarnation mismatch.
+pub(super) async fn handle_refusals(
     mut refusals: mpsc::UnboundedReceiver<Refused>,
     removed: watch::Sender<bool>,
     fatal: FatalHook,
@@ -26,12 +26,12 @@ pub(super) async fn obey_refusals(
                     tracing::warn!("this member was removed from the cluster");
                 }
             }
-            Refused::AnotherLife(reason) => return fatal.call(&reason),
+            Refused::OtherIncarnation(reason) => return fatal.call(&reason),
         }
     }
 }
 
-/// Raft's own task ends only when the member does; otherwise it has met a broken invariant, or storage that failed.
+/// Aborts the process if Raft stops because of a broken invariant or a storage failure.
 pub(super) async fn watch_raft(raft: Raft, fatal: FatalHook) {
     let mut receiver = raft.metrics();
     loop {
@@ -39,7 +39,7 @@ pub(super) async fn watch_raft(raft: Raft, fatal: FatalHook) {
         match state {
             Ok(()) => {}
             Err(Fatal::Stopped) => return,
-            Err(error) => return fatal.call(&format!("Raft cannot go on: {error}")),
+            Err(error) => return fatal.call(&format!("Raft cannot continue: {error}")),
         }
         if receiver.changed().await.is_err() {
             return;
@@ -47,7 +47,7 @@ pub(super) async fn watch_raft(raft: Raft, fatal: FatalHook) {
     }
 }
 
-/// Counts leaders, for the metrics.
+/// Counts leader changes for the metrics.
 pub(super) async fn count_leaders(leadership: Leadership, counters: Arc<Counters>) {
     let mut changes = leadership.raft().server_metrics();
     let mut last = None;

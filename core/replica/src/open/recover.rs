@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cfgstore_store::Store;
-use openraft::LogIdOptionExt;
 
 use crate::disk::Disk;
 use crate::error::OpenError;
@@ -12,13 +11,13 @@ use crate::open::{force_new, restart};
 use crate::position::Position;
 use crate::snapshot::SnapshotDir;
 use crate::wal::index::next_index;
-use crate::wal::log::Place;
+use crate::wal::log::LogSettings;
 use crate::{MemberConfig, checkpoint, identity, wal};
 
-/// Everything the disk had to say.
+/// The data recovered from disk.
 pub(super) struct Recovered {
     pub(super) identity: Identity,
-    /// The folder was empty.
+    /// The directory was empty.
     pub(super) is_new: bool,
     pub(super) log: wal::log::Log,
     pub(super) snapshots: SnapshotDir,
@@ -27,15 +26,15 @@ pub(super) struct Recovered {
     pub(super) maintenance: restart::Start,
 }
 
-/// Creates the folders, and reads who this member is; `None` when that is not settled yet.
+/// Creates the directories and reads the identity. Returns `None` for a new member.
 pub(super) fn prepare(disk: &dyn Disk, config: &MemberConfig) -> Result<Option<Identity>, OpenError> {
     let wal_dir = config.data_dir.join("wal");
     for (dir, private) in [(&config.data_dir, false), (&wal_dir, true)] {
         disk.create_dir(dir, private)
             .map_err(OpenError::io("create", dir))?;
     }
-    // A cheap way to notice another process in the same folder before anything is changed. It only helps once that one has
-    // opened its checkpoint; keeping others out for good is the caller's duty.
+    // This detects another process in the directory before anything is changed, but only if that process has
+    // opened its checkpoint. Reliable locking is the caller's responsibility.
     checkpoint::wait_unlocked(&config.data_dir.join("checkpoint"))
         .map_err(|_| OpenError::InUse(config.data_dir.clone()))?;
     let has_log = wal::recover::has_segments(disk, &wal_dir)?;
@@ -51,26 +50,27 @@ pub(super) fn recover(
 ) -> Result<Recovered, OpenError> {
     let wal_dir = config.data_dir.join("wal");
     let owner = identity.owner;
-    let place = Place {
+    let settings = LogSettings {
         disk: disk.clone(),
         dir: wal_dir,
         owner,
         segment_size_bytes: config.segment_size_bytes,
     };
-    let (mut log, cut) = wal::recover::open(place.clone())?;
+    let (mut log, cut) = wal::recover::open(settings.clone())?;
     if let Some(cut) = cut {
         tracing::warn!(
             file = %cut.file.display(),
             offset = cut.offset,
             bytes = cut.bytes,
-            "cut off an unfinished write at the end of the log; nothing in it was acknowledged"
+            "discarded an incomplete write at the end of the log; nothing in it was acknowledged"
         );
     }
     let snapshots = SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.group_id)
         .map_err(OpenError::snapshot)?;
     let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log)?;
-    // Only a cluster's member may be ahead of its log: it has installed a leader's snapshot. Alone, its log has lost its
-    // end. A member that joins may have a snapshot from when the leader was alone.
+    // The state can be ahead of the log after a leader's snapshot was installed. In a single-member cluster
+    // it means that the end of the log is lost. The member id is checked because a joining member may have a
+    // snapshot that lists only the leader.
     let members = position.membership.membership();
     let alone = members.nodes().count() == 1 && members.get_node(&owner.member_id).is_some();
     let applied = position.log_id.max(maintenance.progress.applied);
@@ -83,14 +83,14 @@ pub(super) fn recover(
     let noted = maintenance.progress.next_frame;
     if log.next_sequence < noted {
         return Err(OpenError::LogEndLost {
-            folder: place.dir,
+            directory: settings.dir,
             found_frames: log.next_sequence - 1,
             written_frames: noted - 1,
         });
     }
     if config.force_new_cluster && !is_new {
         let applied = maintenance.progress.applied;
-        identity = force_new::force(&*place.disk, config, identity, &mut log, &position, applied)?;
+        identity = force_new::force(&*settings.disk, config, identity, &mut log, &position, applied)?;
     }
     Ok(Recovered {
         identity,

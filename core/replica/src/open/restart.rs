@@ -1,4 +1,5 @@
-//! What a start begins with: the checkpoint, or the newest snapshot and the log after it, whichever is cheaper.
+//! Loads the state at startup from the checkpoint or the newest snapshot, whichever is estimated to be
+//! faster.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,18 +17,18 @@ use crate::wal::format::{BaseState, LogId};
 use crate::wal::index::next_index;
 use crate::wal::log::{Log, Owner};
 
-/// What is known of the checkpoint on disk.
+/// Status of the checkpoint on disk.
 #[derive(Default)]
 pub(crate) enum Attached {
-    /// There is none that can be used.
+    /// No usable checkpoint exists.
     #[default]
     None,
-    /// There is one, which the start did not need. It is opened when it is brought up to date.
+    /// A checkpoint exists, but startup did not need it. It is opened at its next update.
     Later,
     Open(Box<Checkpoint>),
 }
 
-/// What a start found, for the maintenance thread to go on with.
+/// Initial state of the maintenance worker.
 pub(crate) struct Start {
     pub(crate) checkpoint: Attached,
     pub(crate) dir: PathBuf,
@@ -35,33 +36,33 @@ pub(crate) struct Start {
     pub(crate) progress: Progress,
 }
 
-/// Nanoseconds that reading a byte of a snapshot, and building the state from it, takes. These are measurements
-/// (`cargo bench -p cfgstore-replica --bench restart`) that only have to be right in relation to each other.
+/// Nanoseconds to load one byte of a snapshot. These costs were measured with
+/// `cargo bench -p cfgstore-replica --bench restart`, and only their ratios matter.
 const SNAPSHOT_BYTE: u64 = 1;
-/// The same for a byte of the log, and what each of its entries takes besides.
+/// Nanoseconds to replay one byte of the log, and the overhead per entry.
 const LOG_BYTE: u64 = 2;
 const LOG_ENTRY: u64 = 3_000;
-/// The same for a byte of the checkpoint, and what opening it takes before that.
+/// Nanoseconds to load one byte of the checkpoint, and to open it.
 const CHECKPOINT_BYTE: u64 = 7;
 const CHECKPOINT_OPEN: u64 = 3_000_000;
 
-/// A place that a start can begin from.
+/// Size of a saved state and of the log after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct From {
+struct Source {
     bytes: u64,
-    /// What of the log has to be applied after it.
     log_entries: u64,
     log_bytes: u64,
 }
 
-impl From {
+impl Source {
     fn log_nanos(self) -> u64 {
         (self.log_bytes * LOG_BYTE).saturating_add(self.log_entries * LOG_ENTRY)
     }
 }
 
-/// Whether beginning with the snapshot (or with nothing, and the whole log) takes less time than with the checkpoint.
-fn is_snapshot_cheaper(snapshot: From, checkpoint: From) -> bool {
+/// Returns whether recovery from the snapshot is faster than from the checkpoint. A missing snapshot counts
+/// as an empty one, followed by the whole log.
+fn is_snapshot_cheaper(snapshot: Source, checkpoint: Source) -> bool {
     let by_snapshot = (snapshot.bytes * SNAPSHOT_BYTE).saturating_add(snapshot.log_nanos());
     let by_checkpoint = (checkpoint.bytes * CHECKPOINT_BYTE)
         .saturating_add(CHECKPOINT_OPEN)
@@ -69,8 +70,8 @@ fn is_snapshot_cheaper(snapshot: From, checkpoint: From) -> bool {
     by_snapshot < by_checkpoint
 }
 
-/// Finds a valid state on disk that the log can continue: the newest snapshot, the checkpoint, an older snapshot, or the
-/// empty state when the log goes back to its beginning.
+/// Finds a valid state on disk that the log can continue: the newest snapshot, the checkpoint, an older
+/// snapshot, or the empty state when the log goes back to its beginning.
 pub(crate) fn load(
     config: &MemberConfig,
     owner: Owner,
@@ -90,28 +91,28 @@ pub(crate) fn load(
             next_frame: 0,
         }),
     };
-    let mut finding = Finding {
+    let mut search = StateSearch {
         snapshots,
         purged: log.state.purged,
         start,
         found: Vec::new(),
         newer_checkpoint: None,
     };
-    if finding.prefers_snapshot(log)
-        && let Some((store, position)) = finding.newest_snapshot()
+    if search.prefers_snapshot(log)
+        && let Some((store, position)) = search.newest_snapshot()
     {
-        finding.start.checkpoint = Attached::Later;
-        return Ok((store, position, finding.start));
+        search.start.checkpoint = Attached::Later;
+        return Ok((store, position, search.start));
     }
     let newest_snapshot = snapshots.newest().map_or(0, |info| info.log_id.index + 1);
-    if let Some((store, position)) = finding.checkpoint(newest_snapshot) {
-        return Ok((store, position, finding.start));
+    if let Some((store, position)) = search.checkpoint(newest_snapshot) {
+        return Ok((store, position, search.start));
     }
-    match finding.any_snapshot(log.state)? {
-        Some((store, position)) => Ok((store, position, finding.start)),
+    match search.any_snapshot(log.state)? {
+        Some((store, position)) => Ok((store, position, search.start)),
         None => {
             let (store, position) = empty();
-            Ok((store, position, finding.start))
+            Ok((store, position, search.start))
         }
     }
 }
@@ -122,29 +123,30 @@ fn empty() -> (Store, Position) {
     (store, position)
 }
 
-struct Finding<'a> {
+struct StateSearch<'a> {
     snapshots: &'a SnapshotDir,
     purged: Option<LogId>,
     start: Start,
-    /// What was found and could not be used.
+    /// Descriptions of the rejected candidates, for the error message.
     found: Vec<String>,
-    /// The format of a checkpoint that only a newer version can read.
+    /// Format version of a checkpoint that was written by a newer program.
     newer_checkpoint: Option<u32>,
 }
 
-impl Finding<'_> {
-    /// Whether the log continues a state that ends before this index.
+impl StateSearch<'_> {
+    /// Returns whether the log still has the entries from `index_after` onwards.
     fn covers(&self, index_after: u64) -> bool {
         index_after >= next_index(self.purged)
     }
 
-    /// Without knowing what the checkpoint holds, it is tried first.
+    /// Returns whether to try the snapshot first. If the checkpoint's position is unknown, the checkpoint is
+    /// tried first.
     fn prefers_snapshot(&self, log: &Log) -> bool {
         let Some(checkpoint) = self.start.progress.checkpoint else {
             return false;
         };
         let index = log.index.lock();
-        let from = |bytes, index_after: u64| From {
+        let from = |bytes, index_after: u64| Source {
             bytes,
             log_entries: next_index(log.state.last).saturating_sub(index_after),
             log_bytes: index.bytes_from(index_after),
@@ -181,14 +183,14 @@ impl Finding<'_> {
                 tracing::error!(%error, "a snapshot cannot be used");
                 self.found.push(error.to_string());
                 if matches!(error, snapshot::SnapshotError::Damaged(_)) {
-                    self.snapshots.set_aside(&info.file.path);
+                    self.snapshots.quarantine(&info.file.path);
                 }
                 None
             }
         }
     }
 
-    /// The checkpoint, if it is not older than `newest_snapshot`.
+    /// Loads the checkpoint, unless it is older than `newest_snapshot`.
     fn checkpoint(&mut self, newest_snapshot: u64) -> Option<(Store, Position)> {
         match checkpoint::load(&self.start.dir, self.start.owner) {
             Ok(Some(loaded)) => {
@@ -206,7 +208,7 @@ impl Finding<'_> {
                 if let checkpoint::CheckpointError::Newer(version) = error {
                     self.newer_checkpoint = Some(version);
                 }
-                tracing::error!(%error, folder = %self.start.dir.display(), "the checkpoint cannot be used and is built anew");
+                tracing::error!(%error, directory = %self.start.dir.display(), "the checkpoint cannot be used and will be rebuilt");
                 self.found
                     .push(format!("a checkpoint that cannot be used: {error}"));
                 None
@@ -214,7 +216,8 @@ impl Finding<'_> {
         }
     }
 
-    /// The newest snapshot that can be used; none when the log goes back to its beginning.
+    /// Loads the newest usable snapshot. Without one, returns `None` if the log was never purged and fails
+    /// otherwise.
     fn any_snapshot(&mut self, log: BaseState) -> Result<Option<(Store, Position)>, OpenError> {
         for info in self.snapshots.list().into_iter().rev() {
             if let Some(state) = self.snapshot(&info) {
@@ -234,7 +237,7 @@ impl Finding<'_> {
         }
     }
 
-    /// Whether what is missing may be there, only not for this version.
+    /// Returns the error to report if a snapshot or checkpoint was skipped because of its newer format.
     fn newer_format(&self) -> Option<OpenError> {
         let of = |file: &PathBuf, kind, found, supported| OpenError::NewerFormat {
             file: file.clone(),
@@ -270,7 +273,7 @@ mod tests {
 
     #[test]
     fn the_cheaper_start_is_chosen() {
-        let from = |bytes, log_entries, log_bytes| From {
+        let from = |bytes, log_entries, log_bytes| Source {
             bytes,
             log_entries,
             log_bytes,
@@ -281,10 +284,10 @@ mod tests {
             from(300 << 20, 20_000, 100 << 20),
             checkpoint
         ));
-        // A few keys that are written again and again: all of the time goes into the log.
+        // A few keys that are overwritten often, so replaying the log dominates.
         let checkpoint = from(1 << 20, 1_000, 1 << 20);
         assert!(!is_snapshot_cheaper(from(1 << 20, 400_000, 60 << 20), checkpoint));
-        // Nearly nothing at all.
+        // An almost empty store.
         let checkpoint = from(1_000, 0, 0);
         assert!(is_snapshot_cheaper(from(0, 10, 1_000), checkpoint));
     }

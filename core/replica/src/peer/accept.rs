@@ -1,4 +1,4 @@
-//! Connections of other members, as they arrive.
+//! Accepts connections from other members.
 
 use std::io;
 use std::pin::Pin;
@@ -14,74 +14,74 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-/// Connections at once; further ones wait. A member has five, and a few more for a moment when it connects again.
+/// Maximum number of open connections. Further connections wait. Each peer uses five, and briefly more when
+/// it reconnects.
 const MAX_CONNECTIONS: usize = 128;
-/// How long whoever connects may be silent at first. It must not keep a place from a member.
-const SILENCE: Duration = Duration::from_secs(10);
-/// After a failed accept, for lack of file descriptors, say: the listener would fail again at once.
+/// Timeout for the first bytes of a connection, so that idle connections cannot occupy all slots.
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
+/// Backoff after a failed accept. An error such as a lack of file descriptors would recur immediately.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A socket at which other members arrive.
-pub(crate) trait Door: Send + 'static {
+/// A listening TCP or Unix socket.
+pub(crate) trait Acceptor: Send + 'static {
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 
     fn accept(&self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
-    /// Waits until whoever has connected speaks.
-    fn first_word(stream: &Self::Stream) -> impl Future<Output = io::Result<()>> + Send;
+    /// Waits until the peer has sent data.
+    fn first_bytes(stream: &Self::Stream) -> impl Future<Output = io::Result<()>> + Send;
 }
 
-impl Door for TcpListener {
+impl Acceptor for TcpListener {
     type Stream = TcpStream;
 
     async fn accept(&self) -> io::Result<TcpStream> {
         self.accept().await.map(|(stream, _)| stream)
     }
 
-    async fn first_word(stream: &TcpStream) -> io::Result<()> {
-        // With Nagle's algorithm, answers would wait for the other side's delayed acknowledgement.
+    async fn first_bytes(stream: &TcpStream) -> io::Result<()> {
+        // With Nagle's algorithm, responses would wait for the peer's delayed ACK.
         stream.set_nodelay(true)?;
         stream.readable().await
     }
 }
 
-impl Door for UnixListener {
+impl Acceptor for UnixListener {
     type Stream = UnixStream;
 
     async fn accept(&self) -> io::Result<UnixStream> {
         self.accept().await.map(|(stream, _)| stream)
     }
 
-    async fn first_word(stream: &UnixStream) -> io::Result<()> {
+    async fn first_bytes(stream: &UnixStream) -> io::Result<()> {
         stream.readable().await
     }
 }
 
 /// Accepts connections for as long as the stream lives.
-pub(crate) fn arrivals<D: Door + Sync>(listener: D) -> impl Stream<Item = io::Result<Connection<D::Stream>>> {
+pub(crate) fn arrivals<D: Acceptor + Sync>(
+    listener: D,
+) -> impl Stream<Item = io::Result<Connection<D::Stream>>> {
     let (arrived, arrivals) = mpsc::channel(1);
     tokio::spawn(async move {
-        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let mut is_failing = false;
-        while let Ok(place) = places.clone().acquire_owned().await {
+        while let Ok(slot) = slots.clone().acquire_owned().await {
             let accepted = tokio::select! {
-                accepted = Door::accept(&listener) => accepted,
+                accepted = Acceptor::accept(&listener) => accepted,
                 () = arrived.closed() => return,
             };
             match accepted {
                 Ok(stream) => {
                     is_failing = false;
-                    tokio::spawn(welcome::<D>(
-                        Connection {
-                            stream,
-                            _place: place,
-                        },
+                    tokio::spawn(await_first_bytes::<D>(
+                        Connection { stream, _slot: slot },
                         arrived.clone(),
                     ));
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
-                        tracing::warn!(%error, "a connection of another member could not be accepted; it is tried again");
+                        tracing::warn!(%error, "cannot accept a connection from another member; retrying");
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -91,21 +91,21 @@ pub(crate) fn arrivals<D: Door + Sync>(listener: D) -> impl Stream<Item = io::Re
     ReceiverStream::new(arrivals)
 }
 
-async fn welcome<D: Door>(
+async fn await_first_bytes<D: Acceptor>(
     connection: Connection<D::Stream>,
     arrived: mpsc::Sender<io::Result<Connection<D::Stream>>>,
 ) {
-    let first_word = timeout(SILENCE, D::first_word(&connection.stream)).await;
-    if matches!(first_word, Ok(Ok(()))) {
-        // Nobody takes it when the member ends.
+    let first_bytes = timeout(FIRST_BYTES_TIMEOUT, D::first_bytes(&connection.stream)).await;
+    if matches!(first_bytes, Ok(Ok(()))) {
+        // The receiver is gone if the member is stopping.
         let _ = arrived.send(Ok(connection)).await;
     }
 }
 
-/// A connection, and its place among those that may be open.
+/// A connection together with its connection slot.
 pub(crate) struct Connection<S> {
     stream: S,
-    _place: OwnedSemaphorePermit,
+    _slot: OwnedSemaphorePermit,
 }
 
 impl<S> Connected for Connection<S> {

@@ -1,4 +1,4 @@
-//! Messages of the peer protocol as openraft's types, and back.
+//! Converts between peer messages and openraft's types.
 
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use openraft::raft::{
@@ -106,7 +106,7 @@ fn done(last: Option<LogId>) -> pb::Done {
 pub(crate) fn from_append_response(response: &AppendEntriesResponse<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as R;
     respond(match response {
-        // The sender knows what it sent.
+        // The sender already knows the last log id of its request.
         AppendEntriesResponse::Success => R::Done(done(None)),
         AppendEntriesResponse::PartialSuccess(last) => {
             R::Partial(last.as_ref().map(from_log_id).unwrap_or_default())
@@ -125,7 +125,7 @@ pub(crate) fn from_stream_result(result: StreamAppendResult<TypeConfig>) -> pb::
     })
 }
 
-/// The answer to one request of the stream, or to a single one, whose range of entries was `previous..=last`.
+/// Converts the response to an append request for the entries after `previous` up to `last`.
 pub(crate) fn to_stream_result(
     response: pb::AppendResponse,
     previous: Option<LogId>,

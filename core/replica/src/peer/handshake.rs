@@ -1,4 +1,8 @@
-//! Who talks to whom: the metadata that comes with every call between members, and its check.
+//! The metadata that identifies both sides of every peer call, and its validation.
+//!
+//! A member refuses callers that belong to another cluster, were removed, have lost their data directory, or
+//! were restored from another backup. It accepts a caller that was added after its own last membership,
+//! because that caller may be the leader and bring it up to date.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -13,42 +17,43 @@ use crate::raft::state_machine::Published;
 const PROTOCOL: &str = "cfgstore-peer-protocol";
 const CLUSTER: &str = "cfgstore-cluster-id";
 const FROM: &str = "cfgstore-from";
-const LIFE: &str = "cfgstore-from-life";
+const INCARNATION: &str = "cfgstore-from-life";
 const TO: &str = "cfgstore-to";
 /// Index of a log entry after which the membership named the caller; see [`Identity::since`].
 const SINCE: &str = "cfgstore-from-since";
-/// What the caller's data began with; see [`State::origin`](cfgstore_store::State::origin).
+/// Identifies the backup from which the caller was restored. See
+/// [`State::origin`](cfgstore_store::State::origin).
 const ORIGIN: &str = "cfgstore-origin";
-/// Of a refusal: which check failed.
+/// In a refusal, the name of the check that failed.
 const REFUSAL: &str = "cfgstore-refusal";
-/// Of a refusal of a member that the refusing one doesn't know: index of the membership by which it judged.
+/// In the refusal of an unknown caller, the index of the membership that was checked.
 const MEMBERSHIP_INDEX: &str = "cfgstore-membership-index";
 
 const PROTOCOL_VERSION: &str = "2";
-/// Distinct refusals that are logged; more are not, so that nobody can fill the memory with them.
+/// Maximum number of distinct refusals that are logged, so that callers cannot exhaust memory.
 const LOGGED_REFUSALS: usize = 64;
 
-/// The id of the member that a checked call comes from.
+/// Member id of a validated caller.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct From(pub(crate) u64);
+pub(crate) struct CallerId(pub(crate) u64);
 
-/// Why other members will have nothing to do with this one, for good.
+/// Why other members permanently refuse this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// It was removed from the cluster.
+    /// This member was removed from the cluster.
     Removed,
-    /// Its data folder is not the one with which it joined.
-    AnotherLife(String),
+    /// This member's data directory is not the one with which it joined.
+    OtherIncarnation(String),
 }
 
-/// A request that says who sends it, and to whom. `origin` is what the sender's state began with.
+/// Creates a request with the handshake metadata. `origin` is the origin of the sender's state.
 pub(crate) fn request<T>(identity: &Identity, origin: u64, to: u64, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata.insert(PROTOCOL, MetadataValue::from_static(PROTOCOL_VERSION));
     metadata.insert(CLUSTER, hex(identity.owner.group_id));
     metadata.insert(FROM, hex(identity.owner.member_id));
-    metadata.insert(LIFE, hex(identity.life));
+    metadata.insert(INCARNATION, hex(identity.incarnation));
     metadata.insert(TO, hex(to));
     metadata.insert(ORIGIN, hex(origin));
     metadata.insert(SINCE, hex(identity.since));
@@ -63,20 +68,20 @@ fn number(metadata: &MetadataMap, key: &'static str) -> Option<u64> {
     u64::from_str_radix(metadata.get(key)?.to_str().ok()?, 16).ok()
 }
 
-/// The words of a member that refused a call; `None` if the call failed for another reason.
+/// Returns the message of a refusal, or `None` if the call failed for another reason.
 pub(crate) fn refusal(status: &Status) -> Option<&str> {
     status.metadata().get(REFUSAL).map(|_| status.message())
 }
 
-/// Whether a refusal of this member is for good. A member that judges by a membership from before this one was added has
-/// only not learnt of it yet: see [`Identity::since`].
+/// Returns the reason if a refusal is permanent. A refusal based on a membership from before
+/// [`Identity::since`] only means that the peer lags.
 pub(crate) fn refused(status: &Status, identity: &Identity) -> Option<Refused> {
     let metadata = status.metadata();
     match metadata.get(REFUSAL)?.to_str().ok()? {
-        "life" => Some(Refused::AnotherLife(status.message().to_owned())),
+        "life" => Some(Refused::OtherIncarnation(status.message().to_owned())),
         "member" => {
-            let judged_by = number(metadata, MEMBERSHIP_INDEX)?;
-            (judged_by > identity.since).then_some(Refused::Removed)
+            let membership_index = number(metadata, MEMBERSHIP_INDEX)?;
+            (membership_index > identity.since).then_some(Refused::Removed)
         }
         _ => None,
     }
@@ -98,7 +103,7 @@ impl Gate {
         }
     }
 
-    /// Lets a call pass, with [`From`] in its extensions, or refuses it.
+    /// Validates a call and adds [`CallerId`] to its extensions.
     pub(crate) fn check(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self.caller(request.metadata()) {
             Ok(from) => {
@@ -114,13 +119,13 @@ impl Gate {
         }
     }
 
-    fn caller(&self, metadata: &MetadataMap) -> Result<From, Status> {
+    fn caller(&self, metadata: &MetadataMap) -> Result<CallerId, Status> {
         let own = &self.identity.owner;
         let protocol = metadata.get(PROTOCOL).and_then(|value| value.to_str().ok());
         if protocol != Some(PROTOCOL_VERSION) {
             let text = format!(
-                "peer protocol mismatch: the caller speaks version {}, this member speaks {PROTOCOL_VERSION}; run versions \
-                 of cfgstore that fit together",
+                "peer protocol mismatch: the caller speaks version {}, this member speaks \
+                 {PROTOCOL_VERSION}; run compatible versions of cfgstore",
                 protocol.unwrap_or("none")
             );
             return Err(refuse("protocol", text));
@@ -129,7 +134,8 @@ impl Gate {
             number(metadata, key)
                 .ok_or_else(|| refuse("protocol", format!("the call has no valid metadata {key}")))
         };
-        let (cluster, from, life, to) = (field(CLUSTER)?, field(FROM)?, field(LIFE)?, field(TO)?);
+        let (cluster, from, incarnation, to) =
+            (field(CLUSTER)?, field(FROM)?, field(INCARNATION)?, field(TO)?);
         if cluster != own.group_id {
             let text = format!(
                 "cluster ID mismatch: the caller belongs to cluster {cluster:016x}, this member to {:016x}",
@@ -139,19 +145,19 @@ impl Gate {
         }
         if to != own.member_id {
             let text = format!(
-                "member ID mismatch: the caller looks for member {to:016x}, this is {:016x}; check the peer URLs",
+                "member ID mismatch: the caller expects member {to:016x}, this is {:016x}; check the peer \
+                 URLs",
                 own.member_id
             );
             return Err(refuse("to", text));
         }
         let position = self.published.position();
         let membership = position.membership;
-        let Some(judged_by) = membership.log_id().as_ref().map(|log_id| log_id.index) else {
-            // A new member knows nobody yet.
-            return Ok(From(from));
+        let Some(membership_index) = membership.log_id().as_ref().map(|log_id| log_id.index) else {
+            // A new member has no membership to check against.
+            return Ok(CallerId(from));
         };
         let origin = position.state.origin();
-        // Members of older versions don't say what their data began with.
         if number(metadata, ORIGIN).is_some_and(|theirs| theirs != origin) {
             let text = match (origin, number(metadata, ORIGIN)) {
                 (0, _) => format!(
@@ -159,7 +165,8 @@ impl Gate {
                      them all, and restore each from the same backup"
                 ),
                 (_, Some(0)) => format!(
-                    "member {from:016x} has not got the backup that cluster {cluster:016x} was restored from: the leader sends it"
+                    "member {from:016x} does not have the backup that cluster {cluster:016x} was restored \
+                     from: the leader will send it"
                 ),
                 _ => format!(
                     "member {from:016x} was restored from another backup than member {to:016x}: stop all members of cluster \
@@ -169,42 +176,45 @@ impl Gate {
             return Err(refuse("origin", text));
         }
         let Some(node) = membership.membership().get_node(&from) else {
-            // A caller that joined later than this membership was made may lead, and bring this member up to date.
-            if number(metadata, SINCE).is_some_and(|since| since > judged_by) {
-                return Ok(From(from));
+            // The caller was added after this membership.
+            if number(metadata, SINCE).is_some_and(|since| since > membership_index) {
+                return Ok(CallerId(from));
             }
             let text = format!("member {from:016x} is not in cluster {cluster:016x}");
             let mut status = refuse("member", text);
-            status.metadata_mut().insert(MEMBERSHIP_INDEX, hex(judged_by));
+            status
+                .metadata_mut()
+                .insert(MEMBERSHIP_INDEX, hex(membership_index));
             return Err(status);
         };
-        let recorded = node.life;
-        if recorded != 0 && recorded != life {
+        let recorded = node.incarnation;
+        if recorded != 0 && recorded != incarnation {
             let text = format!(
-                "member {from:016x} joined with data folder {recorded:016x}, the caller has {life:016x}: a member that lost its \
-                 data must be removed and added anew, since it may have forgotten its votes"
+                "member {from:016x} joined with data directory {recorded:016x}, the caller has \
+                 {incarnation:016x}: a member that lost its data must be removed and added again, because it may \
+                 have lost its votes"
             );
             return Err(refuse("life", text));
         }
-        Ok(From(from))
+        Ok(CallerId(from))
     }
 }
 
-/// Remembers which messages were logged, so that each is logged once; of many, only the first ones are.
+/// A bounded set of logged messages, so that each is logged only once.
 #[derive(Default)]
 pub(crate) struct LoggedOnce(Mutex<HashSet<String>>);
 
 impl LoggedOnce {
-    /// Whether to log the message.
+    /// Returns whether to log the message.
     pub(crate) fn is_new(&self, text: &str) -> bool {
         let mut logged = self.0.lock().ignore_poison();
         logged.len() < LOGGED_REFUSALS && logged.insert(text.to_owned())
     }
 }
 
-/// Who makes a call that [`Gate`] let pass.
+/// Returns the member id of a caller that [`Gate`] accepted.
 pub(crate) fn caller<T>(request: &Request<T>) -> Result<u64, Status> {
-    let from = request.extensions().get::<From>();
+    let from = request.extensions().get::<CallerId>();
     from.map(|from| from.0)
         .ok_or_else(|| Status::internal("the call was not checked"))
 }
@@ -229,15 +239,15 @@ mod tests {
     use crate::wal::format::LogId;
     use crate::wal::log::Owner;
 
-    fn identity(group_id: u64, member_id: u64, life: u64) -> Identity {
+    fn identity(group_id: u64, member_id: u64, incarnation: u64) -> Identity {
         Identity {
             owner: Owner { group_id, member_id },
-            life,
+            incarnation,
             since: 0,
         }
     }
 
-    /// A store that was restored from a backup of this one; 0: that was begun without data.
+    /// Returns a store restored from a backup of cluster `backup_of`, or a new store for 0.
     fn store(backup_of: u64) -> Store {
         let mut store = Store::new();
         if backup_of != 0 {
@@ -250,15 +260,16 @@ mod tests {
         store
     }
 
-    /// Member 1 of cluster 9, which knows of member 2 with life 22 by entry 5.
+    /// Returns the gate of member 1 in cluster 9. Its membership, at entry 5, lists member 2 with incarnation
+    /// 22.
     fn gate_with(backup_of: u64) -> Gate {
         let log_id = LogId {
             term: 1,
             leader: 1,
             index: 5,
         };
-        let node = |life| MemberNode {
-            life,
+        let node = |incarnation| MemberNode {
+            incarnation,
             ..MemberNode::default()
         };
         let nodes = BTreeMap::from([(1, node(11)), (2, node(22)), (3, node(0))]);
@@ -280,10 +291,10 @@ mod tests {
     }
 
     #[test]
-    fn those_who_belong_pass() {
+    fn members_of_the_cluster_are_accepted() {
         let passed = gate().check(request(&identity(9, 2, 22), 0, 1, ())).unwrap();
-        assert_eq!(passed.extensions().get::<From>().unwrap().0, 2);
-        // Its life is not recorded yet.
+        assert_eq!(passed.extensions().get::<CallerId>().unwrap().0, 2);
+        // The incarnation of member 3 is not recorded yet.
         gate().check(request(&identity(9, 3, 33), 0, 1, ())).unwrap();
     }
 
@@ -301,28 +312,32 @@ mod tests {
                 .message()
                 .contains("0000000000000004, this is 0000000000000001")
         );
-        let nobody = gate().check(Request::new(())).unwrap_err();
-        assert!(nobody.message().contains("speaks version none"));
-        for status in [other_cluster, other_member, nobody] {
-            assert_eq!(refused(&status, &identity(9, 2, 22)), None, "not for good");
+        let anonymous = gate().check(Request::new(())).unwrap_err();
+        assert!(anonymous.message().contains("speaks version none"));
+        for status in [other_cluster, other_member, anonymous] {
+            assert_eq!(
+                refused(&status, &identity(9, 2, 22)),
+                None,
+                "the refusal is not permanent"
+            );
         }
     }
 
     #[test]
-    fn a_member_with_another_folder_learns_that_it_is_not_the_one_it_was() {
+    fn another_incarnation_is_refused_permanently() {
         let status = refusal(identity(9, 2, 23), 1);
         assert!(
             status
                 .message()
-                .contains("folder 0000000000000016, the caller has 0000000000000017")
+                .contains("directory 0000000000000016, the caller has 0000000000000017")
         );
         assert!(matches!(
             refused(&status, &identity(9, 2, 23)),
-            Some(Refused::AnotherLife(_))
+            Some(Refused::OtherIncarnation(_))
         ));
     }
 
-    /// Of the gate's membership it is not known whether member 4 had been added before it was made.
+    /// Returns the identity of member 4, which the gate's membership does not list.
     fn fourth(since: u64) -> Identity {
         Identity {
             since,
@@ -333,20 +348,20 @@ mod tests {
     #[test]
     fn a_member_that_joined_later_passes() {
         let passed = gate().check(request(&fourth(6), 0, 1, ())).unwrap();
-        assert_eq!(passed.extensions().get::<From>().unwrap().0, 4);
+        assert_eq!(passed.extensions().get::<CallerId>().unwrap().0, 4);
     }
 
     #[test]
-    fn only_who_knows_more_can_say_that_a_member_was_removed() {
+    fn only_a_newer_membership_proves_a_removal() {
         let status = refusal(fourth(4), 1);
         assert!(status.message().contains("0000000000000004 is not in cluster"));
         assert_eq!(refused(&status, &fourth(4)), Some(Refused::Removed));
-        // One that joins, and is asked by nobody yet, may itself ask a member that lags.
+        // A joining member may call a peer that has not applied its addition yet.
         assert_eq!(refused(&status, &fourth(6)), None);
     }
 
     #[test]
-    fn members_with_other_data_are_kept_apart() {
+    fn members_restored_from_different_backups_are_refused() {
         let from = identity(9, 2, 22);
         let check = |ours, theirs| {
             let theirs = store(theirs).state().origin();
@@ -358,7 +373,7 @@ mod tests {
             assert!(status.message().contains("backup"), "{status}");
             assert_eq!(refused(&status, &from), None);
         }
-        // A member without data takes what it is sent.
+        // A member without data accepts any origin.
         let empty = Position::initial(store(0).state());
         let gate = Gate::new(identity(9, 1, 11), Published::new(empty));
         gate.check(request(&from, store(7).state().origin(), 1, ()))
@@ -366,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn each_refusal_is_logged_once_and_not_without_limit() {
+    fn refusals_are_logged_once_up_to_a_limit() {
         let gate = gate();
         for cluster in 0..1000 {
             for _ in 0..2 {

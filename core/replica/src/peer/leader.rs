@@ -15,12 +15,12 @@ use crate::leadership::Leader;
 use crate::peer::link::{Link, MAX_MESSAGE_BYTES, Peer, Peers};
 use crate::peer::traffic::PeerChannel;
 
-/// Proposals that may wait for the connection: those on their way, and what asks after lost ones.
-const STREAM_PLACES: usize = 8;
+/// Capacity of a proposal stream, enough for the batches in flight and for probes.
+const STREAM_CAPACITY: usize = 8;
 
 pub(crate) type Client = LeaderClient<PeerChannel>;
 
-/// One call to member `to`, answered within `limit` or failed. That one is late says nothing about the connection.
+/// Calls member `to` with a timeout. A timeout does not mark the connection as failed.
 pub(crate) async fn call<M, T, F>(
     peers: &Peers,
     to: u64,
@@ -32,7 +32,7 @@ where
     F: Future<Output = Result<Response<T>, Status>>,
 {
     let called = call_on(peers, to, |peer| &peer.leader, message, call);
-    let late = |_| Err(Status::unavailable(format!("no answer within {limit:?}")));
+    let late = |_| Err(Status::unavailable(format!("no response within {limit:?}")));
     timeout(limit, called).await.unwrap_or_else(late)
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn read_index(
     call(peers, to, limit, pb::ReadIndexRequest {}, send).await
 }
 
-/// The same on any connection, for as long as that lives.
+/// Calls member `to` on the given connection, without a timeout.
 async fn call_on<M, T, F>(
     peers: &Peers,
     to: u64,
@@ -71,14 +71,14 @@ where
     }
 }
 
-/// What happens on a stream of proposals.
+/// Event on a proposal stream.
 #[derive(Debug)]
 pub(crate) enum StreamEvent {
-    /// It is established: what is sent may arrive. Before, nothing could.
+    /// The stream is established. Nothing can reach the leader before this event.
     Open,
     /// A proposal was refused.
     Refused(u64, pb::Refusal),
-    /// It has ended.
+    /// The stream is closed.
     Closed,
 }
 
@@ -92,9 +92,9 @@ pub(crate) struct ProposeStream {
 }
 
 impl ProposeStream {
-    /// Begins to establish one.
+    /// Opens a stream in the background.
     pub(crate) fn start(peers: &Peers, leader: Leader) -> ProposeStream {
-        let (requests, receiver) = mpsc::channel(STREAM_PLACES);
+        let (requests, receiver) = mpsc::channel(STREAM_CAPACITY);
         let (events, event_receiver) = mpsc::unbounded_channel();
         let task = tokio::spawn(run(peers.clone(), leader.id, receiver, events));
         ProposeStream {
@@ -106,14 +106,14 @@ impl ProposeStream {
         }
     }
 
-    /// The next event; there is always a [`StreamEvent::Closed`] at the end.
+    /// Waits for the next event. The last event is always [`StreamEvent::Closed`].
     pub(crate) async fn event(&mut self) -> StreamEvent {
         self.events.recv().await.unwrap_or(StreamEvent::Closed)
     }
 
     /// Sends a proposal. It may or may not arrive.
     pub(crate) fn send(&self, request: pb::ProposeRequest) {
-        // When the stream has ended, or its peer takes nothing, the proposal's fate is found out as after any loss.
+        // If the stream is closed or full, the proposal is handled like any other lost proposal.
         let _ = self.requests.try_send(request);
     }
 }

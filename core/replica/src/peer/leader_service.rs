@@ -1,4 +1,4 @@
-//! What this member answers as the leader, to other members that ask for their clients.
+//! The leader's service for requests that other members forward on behalf of their clients.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::ReadError;
 use crate::leadership::Leader;
-use crate::lease::requests::Question;
+use crate::lease::requests::LeaseOperation;
 use crate::membership::wire;
 use crate::peer::convert;
 use crate::peer::handshake::caller;
@@ -23,17 +23,16 @@ use crate::peer::server::Services;
 use crate::proposal::append::Appended;
 use crate::raft::codec;
 
-/// Most leases in one call.
+/// Maximum number of leases in one call.
 const MAX_LEASES: usize = 1 << 20;
 
-/// The service.
 pub(crate) struct LeaderService {
     services: Services,
     streams: Streams,
 }
 
-/// The newest stream of proposals of each member. What an older one still brings is dropped: so a member that opens a new
-/// one knows that nothing is appended after it that it sent before.
+/// The number of each member's newest proposal stream. Messages on older streams are dropped, so a proposal
+/// from an old stream is never appended after a proposal from a new one.
 #[derive(Clone, Default)]
 struct Streams(Arc<Mutex<BTreeMap<u64, u64>>>);
 
@@ -66,7 +65,7 @@ fn unavailable(error: &ReadError) -> Status {
 
 type Refusals = mpsc::UnboundedSender<Result<pb::ProposeResponse, Status>>;
 
-/// Refuses a proposal. At most as many are unsent as the sender has on their way.
+/// Refuses a proposal. The sender's in-flight limit bounds the channel.
 fn refuse(refusals: &Refusals, sequence: u64, reason: Reason, leader: u64) {
     let refusal = pb::Refusal {
         reason: reason.into(),
@@ -80,7 +79,7 @@ fn refuse(refusals: &Refusals, sequence: u64, reason: Reason, leader: u64) {
 }
 
 impl Services {
-    /// Appends what a member proposes.
+    /// Validates a member's proposal and offers it to the appender.
     fn propose(&self, from: u64, request: pb::ProposeRequest, refusals: &Refusals) {
         let sequence = request.sequence;
         if self.proposer.is_closed() {
@@ -112,11 +111,11 @@ impl Services {
             term: request.term,
             id: self.identity.owner.member_id,
         };
-        let (told, leadership) = (refusals.clone(), self.leadership.clone());
+        let (refusals, leadership) = (refusals.clone(), self.leadership.clone());
         self.appender.offer(leader, batch, move |appended| {
             if appended == Appended::Refused {
                 let leader = leadership.newest().map_or(0, |leader| leader.id);
-                refuse(&told, sequence, Reason::NotLeader, leader);
+                refuse(&refusals, sequence, Reason::NotLeader, leader);
             }
         });
     }
@@ -136,9 +135,9 @@ impl leader_server::Leader for LeaderService {
         let (refusals, responses) = mpsc::unbounded_channel();
         let stream = streams.begin(from);
         tokio::spawn(async move {
-            // An error ends the stream; the sender finds out what became of what it sent.
+            // An error closes the stream. The sender determines the outcome of its proposals from the log.
             while let Ok(Some(request)) = requests.message().await {
-                // Nothing may come between this and offering it.
+                // There must be no await between this check and the offer.
                 if !streams.is_newest(from, stream) {
                     return;
                 }
@@ -152,14 +151,16 @@ impl leader_server::Leader for LeaderService {
         &self,
         _request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
-        let asked = self
+        let receiver = self
             .services
-            .desk
+            .lease_service
             .barrier
-            .ask()
+            .read_index()
             .map_err(|error| unavailable(&error))?;
-        let answer = asked.await.map_err(|_| unavailable(&ReadError::ShuttingDown))?;
-        Ok(Response::new(match answer {
+        let response = receiver
+            .await
+            .map_err(|_| unavailable(&ReadError::ShuttingDown))?;
+        Ok(Response::new(match response {
             Ok(log_id) => pb::ReadIndexResponse {
                 index: Some(convert::from_log_id(&log_id)),
                 leader: self.services.identity.owner.member_id,
@@ -176,7 +177,9 @@ impl leader_server::Leader for LeaderService {
         &self,
         request: Request<pb::RenewLeasesRequest>,
     ) -> Result<Response<pb::RenewLeasesResponse>, Status> {
-        let ttl_secs = self.leases(Question::Renew, &request.into_inner().ids).await?;
+        let ttl_secs = self
+            .leases(LeaseOperation::Renew, &request.into_inner().ids)
+            .await?;
         Ok(Response::new(pb::RenewLeasesResponse { ttl_secs }))
     }
 
@@ -184,7 +187,9 @@ impl leader_server::Leader for LeaderService {
         &self,
         request: Request<pb::LeaseTimesRequest>,
     ) -> Result<Response<pb::LeaseTimesResponse>, Status> {
-        let remaining_secs = self.leases(Question::Times, &request.into_inner().ids).await?;
+        let remaining_secs = self
+            .leases(LeaseOperation::Times, &request.into_inner().ids)
+            .await?;
         Ok(Response::new(pb::LeaseTimesResponse { remaining_secs }))
     }
 
@@ -192,21 +197,22 @@ impl leader_server::Leader for LeaderService {
         &self,
         request: Request<pb::ChangeMembershipRequest>,
     ) -> Result<Response<pb::ChangeMembershipResponse>, Status> {
-        let change = wire::to_change(request.into_inner())
-            .ok_or_else(|| Status::unimplemented("this change of the membership is of a newer version"))?;
-        let made = self.services.lead.make(&change).await;
-        Ok(Response::new(wire::from_made(&made)))
+        let change = wire::to_change(request.into_inner()).ok_or_else(|| {
+            Status::unimplemented("this membership change requires a newer version of cfgstore on the leader")
+        })?;
+        let made = self.services.lead.execute(&change).await;
+        Ok(Response::new(wire::from_result(&made)))
     }
 }
 
 impl LeaderService {
-    async fn leases(&self, question: Question, ids: &[i64]) -> Result<Vec<i64>, Status> {
+    async fn leases(&self, operation: LeaseOperation, ids: &[i64]) -> Result<Vec<i64>, Status> {
         if ids.len() > MAX_LEASES {
             return Err(Status::invalid_argument(format!(
                 "more than {MAX_LEASES} leases in one call"
             )));
         }
-        let answer = self.services.desk.answer(question, ids).await;
-        answer.map_err(|error| unavailable(&error))
+        let response = self.services.lease_service.respond(operation, ids).await;
+        response.map_err(|error| unavailable(&error))
     }
 }

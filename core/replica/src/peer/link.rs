@@ -1,8 +1,9 @@
 //! Connections to other members.
 //!
-//! What is small and urgent has connections of its own, so it never waits behind bulk data: a link of 10 Mbit/s needs more than a
-//! second for one large value. A bulk transfer may take as long as it takes: what counts is that the connection lives, which is
-//! seen by its pings. The receiver lets no more than [`WINDOW_BYTES`] be on the way, so a ping is never far behind.
+//! Small, urgent messages have their own connections, so they never wait behind bulk data. One large value
+//! needs more than a second on a 10 Mbit/s link. Bulk transfers have no deadline and continue as long as
+//! keep-alive pings succeed, so a slow link only delays a member. The receiver allows at most
+//! [`WINDOW_BYTES`] in flight, which bounds the delay of a ping.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,14 +23,14 @@ use crate::raft::state_machine::Published;
 use crate::raft::types::MemberNode;
 use crate::stats::{Counters, PeerCounters};
 
-/// Largest message between members: the largest command that can be allowed (1 GiB), and what goes with it.
+/// Maximum size of a peer message: the largest configurable command (1 GiB) plus overhead.
 pub(crate) const MAX_MESSAGE_BYTES: usize = (1 << 30) + (64 << 20);
 
-/// Bytes that may be on the way on one connection: a ping waits behind no more than these, and a link with a round trip of 200 ms
-/// still carries 20 Mbit/s.
+/// Flow-control window of a connection. It still allows 20 Mbit/s at a round-trip time of 200 ms.
 pub(crate) const WINDOW_BYTES: u32 = 512 << 10;
 
-/// The other members, and the connections to them. Clones share them. Connections are made on the Raft thread only.
+/// The other members, and the connections to them. Clones share them. Connections are made on the Raft thread
+/// only.
 #[derive(Clone)]
 pub(crate) struct Peers(Arc<Shared>);
 
@@ -38,11 +39,11 @@ struct Shared {
     published: Published,
     counters: Arc<Counters>,
     connect_timeout: Duration,
-    /// How long a connection may be silent before it is asked for a sign of life.
+    /// Idle time after which a connection is pinged.
     ping_interval: Duration,
-    /// How long the answer may take on a connection for small messages.
+    /// Ping timeout on connections for small messages.
     ping_timeout: Duration,
-    /// And on one for bulk data.
+    /// Ping timeout on connections for bulk data.
     bulk_ping_timeout: Duration,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     refused: mpsc::UnboundedSender<Refused>,
@@ -56,7 +57,7 @@ struct Shared {
 pub(crate) struct Peer {
     id: u64,
     pub(crate) counters: Arc<PeerCounters>,
-    /// From the configuration of Raft, which may be ahead of the membership applied.
+    /// URLs from Raft's membership, which may be newer than the applied membership.
     urls: Mutex<Vec<String>>,
     /// Heartbeats and votes.
     pub(crate) raft: Link,
@@ -64,13 +65,13 @@ pub(crate) struct Peer {
     pub(crate) log: Link,
     /// Snapshots.
     pub(crate) snapshots: Link,
-    /// What clients of this member ask of the leader.
+    /// Read index, lease and membership requests to the leader.
     pub(crate) leader: Link,
-    /// What clients of this member write.
+    /// Proposals to the leader.
     pub(crate) proposals: Link,
 }
 
-/// One connection, made anew when it fails.
+/// A connection that is reopened after a failure.
 pub(crate) struct Link {
     is_bulk: bool,
     state: Mutex<LinkState>,
@@ -79,7 +80,7 @@ pub(crate) struct Link {
 #[derive(Default)]
 struct LinkState {
     channel: Option<PeerChannel>,
-    /// Counts connections, so that only the one that failed is given up.
+    /// Counts reconnections, so that a late failure does not close a newer connection.
     generation: u64,
 }
 
@@ -93,7 +94,7 @@ impl Link {
 }
 
 impl Peers {
-    /// `refused` is told when other members will have nothing to do with this one any more.
+    /// `refused` receives permanent refusals from other members.
     pub(crate) fn new(
         config: &MemberConfig,
         identity: Identity,
@@ -105,7 +106,7 @@ impl Peers {
             identity,
             published,
             counters,
-            // More than a lost packet costs, which is sent again after a second.
+            // This allows for one lost SYN packet, which is retransmitted after a second.
             connect_timeout: Duration::from_millis(config.election_timeout_max_ms),
             ping_interval: Duration::from_millis((config.election_timeout_min_ms / 2).max(1)),
             ping_timeout: Duration::from_millis(config.election_timeout_min_ms),
@@ -123,7 +124,7 @@ impl Peers {
         self.0.identity.owner.member_id
     }
 
-    /// The peer with this id; `node` is what Raft knows of it, when it is Raft that asks.
+    /// Returns the peer with this id. Raft passes `node` to update the peer's URLs.
     pub(crate) fn peer(&self, id: u64, node: Option<&MemberNode>) -> Arc<Peer> {
         let peer = self
             .0
@@ -150,13 +151,13 @@ impl Peers {
         peer
     }
 
-    /// A request to `peer` with everything by which it knows this member.
+    /// Creates a request to `peer` with the handshake metadata.
     pub(crate) fn request<T>(&self, peer: &Peer, message: T) -> Request<T> {
         let origin = self.0.published.state().origin();
         handshake::request(&self.0.identity, origin, peer.id, message)
     }
 
-    /// A channel on the connection, and its number for [`Peers::failed`].
+    /// Returns the channel of a connection, and its generation for [`Peers::failed`].
     pub(crate) fn channel(&self, peer: &Peer, link: &Link) -> Result<(PeerChannel, u64), Status> {
         let mut state = link.state.lock().ignore_poison();
         if let Some(channel) = &state.channel {
@@ -180,7 +181,7 @@ impl Peers {
         } else {
             self.0.ping_timeout
         };
-        // A cut that drops packets shows only in that nothing comes back.
+        // Only a ping timeout can detect a partition that silently drops packets.
         let endpoint = endpoint
             .connect_timeout(self.0.connect_timeout)
             .tcp_nodelay(true)
@@ -192,7 +193,8 @@ impl Peers {
         Ok((channel, state.generation))
     }
 
-    /// One connection to each member to which there is any: Raft's if possible, which nothing large goes through.
+    /// Returns one channel for each connected member. It prefers the Raft connection, which carries no bulk
+    /// data.
     pub(crate) fn connected(&self) -> Vec<(PeerChannel, Arc<PeerCounters>)> {
         let peers: Vec<_> = self.0.peers.lock().ignore_poison().values().cloned().collect();
         let membership = self.0.published.position().membership;
@@ -207,15 +209,15 @@ impl Peers {
             .collect()
     }
 
-    /// A call failed: looks whether this member was refused, and has the next call connect anew, to the next URL.
+    /// Handles a failed call: reports a refusal, and makes the next call reconnect to the next URL.
     pub(crate) fn failed(&self, link: &Link, generation: u64, status: &Status) {
         if let Some(reason) = handshake::refusal(status)
             && self.0.logged.is_new(reason)
         {
-            tracing::warn!("another member refused a call of this one: {reason}");
+            tracing::warn!("another member refused a call from this member: {reason}");
         }
         if let Some(refused) = handshake::refused(status, &self.0.identity) {
-            // Nobody listens any more when the member has ended.
+            // The receiver is gone if the member has stopped.
             let _ = self.0.refused.send(refused);
         }
         let mut state = link.state.lock().ignore_poison();
@@ -224,7 +226,7 @@ impl Peers {
         }
     }
 
-    /// The peer's URLs: of the membership applied, or as Raft was given them.
+    /// Returns the peer's URLs from the applied membership, or else from Raft.
     fn urls(&self, peer: &Peer) -> Vec<String> {
         let membership = self.0.published.position().membership;
         match membership.membership().get_node(&peer.id) {

@@ -1,4 +1,5 @@
-//! What members say to each other (`core/proto/proto/cfgstore/peer/v1.proto`). All of it runs on the Raft thread.
+//! The protocol between members (`core/proto/proto/cfgstore/peer/v1.proto`). It runs entirely on the Raft
+//! thread.
 
 pub(crate) mod accept;
 pub(crate) mod convert;

@@ -1,6 +1,6 @@
-//! Measures how far away other members are.
+//! Measures the round-trip time to other members.
 //!
-//! Raft's own messages would not tell: they are answered when the other member's disk has taken what came before.
+//! Raft's messages are not suitable for this, because their responses wait for the peer's disk.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::peer::link::Peers;
 
-/// Asks the members to which there is a connection something that they answer from memory, every `interval`. Runs as a task.
+/// Sends each connected member a request that it serves from memory, every `interval`. Runs as a task.
 pub(crate) async fn run(peers: Peers, interval: Duration, limit: Duration) {
     let mut ticks = tokio::time::interval(interval);
     loop {
@@ -18,7 +18,7 @@ pub(crate) async fn run(peers: Peers, interval: Duration, limit: Duration) {
         for (channel, counters) in peers.connected() {
             let started = Instant::now();
             let mut client = JoinClient::new(channel);
-            // A failure is found by the calls that matter.
+            // Failures are ignored here, because Raft's calls detect them.
             if let Ok(Ok(_)) = timeout(limit, client.cluster(ClusterRequest {})).await {
                 counters.round_trip.record(started.elapsed());
             }

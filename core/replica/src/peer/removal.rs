@@ -1,5 +1,10 @@
-//! How a member learns at once that it was removed. The others stop calling it with its removal, which so never becomes part of its
-//! state; and by itself it would ask only once it has missed the leader (`membership::silence`).
+//! Lets a member find out that it was removed.
+//!
+//! The leader stops replicating to a removed member, so the removal may never reach that member's state. The
+//! member learns of it when a peer refuses one of its calls. A voter makes such calls when it campaigns.
+//! Learners never campaign, and neither does a member whose log already contains its removal. A member
+//! therefore probes its peers when it receives a removal notice, and whenever it has no contact with a
+//! leader.
 
 use std::time::Duration;
 
@@ -11,8 +16,8 @@ use crate::peer::leader;
 use crate::peer::link::Peers;
 use crate::raft::state_machine::Published;
 
-/// Tells a member that this one, as the leader, has removed it. In vain if it can't be reached within `limit`.
-pub(crate) fn tell(peers: &Peers, id: u64, limit: Duration) {
+/// Sends a removal notice in the background. The notice is lost if the member is unreachable for `limit`.
+pub(crate) fn notify(peers: &Peers, id: u64, limit: Duration) {
     let peers = peers.clone();
     tokio::spawn(async move {
         let peer = peers.peer(id, None);
@@ -23,7 +28,7 @@ pub(crate) fn tell(peers: &Peers, id: u64, limit: Duration) {
         let request = peers.request(&peer, pb::RemovedRequest {});
         match tokio::time::timeout(limit, client.removed(request)).await {
             Ok(Ok(_)) => {}
-            outcome => tracing::debug!(?outcome, "a member that was removed does not know it yet"),
+            outcome => tracing::debug!(?outcome, "cannot notify a removed member"),
         }
     });
 }

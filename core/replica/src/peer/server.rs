@@ -1,4 +1,4 @@
-//! What this member answers to others.
+//! The gRPC server for other members.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -21,9 +21,9 @@ use crate::MemberConfig;
 use crate::error::OpenError;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
-use crate::lease::requests::LeaseDesk;
+use crate::lease::requests::LeaseService;
 use crate::membership;
-use crate::membership::lead::Lead;
+use crate::membership::lead::Coordinator;
 use crate::peer::convert;
 use crate::peer::handshake::{self, Gate};
 use crate::peer::leader_service::LeaderService;
@@ -37,14 +37,14 @@ use crate::raft::state_machine::Published;
 use crate::raft::types::Raft;
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::transfer::SnapshotService;
-use crate::space::Space;
+use crate::space::LogSpace;
 use crate::stats::Counters;
 
-/// The sockets on which other members are answered.
+/// The sockets of the peer server.
 pub(crate) struct Listeners(Vec<Listener>);
 
 impl Listeners {
-    /// Takes the addresses, before anything else is done.
+    /// Binds all configured peer addresses.
     pub(crate) fn bind(config: &MemberConfig) -> Result<Listeners, OpenError> {
         let error = |address| |source| OpenError::Listen { address, source };
         let tcp = config.listen_peers.iter();
@@ -54,13 +54,13 @@ impl Listeners {
         tcp.chain(unix).collect::<Result<_, _>>().map(Listeners)
     }
 
-    /// The TCP addresses taken: with the ports that the system chose, where it was left to it.
+    /// Returns the bound TCP addresses, with port 0 replaced by the actual port.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.0.iter().filter_map(Listener::address).collect()
     }
 }
 
-/// What the services work with.
+/// Dependencies of the peer services.
 #[derive(Clone)]
 pub(crate) struct Services {
     pub(crate) identity: Identity,
@@ -70,17 +70,17 @@ pub(crate) struct Services {
     pub(crate) leadership: Leadership,
     pub(crate) proposer: Proposer,
     pub(crate) appender: Appender,
-    pub(crate) desk: LeaseDesk,
-    pub(crate) space: Space,
-    pub(crate) lead: Lead,
+    pub(crate) lease_service: LeaseService,
+    pub(crate) space: LogSpace,
+    pub(crate) lead: Coordinator,
     pub(crate) peers: Peers,
     pub(crate) snapshots: SnapshotDir,
     pub(crate) counters: Arc<Counters>,
-    /// How long a connection may be silent before it is asked for a sign of life, and how long that may take.
+    /// Keep-alive interval and timeout of incoming connections.
     pub(crate) keep_alive: Duration,
 }
 
-/// Answers other members until the tasks are aborted.
+/// Serves other members until the returned tasks are aborted.
 pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<JoinHandle<()>>, OpenError> {
     let gate = Arc::new(Gate::new(services.identity, services.published.clone()));
     let check = move |request: Request<()>| gate.check(request);
@@ -118,7 +118,7 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
     let serve = |listener: Listener| {
         listener
             .serve(router.clone())
-            .map_err(|error| OpenError::Raft(format!("other members cannot be answered: {error}")))
+            .map_err(|error| OpenError::Raft(format!("cannot start the peer server: {error}")))
     };
     listeners.0.into_iter().map(serve).collect()
 }
@@ -126,7 +126,7 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
 struct RaftService(Services);
 
 fn ended(error: &dyn std::fmt::Display) -> Status {
-    Status::unavailable(format!("Raft has ended: {error}"))
+    Status::unavailable(format!("Raft has stopped: {error}"))
 }
 
 #[tonic::async_trait]
@@ -137,7 +137,7 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        // What can't be understood ends the stream; the sender sees that its appends stay unanswered.
+        // An invalid message closes the stream, which the sender detects by the missing responses.
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), |message| {
             let request = message.and_then(convert::to_append);
             request
@@ -216,9 +216,9 @@ impl Join for JoinService {
         _request: Request<pb::ClusterRequest>,
     ) -> Result<Response<pb::ClusterResponse>, Status> {
         let position = self.0.published.position();
-        let lives = position.membership.membership();
+        let membership = position.membership.membership();
         let member = |info: crate::MemberInfo| pb::Member {
-            life: lives.get_node(&info.id).map_or(0, |node| node.life),
+            incarnation: membership.get_node(&info.id).map_or(0, |node| node.incarnation),
             id: info.id,
             name: info.name,
             peer_urls: info.peer_urls,

@@ -14,7 +14,7 @@ use tonic::codegen::{Body as HttpBody, BoxFuture, Bytes, Service};
 use tonic::server::NamedService;
 use tonic::transport::Channel;
 
-use crate::peer::handshake::From;
+use crate::peer::handshake::CallerId;
 use crate::stats::{Counters, PeerCounters};
 
 /// A connection to another member.
@@ -50,7 +50,7 @@ impl Service<Request<Body>> for PeerChannel {
     }
 }
 
-/// A service that other members call. The handshake comes first, so that the caller is known.
+/// Counts the traffic of a service. It must run after the handshake, which identifies the caller.
 #[derive(Clone)]
 pub(crate) struct Counting<S> {
     service: S,
@@ -82,7 +82,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some(From(member)) = request.extensions().get().copied() else {
+        let Some(CallerId(member)) = request.extensions().get().copied() else {
             return Box::pin(self.service.call(request));
         };
         let counters = self.counters.calling_peer(member);

@@ -1,8 +1,8 @@
-//! What the leader appends: batches of its own clients and of other members', merged. While entries are on their way the
-//! next one gathers what is offered; nothing waits for a timer.
+//! The leader's queue, which merges the batches of all members into log entries. The next entry collects
+//! batches while earlier entries are in flight, so no timer is needed.
 //!
-//! An entry costs every member a frame of its log, an fsync and a message, however many commands it has. So merging is what
-//! makes a write cheap when the clients are spread over the members.
+//! Each entry costs every member a log frame, an fsync and a message, regardless of its number of commands.
+//! Merging therefore keeps writes cheap when clients are spread over the members.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,38 +17,38 @@ use crate::proposal::MAX_IN_FLIGHT;
 use crate::raft::codec;
 use crate::raft::types::{Batch, CallbackResponder, CommittedLeaderId, Raft, TypeConfig};
 
-/// What became of a batch that a leader was asked to append.
+/// Result of offering a batch to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Appended {
-    /// It was not, and will not be.
+    /// The batch was not appended and never will be.
     Refused,
-    /// It was; or its fate is read from the log.
-    Perhaps,
+    /// The batch may have been appended. The log shows the outcome.
+    Possibly,
 }
 
-type Told = Box<dyn FnOnce(Appended) + Send>;
+type AppendCallback = Box<dyn FnOnce(Appended) + Send>;
 
 struct Offer {
     leader: Leader,
     batch: Batch,
-    told: Told,
+    on_result: AppendCallback,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Bounded by what each member may have on its way.
+    /// Bounded, because each member has a limited number of batches in flight.
     offers: VecDeque<Offer>,
     in_flight: usize,
-    /// How many [`Pause`]s there are.
+    /// Number of live [`Pause`] guards.
     pauses: usize,
 }
 
-/// The queue of the leader. Clones share it.
+/// The leader's queue of batches. Clones share the queue.
 #[derive(Clone)]
 pub(crate) struct Appender {
     queue: Arc<Mutex<Queue>>,
     wake: Arc<Notify>,
-    /// An entry takes no further batch that would make it larger.
+    /// Size limit of an entry. Only a single batch may exceed it.
     entry_bytes: usize,
 }
 
@@ -65,14 +65,19 @@ impl Appender {
         self.queue.lock().ignore_poison()
     }
 
-    /// Has a batch appended if this member is the leader of this term by then; `told` hears what became of it, unless Raft
-    /// ends. Batches are appended in the order of these calls.
-    pub(crate) fn offer(&self, leader: Leader, batch: Batch, told: impl FnOnce(Appended) + Send + 'static) {
+    /// Queues a batch, which is appended only if this member still leads the term of `leader`. The callback
+    /// receives the result unless Raft stops first. Batches are appended in call order.
+    pub(crate) fn offer(
+        &self,
+        leader: Leader,
+        batch: Batch,
+        on_result: impl FnOnce(Appended) + Send + 'static,
+    ) {
         let mut queue = self.lock();
         queue.offers.push_back(Offer {
             leader,
             batch,
-            told: Box::new(told),
+            on_result: Box::new(on_result),
         });
         let wake = queue.in_flight < MAX_IN_FLIGHT;
         drop(queue);
@@ -81,20 +86,21 @@ impl Appender {
         }
     }
 
-    /// Holds back what is offered, until the guard is dropped.
+    /// Suspends appending until the guard is dropped.
     pub(crate) fn pause(&self) -> Pause {
         self.lock().pauses += 1;
         Pause(self.clone())
     }
 
-    /// What the next entry is made of, unless enough are on their way: batches for one term, in their order.
-    fn take(&self) -> Option<(Leader, Vec<Batch>, Vec<Told>, InFlight)> {
+    /// Takes the batches of the next entry, all of one term. Returns `None` if the queue is empty, paused or
+    /// at its in-flight limit.
+    fn take(&self) -> Option<(Leader, Vec<Batch>, Vec<AppendCallback>, InFlight)> {
         let mut queue = self.lock();
         if queue.in_flight >= MAX_IN_FLIGHT || queue.pauses > 0 {
             return None;
         }
         let leader = queue.offers.front()?.leader;
-        let (mut batches, mut told, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut batches, mut on_result, mut bytes) = (Vec::new(), Vec::new(), 0);
         while let Some(next) = queue.offers.front() {
             bytes += next.batch.0.encoded.len();
             if next.leader != leader || (bytes > self.entry_bytes && !batches.is_empty()) {
@@ -104,20 +110,20 @@ impl Appender {
                 break;
             };
             batches.push(offer.batch);
-            told.push(offer.told);
+            on_result.push(offer.on_result);
         }
         queue.in_flight += 1;
-        Some((leader, batches, told, InFlight(self.clone())))
+        Some((leader, batches, on_result, InFlight(self.clone())))
     }
 
-    /// Runs until Raft ends.
+    /// Appends entries until Raft stops.
     pub(crate) async fn run(self, raft: Raft) {
         loop {
-            while let Some((leader, batches, told, place)) = self.take() {
+            while let Some((leader, batches, on_result, slot)) = self.take() {
                 let respond = move |result: ClientWriteResult<TypeConfig>| {
                     let appended = outcome(&result);
-                    told.into_iter().for_each(|told| told(appended));
-                    drop(place);
+                    on_result.into_iter().for_each(|on_result| on_result(appended));
+                    drop(slot);
                 };
                 let write = raft
                     .write(codec::merge(batches))
@@ -137,17 +143,17 @@ impl Appender {
 
 fn outcome(result: &ClientWriteResult<TypeConfig>) -> Appended {
     match result {
-        // Rejected before it was appended.
+        // These errors occur before the entry is appended.
         Err(
             ClientWriteError::ForwardToLeader(_)
             | ClientWriteError::PreconditionFailed(_)
             | ClientWriteError::ChangeMembershipError(_),
         ) => Appended::Refused,
-        Err(ClientWriteError::LogEntryDiscarded(_)) | Ok(_) => Appended::Perhaps,
+        Err(ClientWriteError::LogEntryDiscarded(_)) | Ok(_) => Appended::Possibly,
     }
 }
 
-/// One of the entries on their way; when it is applied, or dropped, there is a place for the next.
+/// Slot of an entry in flight. Dropping it lets the next entry start.
 struct InFlight(Appender);
 
 impl Drop for InFlight {
@@ -157,7 +163,7 @@ impl Drop for InFlight {
     }
 }
 
-/// Nothing is appended while there is one.
+/// Guard that suspends appending.
 pub(crate) struct Pause(Appender);
 
 impl Drop for Pause {
@@ -187,28 +193,28 @@ mod tests {
         size_bytes
     }
 
-    /// The next entry: its term, the sequence numbers of its batches, and its place.
+    /// Returns the term, the batch sequence numbers and the slot of the next entry.
     fn take(appender: &Appender) -> Option<(u64, Vec<u64>, InFlight)> {
-        let (leader, batches, _, place) = appender.take()?;
+        let (leader, batches, _, slot) = appender.take()?;
         let sequence = |batch: &Batch| batch.0.origin.sequence;
-        Some((leader.term, batches.iter().map(sequence).collect(), place))
+        Some((leader.term, batches.iter().map(sequence).collect(), slot))
     }
 
     #[test]
-    fn what_is_offered_while_entries_are_on_their_way_becomes_one() {
+    fn batches_offered_while_entries_are_in_flight_are_merged() {
         let appender = Appender::new(1 << 20);
         assert!(take(&appender).is_none());
         offer(&appender, LEADER, 0);
-        let (_, first, first_place) = take(&appender).unwrap();
+        let (_, first, first_slot) = take(&appender).unwrap();
         offer(&appender, LEADER, 1);
-        let (_, second, _second_place) = take(&appender).unwrap();
+        let (_, second, _second_slot) = take(&appender).unwrap();
         assert_eq!((first, second), (vec![0], vec![1]));
         for sequence in 2..7 {
             offer(&appender, LEADER, sequence);
         }
-        assert!(take(&appender).is_none(), "two are on their way");
-        drop(first_place);
-        let (_, third, _third_place) = take(&appender).unwrap();
+        assert!(take(&appender).is_none(), "two entries are in flight");
+        drop(first_slot);
+        let (_, third, _third_slot) = take(&appender).unwrap();
         assert_eq!(third, [2, 3, 4, 5, 6]);
     }
 

@@ -1,7 +1,8 @@
-//! The way of answers from the threads of the member to the runtime that waits for them: many at once.
+//! Moves responses from the member's threads to the callers' runtime in batches. Reads and lease requests use
+//! this too.
 //!
-//! Waking a task of another thread's runtime costs a system call. So the answers to a whole batch cross as one message,
-//! and a task over there hands them out.
+//! Waking a task on another thread's runtime costs a system call. The responses of a batch therefore cross as
+//! one message, and a task on the callers' runtime distributes them.
 
 use tokio::sync::mpsc;
 
@@ -12,7 +13,7 @@ type Work = Box<dyn FnOnce() + Send>;
 pub(crate) struct Deliver(mpsc::UnboundedSender<Work>);
 
 impl Deliver {
-    /// Starts the task on the runtime of the caller. What waits in between is bounded by what is in flight.
+    /// Starts the delivery task on the current runtime. The number of requests in flight bounds its queue.
     pub(crate) fn to_this_runtime() -> Deliver {
         let (sender, mut receiver) = mpsc::unbounded_channel::<Work>();
         tokio::spawn(async move {
@@ -23,7 +24,7 @@ impl Deliver {
         Deliver(sender)
     }
 
-    /// Has the work done on the other runtime; here, when that has ended.
+    /// Runs `work` on the callers' runtime, or on the current thread if that runtime has stopped.
     pub(crate) fn run(&self, work: impl FnOnce() + Send + 'static) {
         if let Err(mpsc::error::SendError(work)) = self.0.send(Box::new(work)) {
             work();

@@ -1,4 +1,4 @@
-//! Takes proposals from the queue to the leader: this member, or another.
+//! Sends queued proposals to the leader, which may be this member.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use crate::proposal::queue::{InFlight, Proposal, Proposer};
 use crate::raft::codec::BatchBuilder;
 use crate::raft::state_machine::Published;
 
-/// How often the leader looks whether the store's time has passed.
-const LOOK_AT_TIME: Duration = Duration::from_secs(3600);
+/// How often the leader checks whether the store's time lags behind the clock.
+const TIME_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// How far the store's time may fall behind the clock, in milliseconds.
 const BEHIND_MS: i64 = 23 * 3600 * 1000;
 
-/// The task.
+/// Dependencies and settings of the forwarding task.
 pub(crate) struct Forward {
     pub(crate) leadership: Leadership,
     pub(crate) peers: Peers,
@@ -32,47 +32,47 @@ pub(crate) struct Forward {
     pub(crate) pending: Pending,
     pub(crate) published: Published,
     pub(crate) deliver: Deliver,
-    /// How long a proposal waits for a leader that takes it.
-    pub(crate) patience: Duration,
+    /// How long a proposal waits for a leader that accepts it.
+    pub(crate) leader_timeout: Duration,
     /// How long to wait after a refusal.
     pub(crate) backoff: Duration,
 }
 
-/// What the task knows from one turn to the next.
-struct Progress {
+/// State that the task keeps between iterations.
+struct ForwardState {
     stream: Option<ProposeStream>,
-    /// A leader that refused, or could not be reached, is left alone until then.
-    hold: Option<(Leader, Instant)>,
+    /// A leader that refused a proposal or was unreachable, and the time of the next attempt.
+    backoff_until: Option<(Leader, Instant)>,
 }
 
 impl Forward {
-    /// Runs until Raft ends.
+    /// Forwards proposals until Raft stops.
     pub(crate) async fn run(self) {
         let mut changes = self.leadership.raft().server_metrics();
         let (refused, mut refusals) = tokio::sync::mpsc::unbounded_channel::<(Leader, u64)>();
-        let mut progress = Progress {
+        let mut state = ForwardState {
             stream: None,
-            hold: None,
+            backoff_until: None,
         };
-        let mut looks_at_time = tokio::time::interval(LOOK_AT_TIME);
-        looks_at_time.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut time_checks = tokio::time::interval(TIME_CHECK_INTERVAL);
+        time_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let leader = self.leadership.newest();
             let routed = match leader {
-                Some(leader) if progress.is_held(leader) => false,
+                Some(leader) if state.is_backing_off(leader) => false,
                 Some(leader) if leader.id == self.leadership.own_id() => {
-                    progress.stream = None;
+                    state.stream = None;
                     self.append_all(leader, &refused);
                     true
                 }
-                Some(leader) => self.send_all(leader, &mut progress),
+                Some(leader) => self.send_all(leader, &mut state),
                 None => {
-                    progress.stream = None;
+                    state.stream = None;
                     false
                 }
             };
-            let again = if routed { None } else { self.give_up() };
-            let held = progress.hold.map(|(_, until)| until);
+            let again = if routed { None } else { self.fail_expired() };
+            let delayed = state.backoff_until.map(|(_, until)| until);
             tokio::select! {
                 () = self.proposer.woken() => {}
                 changed = changes.changed() => {
@@ -82,46 +82,47 @@ impl Forward {
                 }
                 Some((leader, sequence)) = refusals.recv() => {
                     self.pending.refused(sequence);
-                    progress.hold = Some((leader, Instant::now() + self.backoff));
+                    state.backoff_until = Some((leader, Instant::now() + self.backoff));
                 }
-                event = next_event(&mut progress.stream) => self.obey(event, &mut progress),
-                _ = looks_at_time.tick() => self.pass_time(),
+                event = next_event(&mut state.stream) => self.handle_event(event, &mut state),
+                _ = time_checks.tick() => self.pass_time(),
                 () = sleep_until(again) => {}
-                () = sleep_until(held) => progress.hold = None,
+                () = sleep_until(delayed) => state.backoff_until = None,
             }
         }
     }
 
-    /// The next proposal for this leader. What was decided by another one is void, and answered so.
+    /// Takes the next proposal for this leader. Fails the proposals that are bound to another term.
     fn take(&self, leader: Leader) -> Option<(Proposal, InFlight)> {
         loop {
-            let (proposal, place) = self.proposer.take()?;
+            let (proposal, slot) = self.proposer.take()?;
             if proposal.is_valid_under(leader) {
-                return Some((proposal, place));
+                return Some((proposal, slot));
             }
             let error = ProposeError::NoLeader {
                 leader_id: Some(leader.id),
             };
-            self.deliver.run(move || proposal.answer(Err(error)));
+            self.deliver.run(move || proposal.respond(Err(error)));
         }
     }
 
-    /// This member leads.
+    /// Offers the queued proposals to the local appender while this member leads.
     fn append_all(&self, leader: Leader, refused: &tokio::sync::mpsc::UnboundedSender<(Leader, u64)>) {
-        while let Some((proposal, place)) = self.take(leader) {
-            let (sequence, batch) = self.pending.send(leader.term, proposal, place);
+        while let Some((proposal, slot)) = self.take(leader) {
+            let (sequence, batch) = self.pending.send(leader.term, proposal, slot);
             let refused = refused.clone();
             self.appender.offer(leader, batch, move |appended| {
                 if appended == Appended::Refused {
-                    // The task may have ended.
+                    // The task may have stopped.
                     let _ = refused.send((leader, sequence));
                 }
             });
         }
     }
 
-    /// Appends a batch without commands if nobody has written for a day, and this member leads. The store takes its time from what is
-    /// written, and does not believe a clock that is too far ahead of it ([`cfgstore_store::StoreTime`]).
+    /// Appends an empty batch if this member leads and nothing was written for about a day. The store takes
+    /// its time from batches, and ignores a clock that is too far ahead of that time
+    /// ([`cfgstore_store::StoreTime`]).
     fn pass_time(&self) {
         let now = self.proposer.clock.unix_ms();
         let behind_ms = now.saturating_sub(self.published.state().time().unix_ms);
@@ -133,26 +134,26 @@ impl Forward {
         }
     }
 
-    /// Another member leads. False while it can't be reached.
-    fn send_all(&self, leader: Leader, progress: &mut Progress) -> bool {
-        if progress
+    /// Sends the queued proposals to a remote leader. Returns `false` while the stream is not open.
+    fn send_all(&self, leader: Leader, state: &mut ForwardState) -> bool {
+        if state
             .stream
             .as_ref()
             .is_some_and(|stream| stream.leader != leader)
         {
-            progress.stream = None;
+            state.stream = None;
         }
-        let Some(stream) = &progress.stream else {
+        let Some(stream) = &state.stream else {
             if self.proposer.oldest().is_some() || self.pending.is_open(leader.term) {
-                progress.stream = Some(ProposeStream::start(&self.peers, leader));
+                state.stream = Some(ProposeStream::start(&self.peers, leader));
             }
             return false;
         };
         if !stream.is_open {
             return false;
         }
-        while let Some((proposal, place)) = self.take(leader) {
-            let (sequence, batch) = self.pending.send(leader.term, proposal, place);
+        while let Some((proposal, slot)) = self.take(leader) {
+            let (sequence, batch) = self.pending.send(leader.term, proposal, slot);
             stream.send(pb::ProposeRequest {
                 sequence,
                 term: leader.term,
@@ -162,8 +163,8 @@ impl Forward {
         true
     }
 
-    fn obey(&self, event: StreamEvent, progress: &mut Progress) {
-        let Some(stream) = &mut progress.stream else {
+    fn handle_event(&self, event: StreamEvent, state: &mut ForwardState) {
+        let Some(stream) = &mut state.stream else {
             return;
         };
         let leader = stream.leader;
@@ -171,8 +172,9 @@ impl Forward {
             StreamEvent::Open => {
                 stream.is_open = true;
                 if self.pending.is_open(leader.term) {
-                    // Something was sent on a stream that broke. Nothing of that is appended any more once this is: so
-                    // when it is applied, what has not been applied before is lost.
+                    // Proposals were sent on a stream that broke. The leader appends nothing from that stream
+                    // after this empty probe batch. Once the probe is applied, all proposals still pending
+                    // are known to be lost.
                     let origin = self.pending.next_origin();
                     let batch = BatchBuilder::new().finish(self.proposer.clock.unix_ms(), origin);
                     stream.send(pb::ProposeRequest {
@@ -190,7 +192,8 @@ impl Forward {
                         sequence,
                         ProposeError::Unavailable {
                             reason:
-                                "the leader cannot read what this member sends: run the same version on all"
+                                "the leader cannot decode this member's proposal: run the same version on \
+                                 all members"
                                     .to_owned(),
                         },
                     ),
@@ -198,44 +201,45 @@ impl Forward {
                         self.pending.refused(sequence);
                     }
                 }
-                progress.hold = Some((leader, Instant::now() + self.backoff));
+                state.backoff_until = Some((leader, Instant::now() + self.backoff));
                 if !is_proposal {
-                    // It asked after what was lost with an earlier stream, whose places are taken until that is known: another
-                    // stream asks again. A leader refuses until a majority answers it, and goes on in the same term.
-                    progress.stream = None;
+                    // The probe was refused, and the lost proposals keep their slots until a probe is
+                    // applied. A new stream sends a new probe. Waiting for a new term is not enough: a leader
+                    // refuses proposals while it lacks a quorum and then continues in the same term.
+                    state.stream = None;
                 }
             }
             StreamEvent::Closed => {
-                progress.stream = None;
-                progress.hold = Some((leader, Instant::now() + self.backoff));
+                state.stream = None;
+                state.backoff_until = Some((leader, Instant::now() + self.backoff));
             }
         }
     }
 
-    /// There is nobody to write. Answers those who have waited for too long; says when to look again.
-    fn give_up(&self) -> Option<Instant> {
+    /// Fails the proposals that have waited too long for a leader. Returns when the next proposal expires.
+    fn fail_expired(&self) -> Option<Instant> {
         if self.proposer.is_closed() {
             self.proposer.fail_queued();
             return None;
         }
         let now = std::time::Instant::now();
         let expired = now
-            .checked_sub(self.patience)
+            .checked_sub(self.leader_timeout)
             .map(|limit| self.proposer.expired(limit));
         let leader_id = self.leadership.present();
         for proposal in expired.into_iter().flatten() {
             self.deliver
-                .run(move || proposal.answer(Err(ProposeError::NoLeader { leader_id })));
+                .run(move || proposal.respond(Err(ProposeError::NoLeader { leader_id })));
         }
         self.proposer
             .oldest()
-            .map(|oldest| Instant::from_std(oldest + self.patience))
+            .map(|oldest| Instant::from_std(oldest + self.leader_timeout))
     }
 }
 
-impl Progress {
-    fn is_held(&self, leader: Leader) -> bool {
-        self.hold.is_some_and(|(held, _)| held == leader)
+impl ForwardState {
+    fn is_backing_off(&self, leader: Leader) -> bool {
+        self.backoff_until.is_some_and(|(delayed, _)| delayed == leader)
     }
 }
 

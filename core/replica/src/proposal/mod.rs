@@ -15,7 +15,8 @@
 //! No command is applied twice. A batch is proposed for one term, and the leader either appends it in that
 //! term or refuses it. A batch is proposed again only when it is certain that it was not written, and only
 //! while its clients still wait. In all other cases the error reports that the outcome is unknown
-//! ([`ProposeError::maybe_committed`](crate::ProposeError::maybe_committed)), and the caller decides what to do.
+//! ([`ProposeError::maybe_committed`](crate::ProposeError::maybe_committed)), and the caller decides what to
+//! do.
 
 pub(crate) mod append;
 pub(crate) mod deliver;

@@ -1,15 +1,16 @@
-//! Proposals on their way: handed to the leader, not yet applied here.
+//! Proposals that were sent to the leader and are not yet applied on this member.
 //!
-//! Their fate is read from the log alone, whatever became of connections and leaders meanwhile. Entries of a term are
-//! appended only by its leader, and terms never go back in the log. A proposal is made for one term (the leader appends it in
-//! that term or refuses it), and a leader appends what one member sends in the order of its sequence numbers. So when
-//! this member applies
+//! Their outcome is determined from the log alone, never from the state of a connection. Only the leader of a
+//! term appends entries of that term, and terms never decrease in the log. The leader appends a proposal in
+//! the term for which it was sent or refuses it, and appends the proposals of each member in sequence order.
+//! Therefore:
 //!
-//! * the entry of a proposal, it is done;
-//! * an entry of a later term, or a later proposal of its own, then an earlier one that it hasn't applied never will be
-//!   written, and may be proposed again without being written twice.
+//! - When this member applies the entry of a proposal, the proposal is complete.
+//! - When it applies an entry of a later term, or a later proposal of its own, earlier pending proposals will
+//!   never be written. It is safe to propose them again.
 //!
-//! Only a snapshot hides which entries it holds: what was on its way when one is installed has an unknown fate.
+//! A snapshot does not show which proposals it contains. Proposals that are pending when a snapshot is
+//! installed fail with an unknown outcome.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,9 +25,9 @@ use crate::raft::types::{Batch, BatchOrigin, BatchReply};
 struct Sent {
     term: u64,
     proposal: Proposal,
-    /// Given back when this is dropped.
-    #[allow(dead_code)] // for its end only
-    place: InFlight,
+    /// Released on drop.
+    #[allow(dead_code)] // only held for its destructor
+    slot: InFlight,
 }
 
 #[derive(Default)]
@@ -38,7 +39,7 @@ struct Table {
     term: u64,
 }
 
-/// The table of proposals on their way. Clones share it.
+/// The table of pending proposals. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Pending {
     table: Arc<Mutex<Table>>,
@@ -49,7 +50,7 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// `session` is drawn at each start of the member.
+    /// `session` is a random number that differs for each start of the member.
     pub(crate) fn new(member: u64, session: u64, proposer: Proposer, deliver: Deliver) -> Self {
         Self {
             table: Arc::default(),
@@ -64,7 +65,7 @@ impl Pending {
         self.table.lock().ignore_poison()
     }
 
-    /// The name of the next batch.
+    /// Allocates the origin of the next batch.
     pub(crate) fn next_origin(&self) -> BatchOrigin {
         let mut table = self.lock();
         table.sequence += 1;
@@ -75,43 +76,44 @@ impl Pending {
         }
     }
 
-    /// Names a proposal and keeps it until its fate is known; the batch is to be sent to the leader of `term` at once.
+    /// Assigns a sequence number to a proposal and tracks it. The caller must send the returned batch to the
+    /// leader of `term` immediately.
     pub(crate) fn send(&self, term: u64, proposal: Proposal, in_flight: InFlight) -> (u64, Batch) {
         let origin = self.next_origin();
         let (proposal, batch) = proposal.close(self.proposer.clock.unix_ms(), origin);
         let sent = Sent {
             term,
             proposal,
-            place: in_flight,
+            slot: in_flight,
         };
         self.lock().sent.insert(origin.sequence, sent);
         (origin.sequence, batch)
     }
 
-    /// Whether the fate of something sent in this term is open.
+    /// Returns whether a proposal of this term is pending.
     pub(crate) fn is_open(&self, term: u64) -> bool {
         self.lock().sent.values().any(|sent| sent.term == term)
     }
 
-    /// Whether a proposal with this number is on its way.
+    /// Returns whether the proposal with this sequence number is pending.
     pub(crate) fn has(&self, sequence: u64) -> bool {
         self.lock().sent.contains_key(&sequence)
     }
 
-    /// It was refused, so it will never be written: it is proposed again.
+    /// Requeues a proposal that the leader refused.
     pub(crate) fn refused(&self, sequence: u64) {
         let sent = self.lock().sent.remove(&sequence);
-        self.put_back(sent.into_iter().collect());
+        self.requeue(sent.into_iter().collect());
     }
 
-    /// It was refused for good; nothing was written.
+    /// Fails a proposal that the leader refused permanently. Nothing was written.
     pub(crate) fn failed(&self, sequence: u64, error: ProposeError) {
         if let Some(sent) = self.lock().sent.remove(&sequence) {
-            self.deliver.run(move || sent.proposal.answer(Err(error)));
+            self.deliver.run(move || sent.proposal.respond(Err(error)));
         }
     }
 
-    /// A batch, or an entry without one, was applied, and the state with it is published.
+    /// Completes or requeues proposals after a batch, or an entry without batches, was applied and published.
     pub(crate) fn applied(&self, term: u64, origin: Option<BatchOrigin>, reply: BatchReply) {
         let own = origin.filter(|origin| origin.member == self.member && origin.session == self.session);
         let mut table = self.lock();
@@ -134,12 +136,12 @@ impl Pending {
             .collect();
         drop(table);
         if let Some(sent) = done {
-            self.deliver.run(move || sent.proposal.answer(Ok((reply, term))));
+            self.deliver.run(move || sent.proposal.respond(Ok((reply, term))));
         }
-        self.put_back(lost);
+        self.requeue(lost);
     }
 
-    /// A snapshot took the place of entries that may have been among those on their way.
+    /// Fails all pending proposals, because the installed snapshot may or may not contain them.
     pub(crate) fn snapshot_installed(&self, term: u64) {
         let sent = {
             let mut table = self.lock();
@@ -148,24 +150,24 @@ impl Pending {
         };
         let error = ProposeError::Unavailable {
             reason:
-                "the member lagged behind and was sent a snapshot, which does not say which writes it holds"
+                "the member lagged behind and received a snapshot, which may or may not contain the write"
                     .to_owned(),
         };
         for sent in sent.into_values() {
             let error = error.clone();
-            self.deliver.run(move || sent.proposal.answer(Err(error)));
+            self.deliver.run(move || sent.proposal.respond(Err(error)));
         }
     }
 
-    fn put_back(&self, lost: Vec<Sent>) {
+    fn requeue(&self, lost: Vec<Sent>) {
         if lost.is_empty() {
             return;
         }
-        // Their places are given back last, or for a moment nothing would seem to be under way.
-        let (proposals, places): (Vec<_>, Vec<_>) =
-            lost.into_iter().map(|sent| (sent.proposal, sent.place)).unzip();
-        self.proposer.put_back(proposals);
-        drop(places);
+        // The slots are released last. Otherwise the queue would briefly appear to be drained.
+        let (proposals, slots): (Vec<_>, Vec<_>) =
+            lost.into_iter().map(|sent| (sent.proposal, sent.slot)).unzip();
+        self.proposer.requeue(proposals);
+        drop(slots);
     }
 }
 
@@ -182,7 +184,7 @@ mod tests {
     const MEMBER: u64 = 7;
     const SESSION: u64 = 70;
 
-    type Answer = oneshot::Receiver<Result<Applied, ProposeError>>;
+    type Response = oneshot::Receiver<Result<Applied, ProposeError>>;
 
     fn table() -> (Proposer, Pending) {
         let proposer = Proposer::new(
@@ -199,18 +201,18 @@ mod tests {
         (proposer, pending)
     }
 
-    /// Proposes a key and sends it in this term: its sequence number, its batch, and what will be answered.
-    fn send(proposer: &Proposer, pending: &Pending, term: u64, key: &str) -> (u64, Batch, Answer) {
+    /// Proposes a put and sends it in `term`. Returns its sequence number, batch and response receiver.
+    fn send(proposer: &Proposer, pending: &Pending, term: u64, key: &str) -> (u64, Batch, Response) {
         let command = Command::Put(Put {
             key: key.to_owned().into(),
             ..Put::default()
         });
-        let answer = proposer
+        let response = proposer
             .enqueue(Caller::default(), command, Origin::Client)
             .unwrap();
-        let (proposal, place) = proposer.take().unwrap();
-        let (sequence, batch) = pending.send(term, proposal, place);
-        (sequence, batch, answer)
+        let (proposal, slot) = proposer.take().unwrap();
+        let (sequence, batch) = pending.send(term, proposal, slot);
+        (sequence, batch, response)
     }
 
     fn reply() -> BatchReply {
@@ -228,44 +230,44 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_overtaken_in_its_term_is_proposed_again_under_another_name() {
+    async fn an_overtaken_proposal_is_requeued_with_a_new_sequence_number() {
         let (proposer, pending) = table();
-        let (_, lost, lost_answer) = send(&proposer, &pending, 3, "lost");
-        let (second, _, second_answer) = send(&proposer, &pending, 3, "second");
-        assert!(proposer.take().is_none(), "two are on their way");
+        let (_, lost, lost_response) = send(&proposer, &pending, 3, "lost");
+        let (second, _, second_response) = send(&proposer, &pending, 3, "second");
+        assert!(proposer.take().is_none(), "two batches are in flight");
         pending.applied(3, own(second), reply());
-        let applied = second_answer.await.unwrap().unwrap();
+        let applied = second_response.await.unwrap().unwrap();
         assert_eq!((applied.revision, applied.term), (5, 3));
-        let (proposal, place) = proposer.take().unwrap();
-        let (third, again) = pending.send(3, proposal, place);
+        let (proposal, slot) = proposer.take().unwrap();
+        let (third, again) = pending.send(3, proposal, slot);
         assert!(third > second);
         assert_eq!(Some(again.0.origin), own(third));
         assert_eq!(again.0.commands, lost.0.commands);
         pending.applied(3, own(third), reply());
-        assert_eq!(lost_answer.await.unwrap().unwrap().revision, 5);
+        assert_eq!(lost_response.await.unwrap().unwrap().revision, 5);
     }
 
     #[tokio::test]
-    async fn an_entry_of_a_later_term_overtakes_all_before() {
+    async fn an_entry_of_a_later_term_requeues_all_pending_proposals() {
         let (proposer, pending) = table();
-        let (_, first, _first_answer) = send(&proposer, &pending, 3, "first");
-        let (_, second, _second_answer) = send(&proposer, &pending, 3, "second");
+        let (_, first, _first_response) = send(&proposer, &pending, 3, "first");
+        let (_, second, _second_response) = send(&proposer, &pending, 3, "second");
         pending.applied(3, None, BatchReply::default());
-        assert!(pending.is_open(3), "an entry of the same term says nothing");
+        assert!(pending.is_open(3), "an entry of the same term proves nothing");
         pending.applied(4, None, BatchReply::default());
         assert!(!pending.is_open(3));
-        // In their order.
+        // The proposals keep their order.
         for lost in [first, second] {
-            let (proposal, place) = proposer.take().unwrap();
-            let (_, again) = pending.send(4, proposal, place);
+            let (proposal, slot) = proposer.take().unwrap();
+            let (_, again) = pending.send(4, proposal, slot);
             assert_eq!(again.0.commands, lost.0.commands);
         }
     }
 
     #[tokio::test]
-    async fn what_others_and_earlier_runs_proposed_is_not_taken_for_ones_own() {
+    async fn batches_of_other_members_and_sessions_are_ignored() {
         let (proposer, pending) = table();
-        let (sequence, _, mut answer) = send(&proposer, &pending, 3, "k");
+        let (sequence, _, mut response) = send(&proposer, &pending, 3, "k");
         for (member, session) in [(MEMBER, SESSION + 1), (MEMBER + 1, SESSION)] {
             for sequence in [sequence, sequence + 1] {
                 let origin = BatchOrigin {
@@ -277,23 +279,23 @@ mod tests {
             }
         }
         assert!(pending.is_open(3));
-        assert!(answer.try_recv().is_err());
+        assert!(response.try_recv().is_err());
     }
 
     #[tokio::test]
-    async fn a_snapshot_leaves_the_fate_unknown() {
+    async fn a_snapshot_leaves_the_outcome_unknown() {
         let (proposer, pending) = table();
-        let (_, _, answer) = send(&proposer, &pending, 3, "k");
+        let (_, _, response) = send(&proposer, &pending, 3, "k");
         pending.snapshot_installed(4);
-        assert!(answer.await.unwrap().unwrap_err().maybe_committed());
-        assert!(proposer.take().is_none(), "it is not proposed again");
+        assert!(response.await.unwrap().unwrap_err().maybe_committed());
+        assert!(proposer.take().is_none(), "the batch is not proposed again");
     }
 
     #[tokio::test]
-    async fn what_nobody_waits_for_is_not_proposed_again() {
+    async fn a_cancelled_proposal_is_not_requeued() {
         let (proposer, pending) = table();
-        let (sequence, _, answer) = send(&proposer, &pending, 3, "k");
-        drop(answer);
+        let (sequence, _, response) = send(&proposer, &pending, 3, "k");
+        drop(response);
         pending.refused(sequence);
         assert!(proposer.take().is_none());
         proposer.drained().await;

@@ -1,5 +1,4 @@
-//! The queue of proposals: many commands become one log entry. While entries are on their way the next one fills; nothing
-//! waits for a timer. `forward` takes from the queue, `pending` holds what is on its way.
+//! The proposal queue, which collects commands into batches.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -29,18 +28,18 @@ pub(crate) struct QueueLimits {
     pub(crate) queued_bytes: usize,
 }
 
-/// Commands that become one entry, and who waits for them.
+/// A batch of commands with their response channels.
 pub(crate) struct Proposal {
     content: Content,
     origin: Origin,
     replies: Vec<Reply>,
-    /// When the first command came.
+    /// Arrival time of the first command.
     since: Instant,
 }
 
 enum Content {
     Collecting(BatchBuilder),
-    /// It was on its way before, in vain.
+    /// The batch has been sent at least once and accepts no more commands.
     Closed(Batch),
 }
 
@@ -61,7 +60,7 @@ impl Proposal {
         }
     }
 
-    /// Closes the batch, or renames it when it was closed before.
+    /// Closes the batch. A batch that was sent before gets a new timestamp and origin.
     pub(crate) fn close(mut self, time_unix_ms: i64, origin: BatchOrigin) -> (Proposal, Batch) {
         let batch = match self.content {
             Content::Collecting(builder) => builder.finish(time_unix_ms, origin),
@@ -71,7 +70,7 @@ impl Proposal {
         (self, batch)
     }
 
-    /// Whether it may be handed to this leader.
+    /// Returns whether the proposal may be sent to this leader.
     pub(crate) fn is_valid_under(&self, leader: Leader) -> bool {
         match self.origin {
             Origin::Client => true,
@@ -79,19 +78,19 @@ impl Proposal {
         }
     }
 
-    /// Whether anyone still waits for an answer.
+    /// Returns whether any caller still waits for a response.
     pub(crate) fn is_awaited(&self) -> bool {
         self.replies.iter().any(|reply| !reply.is_closed())
     }
 
-    /// Number of commands.
+    /// Returns the number of commands.
     pub(crate) fn len(&self) -> usize {
         self.replies.len()
     }
 
-    /// Tells everyone what became of it.
-    pub(crate) fn answer(self, result: Result<(BatchReply, u64), ProposeError>) {
-        // Any proposer may have given up waiting.
+    /// Sends each caller its result.
+    pub(crate) fn respond(self, result: Result<(BatchReply, u64), ProposeError>) {
+        // Send errors are ignored, because callers may have cancelled.
         match result {
             Ok((BatchReply { outcomes }, term)) => {
                 for ((result, revision), reply) in outcomes.into_iter().zip(self.replies) {
@@ -113,12 +112,12 @@ impl Proposal {
 
 #[derive(Default)]
 struct Queue {
-    /// Entries to be; only the last one still grows.
+    /// Queued batches. Only the last one accepts more commands.
     proposals: VecDeque<Proposal>,
     commands: usize,
     bytes: usize,
     in_flight: usize,
-    /// No client's proposals any more.
+    /// Whether new commands are rejected.
     closed: bool,
 }
 
@@ -138,20 +137,20 @@ impl Queue {
 pub(crate) struct Proposer {
     queue: Arc<Mutex<Queue>>,
     wake: Arc<Notify>,
-    /// Told when an entry has been answered, for whoever waits for the queue to empty.
+    /// Wakes [`Proposer::drained`] when a batch completes.
     idle: Arc<Notify>,
     limits: QueueLimits,
-    /// Dates batches. Only what it says on the leader counts.
+    /// Provides batch timestamps. The leader overwrites the timestamps of other members.
     pub(crate) clock: Clock,
 }
 
-/// Who has decided on a command, and so how long it may be proposed.
+/// The source of a command, which determines when it may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A client. It is proposed to one leader after the other, for as long as the client waits.
+    /// A client. The command is retried with each new leader while the client waits.
     Client,
-    /// This member as the leader of a term, by its own clock or view. The decision is void in any other term: a leader that
-    /// was paused or cut off does not know what its successors have decided. Not refused when clients have filled the queue.
+    /// This member as the leader of a term. The command is invalid in any other term (see
+    /// [`crate::leadership`]). It is accepted even when clients have filled the queue.
     Leader(Leader),
 }
 
@@ -170,7 +169,8 @@ impl Proposer {
         self.queue.lock().ignore_poison()
     }
 
-    /// Queues a command; its outcome arrives on the receiver. A dropped sender means that the outcome is unknown.
+    /// Queues a command; its outcome arrives on the receiver. A dropped sender means that the outcome is
+    /// unknown.
     pub(crate) fn enqueue(
         &self,
         caller: Caller,
@@ -185,13 +185,13 @@ impl Proposer {
         if full && origin == Origin::Client {
             return Err(ProposeError::TooManyRequests);
         }
-        let has_room = |proposal: &Proposal| {
+        let has_capacity = |proposal: &Proposal| {
             matches!(proposal.content, Content::Collecting(_))
                 && proposal.origin == origin
                 && proposal.len() < self.limits.batch_commands
                 && proposal.size_bytes() < self.limits.batch_bytes
         };
-        if !queue.proposals.back().is_some_and(has_room) {
+        if !queue.proposals.back().is_some_and(has_capacity) {
             queue.proposals.push_back(Proposal::new(origin));
         }
         let (sender, receiver) = oneshot::channel();
@@ -201,7 +201,7 @@ impl Proposer {
             ..
         }) = queue.proposals.back_mut()
         else {
-            unreachable!("one was pushed above")
+            unreachable!("an open proposal was pushed above")
         };
         let size = match builder.push(caller, command, self.limits.request_bytes) {
             Ok(size) => size,
@@ -226,7 +226,7 @@ impl Proposer {
         Ok(receiver)
     }
 
-    /// Takes no further client proposals.
+    /// Rejects new commands.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.wake.notify_one();
@@ -236,7 +236,7 @@ impl Proposer {
         self.lock().closed
     }
 
-    /// Waits until everything queued has been answered.
+    /// Waits until no proposal is queued or in flight.
     pub(crate) async fn drained(&self) {
         loop {
             let idle = self.idle.notified();
@@ -250,12 +250,12 @@ impl Proposer {
         }
     }
 
-    /// Waits until there may be something to take.
+    /// Waits until [`Proposer::take`] may succeed.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
     }
 
-    /// The next entry, unless enough are on their way.
+    /// Takes the next batch, unless the in-flight limit is reached.
     pub(crate) fn take(&self) -> Option<(Proposal, InFlight)> {
         let mut queue = self.lock();
         if queue.in_flight >= MAX_IN_FLIGHT {
@@ -267,9 +267,9 @@ impl Proposer {
         Some((proposal, InFlight(self.clone())))
     }
 
-    /// Puts back, in front, what was on its way and was not written, unless nobody waits for it any more. In the order
-    /// in which they were taken.
-    pub(crate) fn put_back(&self, proposals: Vec<Proposal>) {
+    /// Returns unwritten proposals to the front of the queue in their original order. Drops proposals whose
+    /// callers have all cancelled.
+    pub(crate) fn requeue(&self, proposals: Vec<Proposal>) {
         let mut queue = self.lock();
         for proposal in proposals.into_iter().rev().filter(Proposal::is_awaited) {
             queue.commands += proposal.len();
@@ -280,12 +280,12 @@ impl Proposer {
         self.wake.notify_one();
     }
 
-    /// When the longest waiting command came.
+    /// Returns the arrival time of the oldest queued command.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         self.lock().proposals.front().map(|proposal| proposal.since)
     }
 
-    /// Takes what has waited since `limit` or longer: nobody could be found to write it.
+    /// Removes and returns the proposals that arrived at or before `limit`.
     pub(crate) fn expired(&self, limit: Instant) -> Vec<Proposal> {
         let mut queue = self.lock();
         let mut expired = Vec::new();
@@ -303,7 +303,7 @@ impl Proposer {
         expired
     }
 
-    /// Ends with what nobody will take up any more: it was never handed to Raft.
+    /// Closes the queue and fails all queued proposals. None of them was written.
     pub(crate) fn fail_queued(&self) {
         let proposals = {
             let mut queue = self.lock();
@@ -313,13 +313,13 @@ impl Proposer {
             std::mem::take(&mut queue.proposals)
         };
         for proposal in proposals {
-            proposal.answer(Err(ProposeError::ShuttingDown));
+            proposal.respond(Err(ProposeError::ShuttingDown));
         }
         self.idle.notify_waiters();
     }
 }
 
-/// One of the entries on their way; when it is answered, or dropped, there is a place for the next.
+/// Slot of a batch in flight. Dropping it lets the next batch start.
 pub(crate) struct InFlight(Proposer);
 
 impl Drop for InFlight {

@@ -1,7 +1,7 @@
-//! The worker that applies committed entries to the store and publishes the result, so that no command keeps Raft from its
-//! heartbeats, elections and appends, however long it takes.
+//! The worker that applies committed entries to the store, publishes the state and completes proposals.
 //!
-//! It is handed what is committed a portion at a time. Clients are answered from here.
+//! It has its own thread, so a slow command cannot delay Raft's heartbeats, elections or appends. Raft hands
+//! it the committed entries in chunks.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -30,7 +30,7 @@ use crate::stats::Counters;
 enum Work {
     /// Applies entries, in their order.
     Apply(Vec<Entry>),
-    /// Takes the state of a snapshot in place of the present one.
+    /// Replaces the state with that of a snapshot.
     Replace(Box<snapshot::Loaded>),
 }
 
@@ -39,32 +39,32 @@ struct Task {
     done: oneshot::Sender<io::Result<()>>,
 }
 
-/// Who is told of what is applied.
-pub(crate) struct Audience {
+/// The components that the applier notifies.
+pub(crate) struct Observers {
     pub(crate) published: Published,
     pub(crate) lessor: Lessor,
-    /// `None` where nobody proposes.
+    /// `None` in tests that make no proposals.
     pub(crate) pending: Option<Pending>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) fatal: FatalHook,
     pub(crate) on_compaction: CompactionHook,
 }
 
-/// The handle of the worker. Both belong to Raft, and end with it: whoever still waits for a proposal then learns that its fate is
-/// unknown.
+/// Handle to the worker. Raft owns it, so the worker stops with Raft. Proposals that are still pending then
+/// fail with an unknown outcome.
 pub(crate) struct Applier(mpsc::UnboundedSender<Task>);
 
 impl Applier {
     /// Starts the worker with the state that was published last.
-    pub(crate) fn start(store: Store, audience: Audience) -> io::Result<Applier> {
-        // Raft waits for each answer, so this holds no more than one task.
+    pub(crate) fn start(store: Store, observers: Observers) -> io::Result<Applier> {
+        // Raft waits for each result, so the channel holds at most one task.
         let (sender, mut tasks) = mpsc::unbounded_channel::<Task>();
-        let position = audience.published.position();
+        let position = observers.published.position();
         let mut state = Applying {
             store,
             log_id: position.log_id.map(from_wal_id),
             membership: position.membership,
-            audience,
+            observers,
         };
         Worker::start("cfgstore-apply", async move {
             while let Some(Task { work, done }) = tasks.recv().await {
@@ -75,7 +75,7 @@ impl Applier {
                         Ok(())
                     }
                 };
-                // Raft may have ended meanwhile.
+                // Raft may have stopped.
                 let _ = done.send(result);
             }
         })?;
@@ -83,7 +83,7 @@ impl Applier {
     }
 
     async fn run(&self, work: Work) -> io::Result<()> {
-        let gone = || io::Error::other("the worker that applies log entries has ended");
+        let gone = || io::Error::other("the worker that applies log entries has stopped");
         let (done, doing) = oneshot::channel();
         self.0.send(Task { work, done }).map_err(|_| gone())?;
         doing.await.unwrap_or_else(|_| Err(gone()))
@@ -104,7 +104,7 @@ struct Applying {
     store: Store,
     log_id: Option<LogId>,
     membership: Arc<StoredMembership>,
-    audience: Audience,
+    observers: Observers,
 }
 
 impl Applying {
@@ -116,16 +116,16 @@ impl Applying {
         }
     }
 
-    /// A panic in here means that an invariant of the state machine is broken: going on could serve wrong data, and the same entry
-    /// would break it again on every member.
+    /// Applies entries. A panic is fatal, because it means that an invariant of the state machine is broken:
+    /// continuing could serve wrong data, and the entry would fail on every member.
     fn apply(&mut self, entries: Vec<Entry>) -> io::Result<()> {
         for entry in entries {
             catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry))).map_err(|_| {
                 let message = format!(
-                    "applying log entry {} panicked; the state machine cannot go on",
+                    "applying log entry {} panicked; the state machine cannot continue",
                     entry.log_id.index
                 );
-                self.audience.fatal.call(&message);
+                self.observers.fatal.call(&message);
                 io::Error::other(message)
             })?;
         }
@@ -139,7 +139,7 @@ impl Applying {
             EntryPayload::Blank => &[],
             EntryPayload::Membership(membership) => {
                 let is_member = |id| membership.get_node(&id).is_some();
-                self.audience.counters.keep_peers(is_member);
+                self.observers.counters.keep_peers(is_member);
                 let membership = StoredMembership::new(Some(entry.log_id), membership.clone());
                 self.membership = Arc::new(membership);
                 &[]
@@ -152,23 +152,23 @@ impl Applying {
         let replaced = batches.iter().any(is_compaction).then(|| self.store.state());
         let replies: Vec<BatchReply> = batches.iter().map(|batch| self.apply_batch(batch)).collect();
         self.log_id = Some(entry.log_id);
-        // Before the state is published, so that a lease is never without a deadline; and before anything is answered, so that
-        // the state holds what a client was told.
+        // The lessor is updated before the state is published, so that every visible lease has a deadline.
+        // The state is published before clients get responses, so that they can read their writes.
         let leader = Leader {
             term: entry.log_id.leader_id.term,
             id: entry.log_id.leader_id.node_id,
         };
-        self.audience.lessor.follow(leader, || self.store.state());
+        self.observers.lessor.follow(leader, || self.store.state());
         for (batch, reply) in batches.iter().zip(&replies) {
-            self.tell_lessor(batch, reply);
+            self.update_lessor(batch, reply);
         }
-        self.audience.published.publish(self.position());
-        self.audience.counters.applied(started.elapsed());
+        self.observers.published.publish(self.position());
+        self.observers.counters.applied(started.elapsed());
         if let Some(replaced) = replaced {
-            // After a compaction, only this still holds what may be millions of records.
+            // After a compaction, this may be the last reference to millions of records.
             platform::free(replaced);
         }
-        let Some(pending) = &self.audience.pending else {
+        let Some(pending) = &self.observers.pending else {
             return;
         };
         if batches.is_empty() {
@@ -187,12 +187,12 @@ impl Applying {
         let mut outcomes = Vec::with_capacity(commands.len());
         for (caller, command) in commands {
             #[cfg(test)]
-            requests::obey(caller);
+            requests::run_hook(caller);
             let before = matches!(command, Command::Compact(_)).then(|| self.store.state());
             let result = self.store.apply(batch.0.time_unix_ms, caller, command);
             if let (Some(before), Ok(_)) = (before, &result) {
                 let revision = self.store.state().compact_revision();
-                self.audience.on_compaction.call(before, revision);
+                self.observers.on_compaction.call(before, revision);
             }
             let revision = match &result {
                 Ok(Outcome::Put(put)) => put.revision,
@@ -205,8 +205,8 @@ impl Applying {
         BatchReply { outcomes }
     }
 
-    fn tell_lessor(&self, batch: &Batch, reply: &BatchReply) {
-        let Audience { lessor, counters, .. } = &self.audience;
+    fn update_lessor(&self, batch: &Batch, reply: &BatchReply) {
+        let Observers { lessor, counters, .. } = &self.observers;
         for ((_, command), (result, _)) in batch.0.commands.iter().zip(&reply.outcomes) {
             match (command, result) {
                 (_, Ok(Outcome::LeaseGrant { id, ttl_secs })) => {
@@ -226,16 +226,16 @@ impl Applying {
         self.store = store;
         self.log_id = Some(from_wal_id(log_id));
         self.membership = Arc::new(membership);
-        self.audience.lessor.follow_another();
-        self.audience.published.publish(self.position());
-        self.audience.counters.snapshots_installed.fetch_add(1, Relaxed);
-        if let Some(pending) = &self.audience.pending {
+        self.observers.lessor.follow_another();
+        self.observers.published.publish(self.position());
+        self.observers.counters.snapshots_installed.fetch_add(1, Relaxed);
+        if let Some(pending) = &self.observers.pending {
             pending.snapshot_installed(log_id.term);
         }
     }
 }
 
-/// What tests ask of the worker, by the name of the client whose command is applied.
+/// Test hooks, triggered by the client name of a command.
 #[cfg(test)]
 pub(crate) mod requests {
     use std::sync::Barrier;
@@ -245,10 +245,10 @@ pub(crate) mod requests {
     pub(crate) const BREAK: &str = "test: break the state machine";
     pub(crate) const MEET: &str = "test: wait for three members and the test";
 
-    /// Where the members and the test wait for each other.
+    /// Barrier for three members and the test.
     pub(crate) static MEETING: Barrier = Barrier::new(4);
 
-    pub(super) fn obey(caller: &Caller) {
+    pub(super) fn run_hook(caller: &Caller) {
         match caller.client.as_deref() {
             Some(BREAK) => panic!("broken on request"),
             Some(MEET) => drop(MEETING.wait()),

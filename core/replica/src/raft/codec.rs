@@ -1,4 +1,4 @@
-//! Bytes of entry payloads and memberships. `docs/wal-format.md` has the tables.
+//! Encodes entry payloads and memberships. `docs/wal-format.md` describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::raft::types::{
     Batch, BatchContent, BatchOrigin, Batches, BatchesContent, MemberNode, Membership, Payload,
 };
 
-/// Kind of an entry without content: a new leader's first.
+/// Kind of the empty entry with which a leader starts its term.
 pub(crate) const KIND_BLANK: u8 = 0;
 /// Kind of an entry that changes the membership.
 pub(crate) const KIND_MEMBERSHIP: u8 = 2;
@@ -24,8 +24,7 @@ pub(crate) const KIND_BATCHES: u8 = 4;
 /// Bytes of a batch before its commands: time, origin and count.
 const BATCH_HEADER_BYTES: usize = 36;
 
-/// Why a payload could not be decoded. Its checksum was right, so it was written like this: by a newer program, or by a
-/// faulty one.
+/// Error of decoding a payload. The checksum was valid, so a newer or faulty program wrote the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("cannot decode {what}: {reason}")]
 pub(crate) struct PayloadError {
@@ -54,12 +53,13 @@ impl BatchBuilder {
         }
     }
 
-    /// Bytes so far.
+    /// Returns the bytes so far.
     pub(crate) fn size_bytes(&self) -> usize {
         self.encoded.len()
     }
 
-    /// Adds a command unless it is larger than `limit_bytes`; `Err` is its encoded size.
+    /// Adds a command and returns its encoded size. If the size exceeds `limit_bytes`, returns it as the
+    /// error instead.
     pub(crate) fn push(
         &mut self,
         caller: Caller,
@@ -104,7 +104,7 @@ fn put_header(encoded: &mut [u8], time_unix_ms: i64, origin: BatchOrigin) {
     encoded[24..32].copy_from_slice(&origin.sequence.to_le_bytes());
 }
 
-/// The same commands under another name, to be proposed again.
+/// Copies a batch with a new timestamp and origin, so that it can be proposed again.
 pub(crate) fn rename(batch: &Batch, time_unix_ms: i64, origin: BatchOrigin) -> Batch {
     let mut encoded = batch.0.encoded.to_vec();
     put_header(&mut encoded, time_unix_ms, origin);
@@ -116,7 +116,7 @@ pub(crate) fn rename(batch: &Batch, time_unix_ms: i64, origin: BatchOrigin) -> B
     }))
 }
 
-/// A batch that another member proposes, with the time it gets here.
+/// Decodes another member's batch and replaces its timestamp.
 pub(crate) fn decode_proposal(encoded: Bytes, time_unix_ms: i64) -> Result<Batch, PayloadError> {
     let mut encoded = BytesMut::from(encoded);
     if encoded.len() >= BATCH_HEADER_BYTES {
@@ -137,7 +137,7 @@ fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
         sequence: rest.get_u64_le(),
     };
     let count = rest.get_u32_le() as usize;
-    // The count is checked by what follows it; it must not be trusted with an allocation before.
+    // The count is not validated yet, so it must not determine the size of an allocation.
     let mut commands = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
         if rest.len() < 4 {
@@ -163,10 +163,10 @@ fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
     })))
 }
 
-/// One entry of these batches, of which there is at least one.
+/// Merges one or more batches into the payload of an entry.
 pub(crate) fn merge(batches: Vec<Batch>) -> Batches {
     let encoded = match batches.as_slice() {
-        [] => unreachable!("an entry is made of what was offered"),
+        [] => unreachable!("an entry has at least one batch"),
         [batch] => batch.0.encoded.clone(),
         several => {
             let size_bytes = several
@@ -213,7 +213,7 @@ fn decode_batches(encoded: Bytes) -> Result<Batches, PayloadError> {
     Ok(Batches(Arc::new(BatchesContent { batches, encoded })))
 }
 
-/// Kind and bytes of a payload.
+/// Returns the kind and the encoding of a payload.
 pub(crate) fn encode_payload(payload: &Payload) -> (u8, Bytes) {
     match payload {
         EntryPayload::Blank => (KIND_BLANK, Bytes::new()),
@@ -232,7 +232,7 @@ pub(crate) fn encode_payload(payload: &Payload) -> (u8, Bytes) {
     }
 }
 
-/// The payload of this kind in these bytes.
+/// Decodes a payload of the given kind.
 pub(crate) fn decode_payload(kind: u8, bytes: Bytes) -> Result<Payload, PayloadError> {
     match kind {
         KIND_BLANK if bytes.is_empty() => Ok(EntryPayload::Blank),
@@ -264,9 +264,9 @@ fn put_count(count: usize, out: &mut BytesMut) {
     out.put_u32_le(u32::try_from(count).expect("an entry has far fewer than 2^32 parts"));
 }
 
-/// Stands where memberships of the first format have the number of their configurations.
+/// First four bytes of an encoded membership.
 const MEMBERSHIP_VERSIONED: u32 = u32::MAX;
-/// Newest format of memberships.
+/// The only membership format that this program reads and writes.
 const MEMBERSHIP_VERSION: u32 = 2;
 /// Flag of a node: see [`MemberNode::promote_when_ready`].
 const NODE_PROMOTE_WHEN_READY: u32 = 1;
@@ -290,7 +290,7 @@ pub(crate) fn encode_membership(membership: &Membership, out: &mut BytesMut) {
             put_count(urls.len(), out);
             urls.iter().for_each(|url| put_string(url, out));
         }
-        out.put_u64_le(node.life);
+        out.put_u64_le(node.incarnation);
         out.put_u32_le(if node.promote_when_ready {
             NODE_PROMOTE_WHEN_READY
         } else {
@@ -299,7 +299,7 @@ pub(crate) fn encode_membership(membership: &Membership, out: &mut BytesMut) {
     }
 }
 
-/// Takes a membership off the front of `bytes`.
+/// Decodes a membership from the front of `bytes`.
 pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, PayloadError> {
     const WHAT: &str = "a membership";
     fn count(bytes: &mut Bytes) -> Result<usize, PayloadError> {
@@ -356,7 +356,7 @@ pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, Payload
             ..MemberNode::default()
         };
 
-        node.life = id(bytes)?;
+        node.incarnation = id(bytes)?;
         let flags = count(bytes)? as u32;
         if flags & !NODE_PROMOTE_WHEN_READY != 0 {
             return refuse(WHAT, "a member has flags of a newer version of cfgstore");
@@ -382,7 +382,7 @@ mod tests {
             name: name.into(),
             peer_urls: vec![format!("http://{name}:2380")],
             client_urls: vec![],
-            life: 77,
+            incarnation: 77,
             promote_when_ready: name == "learner",
         };
         let nodes = BTreeMap::from([(1, node("a")), (2, node("b")), (9, node("learner"))]);
@@ -419,7 +419,7 @@ mod tests {
         assert!(error.to_string().contains("newer version"), "{error}");
     }
 
-    /// The batch of an entry that has one.
+    /// Decodes an entry that has exactly one batch.
     fn decode_only(kind: u8, bytes: Bytes) -> Batch {
         match decode_payload(kind, bytes).unwrap() {
             EntryPayload::Normal(Batches(content)) if content.batches.len() == 1 => {

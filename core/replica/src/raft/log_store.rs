@@ -29,16 +29,15 @@ pub(crate) struct LogStore {
     memory: Arc<Mutex<Memory>>,
 }
 
-/// What the log is as of the last call, durable or not, and the entries kept in memory.
+/// The current log state, including changes that are not yet durable, and the entry cache.
 ///
-/// Invariants: the cache holds the entries `cache_first..=last` without a gap; every entry before `cache_first` is
-/// durable, so it can be read from disk. Of durable entries, the cache holds no more than `keep_bytes`, however far applying them
-/// lags behind.
+/// The cache holds the entries `cache_first..=last` without gaps. Every earlier entry is durable and can be
+/// read from disk. The cache holds at most `keep_bytes` of durable entries, however far the applier lags.
 struct Memory {
     state: BaseState,
     /// Index of the first entry, when there is one; entries before it were purged, or never existed.
     first: u64,
-    /// `state.committed` goes to disk with the next entries: it needs no sync of its own.
+    /// Whether `state.committed` must be written with the next entries. It needs no separate sync.
     committed_unsaved: bool,
     cache_first: u64,
     cache: VecDeque<Cached>,
@@ -46,7 +45,7 @@ struct Memory {
     keep_bytes: usize,
     /// Entries before this index are durable.
     durable_next: u64,
-    /// Counts truncations, so that the completion of an append from before one is recognized.
+    /// Counts truncations, to recognize the completion of an append that was issued before a truncation.
     truncations: u64,
     /// Bytes of entries appended since the start.
     appended_bytes: u64,
@@ -57,7 +56,7 @@ struct Cached {
     size_bytes: usize,
 }
 
-/// What a cached entry costs beyond its payload.
+/// Memory overhead of a cached entry.
 const CACHED_ENTRY_BYTES: usize = 128;
 /// A read for replication, or for applying, stops after this many bytes; the rest follows with the next read.
 const LIMITED_READ_BYTES: usize = 2 << 20;
@@ -82,7 +81,7 @@ impl Memory {
         }
     }
 
-    /// Drops durable entries up to `upto`, the oldest first, as far as more than `keep_bytes` are held.
+    /// Evicts the oldest durable entries up to `upto` while the cache is larger than `keep_bytes`.
     fn trim(&mut self, upto: u64, keep_bytes: usize) {
         while self.cache_bytes > keep_bytes
             && self.cache_first <= upto
@@ -95,7 +94,7 @@ impl Memory {
 }
 
 impl LogStore {
-    /// The log as recovered. Of what is durable, it keeps up to `keep_bytes` in memory.
+    /// Wraps a recovered log. Up to `keep_bytes` of durable entries are cached.
     pub(crate) fn new(writer: Writer, state: BaseState, keep_bytes: usize) -> Self {
         let next = next_index(state.last);
         let memory = Memory {
@@ -120,23 +119,22 @@ impl LogStore {
         self.memory.lock().ignore_poison()
     }
 
-    /// The thread and the files below.
     pub(crate) fn writer(&self) -> &Writer {
         &self.writer
     }
 
-    /// Whether the log no longer goes back to its beginning.
+    /// Returns whether any entry has been purged.
     pub(crate) fn is_purged(&self) -> bool {
         self.lock().state.purged.is_some()
     }
 
-    /// Bytes of entries appended since the start.
+    /// Returns the bytes of entries appended since the start.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.lock().appended_bytes
     }
 
-    /// Drops durable entries up to `upto` from memory: nobody will ask for them again.
-    pub(crate) fn forget(&self, upto: u64) {
+    /// Evicts the durable entries up to `upto` from the cache.
+    pub(crate) fn discard(&self, upto: u64) {
         self.lock().trim(upto, 0);
     }
 
@@ -145,7 +143,7 @@ impl LogStore {
         self.lock().cache.len()
     }
 
-    /// The entries `start..end`, as far as the log has them; with a limit, only the first of them.
+    /// Reads the entries of `start..end` that exist. With a limit, it may return only a prefix.
     async fn read(&self, start: u64, end: u64, limit_bytes: usize) -> io::Result<Vec<Entry>> {
         let (start, disk_end, mut cached) = {
             let memory = self.lock();
@@ -197,7 +195,7 @@ impl LogStore {
     async fn submit_and_wait(&self, records: Vec<Record>) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         let done = move |result| {
-            // The caller may have gone; the write has happened all the same.
+            // The caller may have cancelled, which does not undo the write.
             let _ = sender.send(result);
         };
         self.writer.submit(records, Some(Box::new(done)));
@@ -217,7 +215,7 @@ fn decode_entry(raw: RawEntry) -> io::Result<Entry> {
     Ok(new_entry(raw.log_id, payload))
 }
 
-/// An entry as the log stores it.
+/// Encodes an entry for the write-ahead log.
 pub(crate) fn encode_entry(entry: &Entry) -> RawEntry {
     let (kind, payload) = encode_payload(&entry.payload);
     RawEntry {
@@ -227,7 +225,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> RawEntry {
     }
 }
 
-/// The first index of a range, and the one behind its last.
+/// Converts a range to an inclusive start and an exclusive end.
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
@@ -243,7 +241,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
-    /// What is to be applied, which may be far more than fits into memory: so it is read while it is applied.
+    /// Streams the entries to apply, because they may not all fit in memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -382,8 +380,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             memory.durable_next = memory.durable_next.min(next);
             memory.truncations += 1;
         }
-        // Other records are ordered behind it, but a snapshot that contradicts what is truncated is not: a start that found
-        // both could not go on.
+        // Wait until the truncation is durable. Later records are ordered after it, but snapshot files are
+        // not. Startup would fail if it found both a snapshot and the conflicting entries.
         self.submit_and_wait(vec![Record::TruncateAfter(after)]).await
     }
 
@@ -421,7 +419,7 @@ mod tests {
     use crate::fatal::FatalHook;
     use crate::raft::types::from_wal_id;
     use crate::wal::format::LogId as WalId;
-    use crate::wal::log::{Owner, Place};
+    use crate::wal::log::{LogSettings, Owner};
     use crate::wal::recover;
 
     fn open() -> LogStore {
@@ -434,7 +432,7 @@ mod tests {
             member_id: 2,
         };
         let disk = Arc::new(SimDisk::default());
-        let (log, _) = recover::open(Place {
+        let (log, _) = recover::open(LogSettings {
             disk,
             dir: "/wal".into(),
             owner,
@@ -474,11 +472,11 @@ mod tests {
         log.blocking_append((0..100).map(|index| blank(index, 1)))
             .await
             .unwrap();
-        log.forget(59);
+        log.discard(59);
         assert_eq!(log.cached_entries(), 40);
         let expected: Vec<_> = (0..100).map(|index| (index, 1)).collect();
         assert_eq!(indexes(&mut log).await, expected);
-        log.forget(89);
+        log.discard(89);
         assert_eq!(log.cached_entries(), 10);
         assert_eq!(log.limited_get_log_entries(95, 100).await.unwrap().len(), 5);
         assert!(!log.limited_get_log_entries(0, 100).await.unwrap().is_empty());
@@ -486,7 +484,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_durable_takes_bounded_memory_before_it_is_applied() {
+    async fn durable_entries_use_bounded_memory_before_they_are_applied() {
         let mut log = open_keeping(10 * CACHED_ENTRY_BYTES);
         log.blocking_append((0..100).map(|index| blank(index, 1)))
             .await
@@ -500,12 +498,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn truncation_reaches_behind_what_is_cached() {
+    async fn truncation_works_before_the_cached_range() {
         let mut log = open();
         log.blocking_append((0..50).map(|index| blank(index, 1)))
             .await
             .unwrap();
-        log.forget(39);
+        log.discard(39);
         log.truncate_after(Some(from_wal_id(WalId {
             term: 1,
             leader: 2,
@@ -516,7 +514,7 @@ mod tests {
         log.blocking_append((20..30).map(|index| blank(index, 2)))
             .await
             .unwrap();
-        log.forget(25);
+        log.discard(25);
         let expected: Vec<_> = (0..20)
             .map(|index| (index, 1))
             .chain((20..30).map(|index| (index, 2)))
@@ -524,7 +522,7 @@ mod tests {
         assert_eq!(indexes(&mut log).await, expected);
         assert!(
             log.append([blank(40, 2)], IOFlushed::noop()).await.is_err(),
-            "a hole"
+            "a gap is refused"
         );
         log.writer().close();
     }
@@ -546,7 +544,7 @@ mod tests {
         assert_eq!(log.get_log_state().await.unwrap().last_log_id.unwrap().index, 99);
         log.blocking_append([blank(100, 3)]).await.unwrap();
         assert_eq!(indexes(&mut log).await, [(100, 3)]);
-        log.forget(100);
+        log.discard(100);
         assert_eq!(indexes(&mut log).await, [(100, 3)]);
         log.writer().close();
     }

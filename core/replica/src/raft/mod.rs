@@ -1,5 +1,5 @@
-//! Everything that knows openraft. The rest of the crate sees our own types only, and nothing openraft defines is ever
-//! written to disk as it defines it.
+//! The types, storage and network that openraft needs. openraft's types are converted to this crate's own
+//! formats before they are written to disk.
 
 pub(crate) mod applier;
 pub(crate) mod codec;

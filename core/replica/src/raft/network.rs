@@ -1,7 +1,7 @@
-//! openraft's way to other members.
+//! openraft's network interface.
 //!
-//! Heartbeats and votes have a deadline each. Log entries have none: over a slow link they take as long as they take, and a
-//! connection that no longer works ends by itself.
+//! Heartbeats and votes have deadlines. Log entries do not, because they can take long on a slow link.
+//! Keep-alive pings close a broken connection.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -32,22 +32,22 @@ use crate::raft::types::{self, LogId, MemberNode, TypeConfig};
 use crate::snapshot::SnapshotFile;
 use crate::snapshot::transfer;
 
-/// Appends on their way to one member, unanswered.
+/// Maximum number of append requests in flight to one member.
 const IN_FLIGHT_REQUESTS: usize = 64;
-/// Bytes of entries on their way to one member, unless one append alone has more.
+/// Maximum size of the entries in flight to one member. A single request may exceed it.
 const IN_FLIGHT_BYTES: usize = 16 << 20;
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 type BoxFuture<'s, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 's>>;
 type BoxStream<'s, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 's>>;
 
-/// Makes connections for openraft.
+/// Creates peer clients for openraft.
 pub(crate) struct Network {
     pub(crate) peers: Peers,
     pub(crate) snapshots: transfer::Sender,
-    /// The log is kept from this entry on, however far a member lags behind.
+    /// First retained log index. A member that needs earlier entries must receive a snapshot.
     pub(crate) kept_from: watch::Receiver<u64>,
-    /// How long to wait before a member that can't be reached is tried again.
+    /// How long to wait before a member that cannot be reached is tried again.
     pub(crate) backoff: Duration,
 }
 
@@ -93,7 +93,8 @@ fn client(channel: PeerChannel) -> RaftClient<PeerChannel> {
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// Raft must know an unreachable member from one that is merely slow: it backs off from the former.
+/// Converts an error. Raft must distinguish unreachable members from slow ones, because it backs off from
+/// unreachable members.
 fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
     match status.code() {
         tonic::Code::Unavailable | tonic::Code::FailedPrecondition | tonic::Code::Unimplemented => {
@@ -104,7 +105,8 @@ fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
 }
 
 impl PeerNetwork {
-    /// One call on the connection for heartbeats and votes. That one is late says nothing about the connection.
+    /// Makes a call on the connection for heartbeats and votes. A timeout does not mark the connection as
+    /// failed.
     async fn call<M, T, F>(
         &self,
         limit: Duration,
@@ -119,14 +121,14 @@ impl PeerNetwork {
         let (channel, generation) = peers.channel(peer, link).map_err(|status| rpc_error(&status))?;
         let status = match timeout(limit, call(client(channel), peers.request(peer, message))).await {
             Ok(Ok(response)) => {
-                peer.counters.answered();
+                peer.counters.succeeded();
                 return Ok(response.into_inner());
             }
             Ok(Err(status)) => {
                 peers.failed(link, generation, &status);
                 status
             }
-            Err(_) => Status::unavailable(format!("no answer within {limit:?}")),
+            Err(_) => Status::unavailable(format!("no response within {limit:?}")),
         };
         peer.counters.failed();
         Err(rpc_error(&status))
@@ -146,15 +148,15 @@ impl PeerNetwork {
         convert::to_stream_result(response, previous, last).map_err(|status| rpc_error(&status))
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
         pre: bool,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let message = convert::from_vote_request(&request, pre);
-        let ask = |mut client: RaftClient<PeerChannel>, message| async move { client.vote(message).await };
-        let response = self.call(option.hard_ttl(), message, ask).await?;
+        let send = |mut client: RaftClient<PeerChannel>, message| async move { client.vote(message).await };
+        let response = self.call(option.hard_ttl(), message, send).await?;
         convert::to_vote_response(&response).map_err(|status| rpc_error(&status))
     }
 
@@ -178,7 +180,7 @@ impl PeerNetwork {
     }
 }
 
-/// The entry before those of the request, and the last of them.
+/// Returns the log id before the request's entries and the id of its last entry.
 fn range(request: &AppendEntriesRequest<TypeConfig>) -> (Option<LogId>, Option<LogId>) {
     let last = request.entries.last().map(|entry| entry.log_id);
     (request.prev_log_id, last.or(request.prev_log_id))
@@ -209,15 +211,16 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // Everything is done while openraft polls the stream: it can't cancel this future, but it drops the stream.
+        // All work happens while openraft polls the stream, because openraft can drop the stream but cannot
+        // cancel this future.
         let this = &*self;
         let responses: BoxStream<'s, _> = if self.heartbeats {
-            // Before openraft gives up by itself.
+            // Time out just before openraft does.
             let limit = option.hard_ttl() * 9 / 10;
             let one = move |mut input: S| async move {
                 let request = input.next().await?;
-                let answer = this.append_once(request, limit).await;
-                Some((answer, input))
+                let response = this.append_once(request, limit).await;
+                Some((response, input))
             };
             Box::pin(stream::unfold(input, one))
         } else {
@@ -240,7 +243,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        self.ask_vote(request, option, false).await
+        self.request_vote(request, option, false).await
     }
 
     async fn pre_vote(
@@ -248,7 +251,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        self.ask_vote(request, option, true).await
+        self.request_vote(request, option, true).await
     }
 
     async fn full_snapshot(
@@ -266,7 +269,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             sent = sending => sent,
             closed = cancel => return Err(closed.into()),
         };
-        // It is tried again, after a while.
+        // `Unreachable` makes openraft retry after a backoff.
         sent.map(SnapshotResponse::new)
             .map_err(|status| Unreachable::from_string(status.message()).into())
     }
@@ -289,41 +292,41 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
-/// An append that waits for its answer.
-struct Unanswered {
+/// An append request that waits for its response.
+struct PendingAppend {
     previous: Option<LogId>,
     last: Option<LogId>,
     bytes: usize,
 }
 
-/// The call under way.
+/// An open append stream.
 struct Call {
     requests: mpsc::Sender<pb::AppendRequest>,
     responses: Streaming<pb::AppendResponse>,
     generation: u64,
 }
 
-/// Several appends on their way at once; answers come in their order.
+/// Keeps several append requests in flight. Responses arrive in request order.
 struct Pipeline<'s, S> {
     network: &'s PeerNetwork,
     /// `None` once openraft has no more to send.
     input: Option<S>,
     kept_from: watch::Receiver<u64>,
-    /// Taken from the input while there was no room for it.
+    /// A request that waits for the in-flight limits.
     held_back: Option<AppendEntriesRequest<TypeConfig>>,
     call: Option<Call>,
-    in_flight: VecDeque<Unanswered>,
+    in_flight: VecDeque<PendingAppend>,
     in_flight_bytes: usize,
 }
 
 enum Event {
-    /// The log is not kept for this member any more.
+    /// The entries that the peer needs are about to be purged.
     TooFarBehind,
     Request(Option<AppendEntriesRequest<TypeConfig>>),
     Response(Result<Option<pb::AppendResponse>, Status>),
 }
 
-/// Why a stream of appends ends before its time.
+/// Why an append stream closes early.
 enum End {
     TooFarBehind,
     Failed(Status),
@@ -339,20 +342,21 @@ impl<'s, S> Pipeline<'s, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
-    /// The next answer; an error ends the stream.
+    /// Returns the next response. An error closes the stream.
     async fn next(state: Option<Self>) -> Option<(Rpc<StreamAppendResult<TypeConfig>>, Option<Self>)> {
         let mut this = state?;
-        match this.answer().await {
-            // openraft purges nothing that a stream still sends, so the stream ends; then it sends a snapshot.
+        match this.next_response().await {
+            // openraft does not purge entries that a stream is sending. Closing the stream lets it purge them
+            // and send a snapshot.
             Err(End::TooFarBehind) => {
                 let error = Unreachable::from_string(
-                    "it lags further behind than the log is kept, and is sent a snapshot",
+                    "the member needs entries that are being purged and will receive a snapshot",
                 );
                 Some((Err(error.into()), None))
             }
             Ok(None) => None,
             Ok(Some(Ok(acknowledged))) => Some((Ok(Ok(acknowledged)), Some(this))),
-            // After a refusal the rest of the stream means nothing.
+            // After a refusal, the remaining responses are irrelevant.
             Ok(Some(Err(refusal))) => Some((Ok(Err(refusal)), None)),
             Err(End::Failed(status)) => {
                 this.network.peer.counters.failed();
@@ -367,11 +371,11 @@ where
         }
     }
 
-    async fn answer(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, End> {
+    async fn next_response(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, End> {
         loop {
             if let Some(request) = self.held_back.take() {
                 let bytes = payload_bytes(&request);
-                if self.has_room(bytes) {
+                if self.has_capacity(bytes) {
                     self.send(request, bytes).await?;
                 } else {
                     self.held_back = Some(request);
@@ -392,10 +396,10 @@ where
                     let response = response?
                         .ok_or_else(|| Status::unavailable("the peer ended the stream of appends"))?;
                     let Some(oldest) = self.in_flight.pop_front() else {
-                        return Err(Status::internal("the peer answered more than it was asked").into());
+                        return Err(Status::internal("the peer sent a response without a request").into());
                     };
                     self.in_flight_bytes -= oldest.bytes;
-                    self.network.peer.counters.answered();
+                    self.network.peer.counters.succeeded();
                     let result = convert::to_stream_result(response, oldest.previous, oldest.last)?;
                     return Ok(Some(result));
                 }
@@ -403,7 +407,7 @@ where
         }
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_capacity(&self, bytes: usize) -> bool {
         self.in_flight.is_empty()
             || (self.in_flight.len() < IN_FLIGHT_REQUESTS && self.in_flight_bytes + bytes <= IN_FLIGHT_BYTES)
     }
@@ -430,7 +434,7 @@ where
         let too_far_behind = async {
             let is_gone = |kept_from: &u64| needed.is_some_and(|needed| needed < *kept_from);
             if kept_from.wait_for(is_gone).await.is_err() {
-                // The log is not purged any more, as this member ends.
+                // This member is stopping, so no further purge will happen.
                 std::future::pending::<()>().await;
             }
         };
@@ -448,12 +452,12 @@ where
             self.call = Some(self.network.open_append().await?);
         }
         let Some(call) = &self.call else {
-            unreachable!("it was opened above")
+            unreachable!("the stream was opened above")
         };
-        // The channel has as many places as there may be requests in flight.
+        // This does not block, because the channel's capacity equals the in-flight limit.
         let sent = call.requests.send(convert::from_append(&request)).await;
         sent.map_err(|_| Status::unavailable("the peer ended the stream of appends"))?;
-        self.in_flight.push_back(Unanswered {
+        self.in_flight.push_back(PendingAppend {
             previous,
             last,
             bytes,

@@ -1,4 +1,4 @@
-//! openraft's state machine: passes committed entries on to the worker that applies them, and gives out what it has published.
+//! openraft's state machine, which forwards committed entries to the applier and exposes the published state.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,13 +25,13 @@ use crate::raft::types::{
 use crate::snapshot::{self, SnapshotDir, SnapshotFile, SnapshotInfo};
 use crate::stats::{Counters, InProgress};
 
-/// Entries are applied as soon as so many bytes of them were read, or so many of them.
-const PORTION_BYTES: usize = 2 << 20;
-const PORTION_ENTRIES: usize = 16 << 10;
-/// How often a snapshot that was received is taken over while the disk is full.
+/// Size limits of a chunk of entries for the applier.
+const CHUNK_BYTES: usize = 2 << 20;
+const CHUNK_ENTRIES: usize = 16 << 10;
+/// Delay before the installation of a snapshot is retried on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What others see of the state machine. Clones share it.
+/// The newest applied state, shared with readers. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Published(Arc<PublishedInner>);
 
@@ -39,7 +39,7 @@ struct PublishedInner {
     state: ArcSwap<State>,
     position: Mutex<Position>,
     revision: watch::Sender<i64>,
-    /// Index of the last entry applied, for whoever decides when to take a checkpoint.
+    /// Index of the last applied entry.
     applied_index: watch::Sender<u64>,
 }
 
@@ -56,22 +56,22 @@ impl Published {
         }))
     }
 
-    /// The newest state: one atomic load.
+    /// Returns the newest state with one atomic load.
     pub(crate) fn state(&self) -> Arc<State> {
         self.0.state.load_full()
     }
 
-    /// The newest state with its place in the log.
+    /// Returns the newest state with its log position.
     pub(crate) fn position(&self) -> Position {
         self.lock().clone()
     }
 
-    /// Told of each new revision, after the state was published.
+    /// Subscribes to the revision, which is updated after the state is published.
     pub(crate) fn revision(&self) -> watch::Receiver<i64> {
         self.0.revision.subscribe()
     }
 
-    /// Told of each entry applied, after the state was published.
+    /// Subscribes to the applied index, which is updated after the state is published.
     pub(crate) fn applied_index(&self) -> watch::Receiver<u64> {
         self.0.applied_index.subscribe()
     }
@@ -86,7 +86,8 @@ impl Published {
         let revision = position.state.revision();
         let index = position.index();
         self.0.state.store(position.state.clone());
-        // Freed when it is no longer locked: it may be the last of a whole store, and heartbeats ask for the position.
+        // The old position is dropped outside the lock. It may be the last reference to a whole store, and
+        // heartbeats need the lock.
         let before = std::mem::replace(&mut *self.lock(), position);
         drop(before);
         self.0
@@ -96,7 +97,7 @@ impl Published {
     }
 }
 
-/// The state machine, as openraft sees it: what is applied, the [`Applier`] applies.
+/// The state machine for openraft. It delegates to the [`Applier`].
 pub(crate) struct StateMachine {
     pub(crate) applier: Applier,
     pub(crate) published: Published,
@@ -108,21 +109,21 @@ pub(crate) struct StateMachine {
 }
 
 impl StateMachine {
-    async fn apply_portion(
+    async fn apply_chunk(
         &self,
         entries: Vec<Entry>,
         responders: Vec<ApplyResponder<TypeConfig>>,
     ) -> io::Result<()> {
         self.applier.apply(entries).await?;
         for responder in responders {
-            // Proposers are answered by the applier, on whichever member they are.
+            // The reply is empty, because the applier of the proposing member sends the real results.
             responder.send(BatchReply::default());
         }
         if let Some(log) = &self.log {
             let position = self.published.position();
-            // In a group of one nobody will ever ask for an applied entry again.
+            // A single-member cluster never reads an applied entry again.
             if position.membership.membership().nodes().count() <= 1 {
-                log.forget(position.index());
+                log.discard(position.index());
             }
         }
         Ok(())
@@ -142,7 +143,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        // All that is committed comes at once, and may not fit into memory.
+        // The stream contains all committed entries, which may not fit in memory.
         let (mut entries, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
         while let Some(next) = committed.next().await {
             let (entry, responder) = next.inspect_err(|error| {
@@ -152,17 +153,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             bytes += payload_bytes(&entry);
             entries.push(entry);
             responders.extend(responder);
-            if bytes >= PORTION_BYTES || entries.len() >= PORTION_ENTRIES {
-                let portion = (std::mem::take(&mut entries), std::mem::take(&mut responders));
-                self.apply_portion(portion.0, portion.1).await?;
+            if bytes >= CHUNK_BYTES || entries.len() >= CHUNK_ENTRIES {
+                let chunk = (std::mem::take(&mut entries), std::mem::take(&mut responders));
+                self.apply_chunk(chunk.0, chunk.1).await?;
                 bytes = 0;
             }
         }
-        self.apply_portion(entries, responders).await
+        self.apply_chunk(entries, responders).await
     }
 
-    /// Snapshots are written by the maintenance thread, which then asks openraft to take note of the newest one. Only
-    /// when a lagging member needs one right now is it built here.
+    /// Normally the maintenance worker writes a snapshot, and this builder only reports it to openraft. The
+    /// builder writes a snapshot itself only when a lagging member needs one immediately (`force`).
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let task = if force {
             BuilderTask::Write(self.published.position())
@@ -196,11 +197,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         match opened.and_then(|opened| opened) {
             Ok(Some(opened)) => return Ok(Some(to_snapshot(opened))),
             Ok(None) => {}
-            // Returned, it would end Raft, though the next try may well succeed.
+            // Returning the error would stop Raft, although the next attempt may succeed.
             Err(error) => tracing::warn!(%error, "the newest snapshot cannot be opened"),
         }
-        // Once the log is purged, Raft counts on there being one. Its file is written when another member needs it, and not at a
-        // start, when the disk may be full.
+        // Raft requires a snapshot once the log has been purged, so return a placeholder. The file is written
+        // when another member needs it, because the disk may be full at startup.
         let is_purged = self.log.as_ref().is_some_and(LogStore::is_purged);
         let position = self.published.position();
         let last = position.log_id.filter(|_| is_purged);
@@ -214,8 +215,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Gives a received file its place among the snapshots, and returns what it holds. From then on a start begins with it,
-/// whatever the log still holds.
+/// Moves a received file into the snapshot directory and returns its contents. Later starts use this
+/// snapshot, regardless of what the log contains.
 fn install(snapshots: &SnapshotDir, file: &SnapshotFile) -> io::Result<snapshot::Loaded> {
     if let Some(loaded) = file.take_loaded() {
         let membership = Arc::new(loaded.2.clone());
@@ -223,12 +224,12 @@ fn install(snapshots: &SnapshotDir, file: &SnapshotFile) -> io::Result<snapshot:
             if !is_out_of_space(&error) {
                 return Err(error);
             }
-            tracing::error!(%error, "the disk is too full to take over a snapshot; it is tried again");
+            tracing::error!(%error, "the disk is too full to install a snapshot; retrying");
             std::thread::sleep(RETRY);
         }
         return Ok(loaded);
     }
-    // A file that is somebody else's is copied.
+    // A file that did not arrive through a transfer belongs to another store, so it is copied.
     let (store, log_id, membership) =
         snapshot::load(snapshots.disk(), &file.path, snapshots.group_id()).map_err(io::Error::other)?;
     let position = Position {
@@ -256,7 +257,7 @@ enum BuilderTask {
     Announce(SnapshotInfo),
 }
 
-/// Makes a snapshot of the state as it was when the builder was made.
+/// Builds a snapshot of the state at the time when the builder was created.
 pub(crate) struct SnapshotBuilder {
     snapshots: SnapshotDir,
     task: BuilderTask,
@@ -274,7 +275,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let written = platform::blocking(move || snapshots.write(&position)).await?;
         match written.map_err(io::Error::other)? {
             Some(info) => Ok(to_snapshot(info)),
-            // Nothing was applied yet: a snapshot of nothing needs no file, and nobody is ever sent one.
+            // No entry has been applied. An empty snapshot is never sent, so it needs no file.
             None => Ok(openraft::Snapshot {
                 meta: SnapshotMeta::default(),
                 snapshot: SnapshotFile::default(),
@@ -293,7 +294,7 @@ mod tests {
 
     use super::*;
 
-    /// A part of a state that tells, when it is freed, whether the position can be read meanwhile.
+    /// Part of a state that reports on drop whether the position is unlocked.
     struct Witness {
         published: Weak<PublishedInner>,
         can_be_read: mpsc::Sender<bool>,
@@ -307,7 +308,10 @@ mod tests {
 
     impl Drop for Witness {
         fn drop(&mut self) {
-            let published = self.published.upgrade().expect("it outlives its states");
+            let published = self
+                .published
+                .upgrade()
+                .expect("the publisher outlives its states");
             let can_be_read = published.position.try_lock().is_ok();
             self.can_be_read.send(can_be_read).unwrap();
         }
@@ -316,7 +320,7 @@ mod tests {
     #[test]
     fn the_position_can_be_read_while_a_former_state_is_freed() {
         let published = Published::new(Position::initial(Store::new().state()));
-        let (can_be_read, told) = mpsc::channel();
+        let (can_be_read, results) = mpsc::channel();
         let witness = Witness {
             published: Arc::downgrade(&published.0),
             can_be_read,
@@ -330,6 +334,6 @@ mod tests {
         loader.rule(RuleItem::Notification { name, rule }).unwrap();
         published.publish(Position::initial(loader.finish().unwrap().state()));
         published.publish(Position::initial(Store::new().state()));
-        assert_eq!(told.try_iter().collect::<Vec<_>>(), [true]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [true]);
     }
 }

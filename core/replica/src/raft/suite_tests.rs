@@ -1,4 +1,4 @@
-//! openraft's own suite for storage implementations, run on ours.
+//! Runs openraft's storage test suite against this crate's storage.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use crate::disk::sim::SimDisk;
 use crate::fatal::FatalHook;
 use crate::lease::lessor::Lessor;
 use crate::position::Position;
-use crate::raft::applier::{Applier, Audience};
+use crate::raft::applier::{Applier, Observers};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::{Published, StateMachine};
 use crate::raft::types::{Batches, BatchesContent, TypeConfig, new_entry};
 use crate::snapshot::SnapshotDir;
 use crate::wal::format::LogId;
-use crate::wal::log::{Owner, Place};
+use crate::wal::log::{LogSettings, Owner};
 use crate::wal::recover;
 use crate::wal::writer::Writer;
 
-/// Every store is on the same disk, so that one can be given the snapshot of another.
+/// All stores share one disk, so that one store can install the snapshot of another.
 #[derive(Default)]
 struct Builder {
     disk: SimDisk,
     stores: AtomicU64,
 }
 
-/// Ends the log's threads.
+/// Stops the log's threads on drop.
 struct Guard {
     writer: Writer,
 }
@@ -50,14 +50,14 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             group_id: 1,
             member_id: 2,
         };
-        let place = Place {
+        let settings = LogSettings {
             disk: disk.clone(),
             dir: dir.join("wal"),
             owner,
             segment_size_bytes: 64 << 10,
         };
         let fatal = FatalHook::new(|message| panic!("{message}"));
-        let (log, _) = recover::open(place).unwrap();
+        let (log, _) = recover::open(settings).unwrap();
         let state = log.state;
         let writer = Writer::start(log, Arc::default(), fatal.clone()).unwrap();
         let log = LogStore::new(writer.clone(), state, 0);
@@ -65,7 +65,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let store = cfgstore_store::Store::new();
         let position = Position::initial(store.state());
         let published = Published::new(position);
-        let audience = Audience {
+        let observers = Observers {
             published: published.clone(),
             lessor: Lessor::new(0),
             pending: None,
@@ -74,7 +74,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             on_compaction: CompactionHook::default(),
         };
         let machine = StateMachine {
-            applier: Applier::start(store, audience).unwrap(),
+            applier: Applier::start(store, observers).unwrap(),
             published,
             snapshots,
             log: None,
@@ -85,7 +85,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
     }
 }
 
-// The suite sleeps now and then; with the clock paused that takes no time.
+// The paused clock skips the suite's sleeps.
 #[tokio::test(start_paused = true)]
 async fn openraft_suite() {
     Suite::test_all(Builder::default()).await.unwrap();

@@ -15,13 +15,15 @@ use openraft::{EntryPayload, RaftTypeConfig};
 use crate::raft::state_machine::StateMachine;
 use crate::wal::format;
 
-/// The term and the member of a leader as entries name it: one that a majority has voted for.
+/// Term and member id of an elected leader, as stored in log ids.
 pub(crate) type CommittedLeaderId = leader_id_adv::LeaderId<u64, u64>;
 
-/// Who leads a term, or wants to. Within a term there is no order between members, so a member that has voted for one
-/// votes for no other: a term has at most one leader, as in Raft's paper and as etcd's clients expect of `raft_term`.
+/// The leader or a candidate of a term. Members of the same term are not ordered, so a member votes only once
+/// per term. A term therefore has at most one leader, as in the Raft paper and as etcd's clients expect of
+/// `raft_term`.
 ///
-/// openraft's own `leader_id_std` does the same, but leaves the leader out of log ids, which our files hold.
+/// openraft's `leader_id_std` behaves the same, but omits the leader from log ids, and the file formats
+/// include it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaderId {
     pub(crate) term: u64,
@@ -37,7 +39,7 @@ impl PartialOrd for LeaderId {
     }
 }
 
-/// Never equal: of one term, the leader that was elected counts for more than whoever wanted to be.
+/// Never equal: within a term, the elected leader ranks above every candidate.
 impl PartialEq<CommittedLeaderId> for LeaderId {
     fn eq(&self, _: &CommittedLeaderId) -> bool {
         false
@@ -113,58 +115,56 @@ pub(crate) type Membership = openraft::Membership<u64, MemberNode>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
-/// What the membership says of a member, besides its id.
+/// The attributes of a member in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemberNode {
     /// Human-readable name.
     pub(crate) name: String,
-    /// Where other members reach it.
+    /// URLs for connections from other members.
     pub(crate) peer_urls: Vec<String>,
-    /// Where clients reach it.
+    /// URLs for connections from clients.
     pub(crate) client_urls: Vec<String>,
-    /// Drawn at random with the member's data folder; 0 until the member has told. Who speaks with its id but has
-    /// another life has lost the folder, and with it the votes it gave.
-    pub(crate) life: u64,
-    /// A learner that is to become a voter as soon as it has caught up.
+    /// The member's incarnation (see [`crate::identity`]), or 0 until the member has published it.
+    pub(crate) incarnation: u64,
+    /// Whether this learner is promoted automatically once it has caught up.
     pub(crate) promote_when_ready: bool,
 }
 
-/// Names a batch: the member that proposed it answers its clients when it applies it.
+/// Identifies a batch, so that the proposing member can respond to its clients when it applies the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchOrigin {
     /// The member that proposed it.
     pub(crate) member: u64,
-    /// Drawn at each start of that member, so that it doesn't take a batch of an earlier run for one of this.
+    /// Random number for each start of the member, which distinguishes batches from earlier runs.
     pub(crate) session: u64,
-    /// Ascends in the order in which that member sent its batches.
+    /// Increases with each batch that the member sends.
     pub(crate) sequence: u64,
 }
 
-/// Commands that one member proposed together. A clone is a reference count.
+/// Commands that one member proposed together. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct Batch(pub(crate) Arc<BatchContent>);
 
 /// See [`Batch`].
 pub(crate) struct BatchContent {
-    /// Who proposed it; `None` in logs of the first format.
     pub(crate) origin: BatchOrigin,
-    /// When the leader was offered it.
+    /// Time at which the leader received the batch.
     pub(crate) time_unix_ms: i64,
-    /// In the order they are applied.
+    /// The commands, in the order in which they are applied.
     pub(crate) commands: Vec<(Caller, Command)>,
-    /// The same as bytes.
+    /// The encoded batch.
     pub(crate) encoded: Bytes,
 }
 
-/// What one log entry holds. A clone is a reference count.
+/// The payload of a normal log entry. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct Batches(pub(crate) Arc<BatchesContent>);
 
 /// See [`Batches`].
 pub(crate) struct BatchesContent {
-    /// In the order they are applied; at least one.
+    /// At least one batch, in the order in which they are applied.
     pub(crate) batches: Vec<Batch>,
-    /// The same as bytes: what the log stores and peers are sent.
+    /// The encoded payload, as stored in the log and sent to peers.
     pub(crate) encoded: Bytes,
 }
 
@@ -187,10 +187,10 @@ impl fmt::Display for Batches {
     }
 }
 
-/// What the state machine answered to the commands of one batch, in their order.
+/// The results of a batch's commands, in order.
 #[derive(Debug, Default)]
 pub(crate) struct BatchReply {
-    /// Verdict, and revision after the command.
+    /// The result of each command and the revision after it.
     pub(crate) outcomes: Vec<(Result<Outcome, CommandError>, i64)>,
 }
 
@@ -203,7 +203,6 @@ impl<T: 'static> Responder<TypeConfig, T> for CallbackResponder<T> {
     }
 }
 
-/// openraft's log id as ours.
 pub(crate) fn to_wal_id(log_id: &LogId) -> format::LogId {
     format::LogId {
         term: log_id.leader_id.term,
@@ -212,7 +211,6 @@ pub(crate) fn to_wal_id(log_id: &LogId) -> format::LogId {
     }
 }
 
-/// Our log id as openraft's.
 pub(crate) fn from_wal_id(log_id: format::LogId) -> LogId {
     LogId::new(
         CommittedLeaderId {
@@ -223,7 +221,6 @@ pub(crate) fn from_wal_id(log_id: format::LogId) -> LogId {
     )
 }
 
-/// openraft's vote as ours.
 pub(crate) fn to_wal_vote(vote: &Vote) -> format::Vote {
     format::Vote {
         term: vote.leader_id.term,
@@ -232,7 +229,6 @@ pub(crate) fn to_wal_vote(vote: &Vote) -> format::Vote {
     }
 }
 
-/// Our vote as openraft's.
 pub(crate) fn from_wal_vote(vote: format::Vote) -> Vote {
     Vote {
         leader_id: LeaderId {
@@ -243,12 +239,11 @@ pub(crate) fn from_wal_vote(vote: format::Vote) -> Vote {
     }
 }
 
-/// An entry with this identity and payload.
 pub(crate) fn new_entry(log_id: format::LogId, payload: Payload) -> Entry {
     Entry::new(from_wal_id(log_id), payload)
 }
 
-/// Bytes of the commands that an entry holds.
+/// Returns the bytes of the commands that an entry holds.
 pub(crate) fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(batches) => batches.0.encoded.len(),

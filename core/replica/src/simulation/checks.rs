@@ -1,17 +1,17 @@
-//! What must hold at every moment, whatever happens to machines and network:
+//! The invariants that must hold under all faults:
 //!
-//! 1. A term has one leader.
-//! 2. Logs match: where two of them have an entry of the same index and term, it is the same, and so is all before it.
-//! 3. What is committed never changes.
+//! 1. A term has at most one leader.
+//! 2. If two logs have an entry with the same index and term, they are identical up to that entry.
+//! 3. A committed entry never changes.
 //! 4. Members that have applied the same entries have the same state.
-//! 5. A lease lives for as long as its holder was promised, and is granted to one at a time.
+//! 5. A lease lasts as long as its holder was promised, and has one holder at a time.
 //! 6. A lock has one holder at a time.
-//! 7. A watch tells every change, in order, on whichever member it goes on.
-//! 8. Reads and writes are linearizable. The store numbers its revisions, so their order need not be searched for: no answer may be
-//!    older than what any client had been told before the question was asked. A write is applied once, and not at all once a client
-//!    was told so.
+//! 7. A watch reports every change in order, on whichever member it resumes.
+//! 8. Reads and writes are linearizable. Revisions give the order, so no search is needed: a response must
+//!    not be older than any revision that a client saw before the request. A write is applied at most once,
+//!    and never if it was refused.
 //!
-//! The first violation ends the simulation. `tests` has each check find one.
+//! The first violation stops the simulation. The `tests` module shows that each check can fail.
 
 mod clients;
 mod leases;
@@ -25,22 +25,22 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use cfgstore_store::State;
 
 use super::clock;
-pub(super) use clients::{asked, new_value, read, refused, watched, wrote};
+pub(super) use clients::{min_revision, new_value, read, refused, watched, wrote};
 pub(super) use leases::{locked, promised, returned, unlocked};
 pub(super) use log::{leads, logged, members, published, removed, voters};
 
 #[derive(Default)]
 struct Checks {
-    log: log::Known,
-    clients: clients::Known,
-    leases: leases::Known,
+    log: log::History,
+    clients: clients::History,
+    leases: leases::History,
     counts: Counts,
     violation: Option<String>,
     /// A hash of everything that happened, so that two runs can be compared.
     trace: u64,
 }
 
-/// What was checked.
+/// Numbers of checked events.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) leaders: u64,
@@ -57,7 +57,7 @@ thread_local! {
     static CHECKS: RefCell<Checks> = RefCell::default();
 }
 
-/// Does nothing when the process whose turn it is has failed: it could tell nobody any more.
+/// Runs `work` unless the current process has failed, because a failed process has no visible effects.
 fn with<T: Default>(work: impl FnOnce(&mut Checks) -> T) -> T {
     if clock::is_dead() {
         T::default()
@@ -66,7 +66,7 @@ fn with<T: Default>(work: impl FnOnce(&mut Checks) -> T) -> T {
     }
 }
 
-/// Begins with a cluster that holds this state.
+/// Resets the checks for a new cluster with this state.
 pub(super) fn begin(state: &State) {
     let before = CHECKS.take();
     CHECKS.set(Checks {
@@ -78,13 +78,13 @@ pub(super) fn begin(state: &State) {
     });
 }
 
-/// Ends, and returns what was checked, and a hash of everything that happened.
+/// Finishes the checks. Returns the counts and the trace hash.
 pub(super) fn end() -> (Counts, u64) {
     let checks = CHECKS.take();
     (checks.counts, checks.trace)
 }
 
-/// What was violated first.
+/// Returns the first violation.
 pub(super) fn violation() -> Option<String> {
     CHECKS.with_borrow(|checks| checks.violation.clone())
 }
@@ -94,9 +94,9 @@ pub(super) fn violated(what: String) {
     with(|checks| checks.violated(what));
 }
 
-/// A task has panicked.
+/// Records a panic as a violation.
 pub(super) fn panicked(what: String) {
-    // It may have panicked in here.
+    // The panic may have occurred while `CHECKS` was borrowed.
     let _ = CHECKS.try_with(|checks| {
         if let Ok(mut checks) = checks.try_borrow_mut()
             && !clock::is_dead()
@@ -106,7 +106,7 @@ pub(super) fn panicked(what: String) {
     });
 }
 
-/// Takes note of something that happened.
+/// Adds an event to the trace hash.
 pub(super) fn note(what: impl Hash) {
     CHECKS.with_borrow_mut(|checks| checks.note(what));
 }
@@ -128,7 +128,6 @@ fn hash(what: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Bytes as a message shows them.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -1,15 +1,15 @@
-//! Virtual time. The world's clock counts milliseconds from the beginning of the simulation. Each machine has a clock of its own,
-//! which may run a little faster or slower, and a date that may be wrong.
+//! Virtual time. The world's clock counts milliseconds from the beginning of the simulation. Each machine has
+//! a clock of its own, which may run a little faster or slower, and a date that may be wrong.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// What clocks show when the simulation begins: monotonic time, and the date.
+/// Monotonic time and wall-clock time at the start of the simulation.
 const MONOTONIC_ORIGIN: Duration = Duration::from_secs(1_000_000);
 const DATE_ORIGIN: Duration = Duration::from_secs(1_700_000_000);
 
-/// The machine whose turn it is.
+/// The time slice of the machine that is currently running.
 #[derive(Clone, Copy)]
 pub(super) struct Turn {
     pub(super) host: usize,
@@ -19,24 +19,25 @@ pub(super) struct Turn {
     pub(super) local_ms: u64,
     /// How far its date is ahead, in milliseconds.
     pub(super) date_ahead_ms: i64,
-    /// How long its disk takes to make something durable.
+    /// Maximum sync latency of the machine's disk.
     pub(super) sync_ms: u64,
 }
 
 thread_local! {
     static TURN: Cell<Option<Turn>> = const { Cell::new(None) };
-    /// Whether the turn's runtime can be asked for the time: it moves on during a turn.
+    /// Whether the machine's runtime is running. Its clock then provides the time, which advances during the
+    /// turn.
     static IN_RUNTIME: Cell<bool> = const { Cell::new(false) };
     /// The instant at which machines' clocks show 0 milliseconds.
     static ORIGIN: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// Whether the process whose turn it is has failed, so that nothing that it does counts any more.
+    /// Whether the current process has failed. Its further actions are then ignored.
     static DEAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// World time at the last turn, for a thread that watches the one that simulates.
+/// World time of the last turn, for the watchdog thread.
 static PROGRESS: AtomicU64 = AtomicU64::new(0);
 
-/// World time at the last turn of the simulation in this process, whichever thread asks.
+/// Returns the world time of the last turn. Any thread may call this.
 pub(super) fn progress() -> u64 {
     PROGRESS.load(Relaxed)
 }
@@ -47,12 +48,12 @@ pub(super) fn begin() {
     ORIGIN.set(Some(Instant::now()));
 }
 
-/// Whether this thread simulates.
+/// Returns whether this thread simulates.
 pub(super) fn is_running() -> bool {
     TURN.get().is_some()
 }
 
-/// It is nobody's turn but the world's own.
+/// Switches to the world's clock, for code that runs outside any machine.
 pub(super) fn take_world_turn(world_ms: u64) {
     PROGRESS.store(world_ms, Relaxed);
     take_turn(Turn {
@@ -73,7 +74,7 @@ pub(super) fn turn() -> Option<Turn> {
     TURN.get()
 }
 
-/// The process whose turn it is has failed.
+/// Marks the current process as failed.
 pub(super) fn die() {
     DEAD.set(true);
 }
@@ -82,21 +83,21 @@ pub(super) fn is_dead() -> bool {
     DEAD.get()
 }
 
-/// The instant at which a machine's clock shows this time.
+/// Returns the instant at which a machine's clock shows this time.
 pub(super) fn instant(local_ms: u64) -> tokio::time::Instant {
     let origin = ORIGIN.get().expect("the simulation has begun");
     (origin + Duration::from_millis(local_ms)).into()
 }
 
-/// Says whether the runtime of the turn runs.
 pub(super) fn set_in_runtime(in_runtime: bool) {
     IN_RUNTIME.set(in_runtime);
 }
 
-/// Since the machines' clocks showed 0.
+/// Returns the elapsed time on the current machine's clock.
 fn local() -> Option<Duration> {
     let turn = TURN.get()?;
-    // The runtime's paused clock asks no other. Should that change, the answer below ends the recursion.
+    // A paused tokio clock does not read the system clock. Clearing the flag prevents infinite recursion if
+    // that ever changes.
     if IN_RUNTIME.replace(false) {
         let now = tokio::time::Instant::now().into_std();
         IN_RUNTIME.set(true);
@@ -110,7 +111,7 @@ pub(super) fn monotonic() -> Option<Duration> {
     Some(MONOTONIC_ORIGIN + local()?)
 }
 
-/// Its date, since 1970.
+/// Returns the current machine's wall-clock time since the Unix epoch.
 pub(super) fn wall() -> Option<Duration> {
     let ahead = TURN.get()?.date_ahead_ms;
     let date = DATE_ORIGIN + local()?;
@@ -122,7 +123,7 @@ pub(super) fn wall() -> Option<Duration> {
     })
 }
 
-/// World time now, as exactly as the turn tells.
+/// Returns the world time, including the elapsed part of the current turn.
 pub(super) fn world_ms() -> u64 {
     let Some(turn) = TURN.get() else { return 0 };
     let local_ms = local().map_or(0, |local| local.as_millis() as u64);

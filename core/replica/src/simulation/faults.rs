@@ -1,4 +1,4 @@
-//! What goes wrong: each kind of fault begins at some moment, lasts for a while, and ends or is repaired.
+//! Fault injection. Each fault starts at a random time, and later ends or is repaired.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub(super) enum Fault {
     Split,
     OneWayCut,
     ResetConnections,
-    LongLinks,
-    NarrowLinks,
+    HighLatency,
+    LowBandwidth,
     LossyLinks,
     ClockAhead,
     ClockBehind,
@@ -46,7 +46,7 @@ pub(super) enum Fault {
     DamagedSnapshot,
     AddMember,
     RemoveMember,
-    LostFolder,
+    LostDirectory,
     MoveLeader,
     Restore,
     RestoreWithoutOne,
@@ -68,8 +68,8 @@ pub(super) const ALL: [Fault; 31] = [
     Fault::Split,
     Fault::OneWayCut,
     Fault::ResetConnections,
-    Fault::LongLinks,
-    Fault::NarrowLinks,
+    Fault::HighLatency,
+    Fault::LowBandwidth,
     Fault::LossyLinks,
     Fault::ClockAhead,
     Fault::ClockBehind,
@@ -80,7 +80,7 @@ pub(super) const ALL: [Fault; 31] = [
     Fault::DamagedSnapshot,
     Fault::AddMember,
     Fault::RemoveMember,
-    Fault::LostFolder,
+    Fault::LostDirectory,
     Fault::MoveLeader,
     Fault::Restore,
     Fault::RestoreWithoutOne,
@@ -88,7 +88,7 @@ pub(super) const ALL: [Fault; 31] = [
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Lets a fault happen, if the cluster is in a state for it; whether it is.
+/// Injects a fault if the cluster's state allows it. Returns whether it was injected.
 pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
     let members = world.with_member();
     let Some(&any) = members.choose(&mut rand::rng()) else {
@@ -143,13 +143,13 @@ pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
             });
         }
         Fault::ResetConnections => members.iter().for_each(|other| network::reset(any, *other)),
-        Fault::LongLinks => {
+        Fault::HighLatency => {
             let latency_ms = random(20, 125);
             let longer =
                 move |link: &mut Link| (link.latency_ms, link.jitter_ms) = (latency_ms, latency_ms / 4);
             links(world, 2 * lasts_ms, longer, |_, _| true);
         }
-        Fault::NarrowLinks => {
+        Fault::LowBandwidth => {
             let bytes_per_ms = random(60, 1_250);
             links(
                 world,
@@ -202,13 +202,13 @@ pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
         Fault::AddMember => return add_member(world),
         Fault::RemoveMember => {
             let chosen = checks::members().choose(&mut rand::rng()).cloned();
-            // Of those that are left, one may lose its data.
+            // The remaining members must still tolerate the loss of one member's data.
             let Some((id, _)) = chosen.filter(|_| checks::voters() > FIRST) else {
                 return false;
             };
-            world.ask(|member| async move { drop(member.remove_member(id).await) });
+            world.request(|member| async move { drop(member.remove_member(id).await) });
         }
-        Fault::LostFolder => {
+        Fault::LostDirectory => {
             if !world.may_lose(any) {
                 return false;
             }
@@ -227,7 +227,7 @@ pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
     true
 }
 
-/// Ends a machine's process, and starts it again later.
+/// Stops a machine's process and starts it again later.
 fn restart(world: &mut World, host: usize, after_ms: u64, end: impl Fn(&mut World, usize)) {
     end(world, host);
     world.after(after_ms, move |world| world.start(host));
@@ -247,7 +247,7 @@ pub(super) fn cut(link: &mut Link) {
     link.is_cut = true;
 }
 
-/// Changes the links that are chosen, for a while.
+/// Changes the selected links for `lasts_ms`.
 pub(super) fn links(
     world: &mut World,
     lasts_ms: u64,
@@ -274,14 +274,14 @@ fn set_date(world: &mut World, host: usize, ahead_ms: i64, lasts_ms: u64) {
     world.after(5 * lasts_ms, move |world| world.hosts[host].date_ahead_ms = 0);
 }
 
-/// Adds a member on a machine that has none; whether there is one.
+/// Adds a member on a spare machine. Returns `false` if no machine is spare.
 pub(super) fn add_member(world: &mut World) -> bool {
     let Some(spare) = world.roles.iter().position(|role| *role == Role::Spare) else {
         return false;
     };
     let url = format!("http://{}", network::address(spare));
     let learner = random(0, 3) == 0;
-    world.ask(|member| async move { drop(member.add_member(vec![url], learner).await) });
+    world.request(|member| async move { drop(member.add_member(vec![url], learner).await) });
     true
 }
 
@@ -298,7 +298,8 @@ fn damage_snapshot(world: &mut World, host: usize) -> bool {
     true
 }
 
-/// Restores a backup of a member's state on all machines, as a new cluster; on all but one, whose folder was forgotten.
+/// Restores a backup of the newest state as a new cluster. With `without_one`, one initial member starts
+/// empty.
 fn restore(world: &mut World, without_one: bool) -> bool {
     let serving = world.serving();
     let newest = serving.iter().max_by_key(|(_, member)| member.state().revision());
@@ -310,11 +311,11 @@ fn restore(world: &mut World, without_one: bool) -> bool {
     let store = copy(&state);
     world.token = format!("restored {}", world.now_ms);
     checks::begin(&store.state());
-    let forgotten = without_one.then(|| random(0, FIRST as u64) as usize);
+    let unrestored = without_one.then(|| random(0, FIRST as u64) as usize);
     for host in 0..FIRST {
         let role = world.first_role();
         if let Role::Member(bootstrap) = &role
-            && forgotten != Some(host)
+            && unrestored != Some(host)
         {
             let config = world.config(host, bootstrap.clone());
             let disk = Arc::new(world.hosts[host].disk.clone());
@@ -326,7 +327,7 @@ fn restore(world: &mut World, without_one: bool) -> bool {
     true
 }
 
-/// The state as a store, by way of a snapshot file.
+/// Copies a state into a new store through a snapshot file.
 fn copy(state: &Arc<cfgstore_store::State>) -> cfgstore_store::Store {
     let disk = Arc::new(SimDisk::default());
     let position = Position {

@@ -1,4 +1,5 @@
-//! One machine: a disk, a clock, and the process of a member, which can be paused, killed or lose its power at any moment.
+//! One machine: a disk, a clock, and the process of a member, which can be paused, killed or lose its power
+//! at any moment.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -15,17 +16,17 @@ use crate::disk::sim::{SimDisk, Survival};
 use crate::fatal::FatalHook;
 use crate::{Member, MemberConfig, MemberStatus};
 
-/// What a process has come to.
+/// Lifecycle stage of a process.
 #[derive(Clone, Default)]
 pub(super) enum Stage {
     #[default]
     Starting,
     Serving(Member),
-    /// It was shut down in good order.
+    /// The process was shut down cleanly.
     Ended,
-    /// It learnt that it was removed from the cluster.
+    /// The member was removed from the cluster.
     Removed,
-    /// It did not start, or ended itself.
+    /// The process failed to start or aborted.
     Failed(String),
 }
 
@@ -47,15 +48,15 @@ pub(super) struct Host {
     pub(super) number: usize,
     pub(super) disk: SimDisk,
     running: Option<(Runtime, Process)>,
-    /// What its clock shows.
+    /// Time on the machine's clock.
     local_ms: u64,
-    /// Millionths of a millisecond that its clock has yet to show.
+    /// Fraction of a millisecond not yet added to `local_ms`, in millionths.
     remainder: u64,
     /// How much faster its clock runs than the world's, in millionths.
     pub(super) drift_ppm: i64,
     pub(super) date_ahead_ms: i64,
     pub(super) sync_ms: u64,
-    /// Until then, the process is stopped.
+    /// World time until which the process is paused.
     pub(super) paused_until_ms: u64,
     was_paused: bool,
 }
@@ -86,7 +87,7 @@ impl Host {
         }
     }
 
-    /// What its process has come to; `None` when there is none.
+    /// Returns the stage of the process, or `None` if no process exists.
     pub(super) fn stage(&self) -> Option<Stage> {
         self.running.as_ref().map(|(_, process)| process.stage())
     }
@@ -98,7 +99,7 @@ impl Host {
         }
     }
 
-    /// What the member says of itself, by the time of its machine.
+    /// Returns the member's status, evaluated with its machine's clock.
     pub(super) fn status(&self, world_ms: u64) -> Option<MemberStatus> {
         let member = self.member()?;
         clock::take_turn(self.turn(world_ms));
@@ -115,13 +116,13 @@ impl Host {
             .enable_time()
             .start_paused(true)
             .build();
-        let runtime = runtime.expect("a runtime without input and output needs nothing of the system");
+        let runtime = runtime.expect("building a runtime without I/O cannot fail");
         let process = Process::default();
         let disk = self.disk.clone();
         config.fatal = FatalHook::new({
             let (process, disk) = (process.clone(), disk.clone());
             move |reason| {
-                // The process would be gone: nothing that it does from now on counts.
+                // A real process would have aborted, so its further actions must have no effect.
                 clock::die();
                 disk.cut_at(0);
                 process.set(Stage::Failed(reason.to_owned()));
@@ -144,14 +145,14 @@ impl Host {
         clock::take_world_turn(world_ms);
     }
 
-    /// Has a task run in the process.
+    /// Spawns a task in the process.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         if let Some((runtime, _)) = &self.running {
             runtime.spawn(work);
         }
     }
 
-    /// Asks the process to end in good order.
+    /// Starts a clean shutdown.
     pub(super) fn shut_down(&self) {
         let Some((runtime, process)) = &self.running else {
             return;
@@ -161,19 +162,19 @@ impl Host {
         };
         let process = process.clone();
         runtime.spawn(async move {
-            // An error says that the last checkpoint failed, or the like: the next start does without.
+            // The next start recovers from a failed shutdown.
             let _ = member.shutdown().await;
             process.set(Stage::Ended);
         });
     }
 
-    /// The process is gone from one moment to the next; what it wrote is there.
+    /// Kills the process. Its writes stay visible.
     pub(super) fn kill(&mut self, world_ms: u64) {
         let disk = self.disk.kill();
         self.end(world_ms, disk);
     }
 
-    /// Power goes off: what was not synced may be lost.
+    /// Cuts the power. Unsynced writes may be lost.
     pub(super) fn cut_power(&mut self, survival: Survival, world_ms: u64) {
         network::set_power(self.number, false);
         let disk = self.disk.crash(survival, &mut StdRng::from_rng(&mut rand::rng()));
@@ -181,7 +182,7 @@ impl Host {
     }
 
     fn end(&mut self, world_ms: u64, disk: SimDisk) {
-        // What the tasks do while they are dropped has no effect.
+        // Destructors of the tasks must not affect the disk.
         self.disk.cut_at(0);
         self.disk = disk;
         clock::take_turn(self.turn(world_ms));
@@ -194,7 +195,7 @@ impl Host {
         self.paused_until_ms = 0;
     }
 
-    /// Gives the machine its turn: from `world_ms` on, for so many milliseconds.
+    /// Runs the machine for `millis`, starting at `world_ms`.
     pub(super) fn run(&mut self, world_ms: u64, millis: u64) {
         let passed = millis * (1_000_000_i64 + self.drift_ppm) as u64 + self.remainder;
         let turn = self.turn(world_ms);
@@ -211,7 +212,7 @@ impl Host {
         runtime.block_on(async {
             clock::set_in_runtime(true);
             if jumps {
-                // All that was due meanwhile is due at once.
+                // All timers that expired during the pause fire together.
                 let missed = until - tokio::time::Instant::now();
                 tokio::time::advance(missed.saturating_sub(Duration::from_millis(1))).await;
             }
@@ -222,7 +223,7 @@ impl Host {
     }
 }
 
-/// Damages a byte of a file, if there is such a file.
+/// Corrupts the byte at `offset`, if the file is that long.
 pub(super) fn damage(disk: &SimDisk, path: &Path, offset: usize) {
     let mut content = disk.content(path);
     if let Some(byte) = content.get_mut(offset) {

@@ -1,12 +1,14 @@
-//! A whole cluster on one thread, in virtual time, from one seed: real members with their log, their snapshots and their protocol, on
-//! machines whose clocks, disks and network are simulated. Faults come at random; `checks` says what must hold all the same.
+//! Deterministic simulation of a whole cluster on one thread, in virtual time. Real members, with their log,
+//! snapshots and protocol, run on simulated clocks, disks and networks under random faults.
 //!
-//! Everything that a run depends on follows from its seed, so the same program repeats a run exactly. This runs one seed:
+//! The seed determines everything, so the same binary repeats a run exactly. To run one seed:
 //!
-//!     CFGSTORE_SIMULATION_SEED=17 cargo test -p cfgstore-replica --lib simulation::runs::one_seed -- --nocapture
+//! `CFGSTORE_SIMULATION_SEED=17 cargo test -p cfgstore-replica --lib simulation::runs::one_seed -- --nocapture`
 //!
-//! `world` gives the machines their turns, `host` is one of them, `network`, `clock` and [`SimDisk`](crate::disk::sim::SimDisk) are
-//! what they stand on, `outside` answers what programs ask of the system, `faults` says what goes wrong, and `workload` are the clients.
+//! - `world` schedules the machines (`host`) in turns.
+//! - `network`, `clock` and [`SimDisk`](crate::disk::sim::SimDisk) simulate the hardware.
+//! - `syscalls` replaces the system's time and random numbers.
+//! - `workload` runs clients, `faults` injects faults, and `checks` verifies the invariants.
 
 mod checks;
 mod clock;
@@ -31,10 +33,10 @@ use tonic::transport::Uri;
 use crate::position::Position;
 use crate::wal::format::{LogId, RawEntry};
 
-/// Connections that others have made to a member.
+/// Incoming connections of a member.
 pub(crate) type Incoming = UnboundedReceiverStream<io::Result<network::Stream>>;
 
-/// Whether this thread simulates.
+/// Returns whether this thread simulates.
 pub(crate) fn is_running() -> bool {
     clock::is_running()
 }
@@ -53,7 +55,7 @@ pub(crate) fn published(position: &Position) {
     }
 }
 
-/// Waits for as long as the disk takes to make something durable.
+/// Waits for the sync latency of the current machine's disk.
 pub(crate) async fn disk_time() {
     if let Some(turn) = clock::turn() {
         let millis = rand::rng().random_range(0..=turn.sync_ms);
@@ -61,12 +63,12 @@ pub(crate) async fn disk_time() {
     }
 }
 
-/// Takes an address.
+/// Binds an address.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<Incoming> {
     network::listen(address).map(UnboundedReceiverStream::new)
 }
 
-/// Makes connections over the simulated network.
+/// Returns a connector for the simulated network.
 pub(crate) fn connector()
 -> impl tower::Service<Uri, Response = TokioIo<network::Stream>, Error = io::Error, Future: Send> + Send + 'static
 {

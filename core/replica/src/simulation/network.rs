@@ -1,7 +1,7 @@
-//! The network between the machines: connections as TCP gives them, over links that may be slow, narrow, lossy or cut.
+//! Simulated TCP connections over links that can be delayed, throttled, lossy or cut.
 //!
-//! Machine `n` has the address `10.0.0.n+1`. Bytes move between turns only, so what one machine sends reaches no other within the
-//! same turn, and the order in which machines take their turns means nothing.
+//! Machine `n` has the address `10.0.0.n+1`. Data moves only between turns, so the order in which machines
+//! run within a turn does not matter.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,21 +18,21 @@ use tonic::transport::server::Connected;
 
 use super::clock;
 
-/// Bytes on the way and unread that the kernels hold for a connection, each way.
+/// Maximum of in-flight and unread bytes in each direction of a connection.
 const BUFFERED_BYTES: usize = 512 << 10;
-/// How long a lost packet takes to be sent again.
+/// Retransmission delay of a lost packet.
 const RESENT_AFTER_MS: u64 = 200;
-/// How long a request for a connection takes to be sent again.
+/// Retransmission delay of a connection request.
 const CALLED_AGAIN_AFTER_MS: u64 = 1_000;
 
-/// One way between two machines.
+/// One direction of the link between two machines.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     pub(super) latency_ms: u64,
     pub(super) jitter_ms: u64,
-    /// What the link carries; `u64::MAX` is as much as is sent.
+    /// Bandwidth. `u64::MAX` is unlimited.
     pub(super) bytes_per_ms: u64,
-    /// Of a hundred packets, how many are lost and sent again.
+    /// Percentage of packets that are lost and retransmitted.
     pub(super) lost_percent: u32,
     pub(super) is_cut: bool,
 }
@@ -50,9 +50,9 @@ impl Default for Link {
 }
 
 #[derive(Default)]
-struct Way {
+struct LinkState {
     link: Link,
-    /// When it was cut, and until when nothing is sent again after that.
+    /// When the link was cut, and until when retransmission backs off after it is restored.
     cut_since_ms: u64,
     silent_until_ms: u64,
     /// The sender's transmitter is busy until then, in microseconds.
@@ -62,12 +62,12 @@ struct Way {
 /// One direction of a connection.
 #[derive(Default)]
 struct Pipe {
-    on_the_way: VecDeque<(u64, Bytes)>,
-    bytes_on_the_way: usize,
+    in_flight: VecDeque<(u64, Bytes)>,
+    bytes_in_flight: usize,
     arrived: BytesMut,
     /// The sender has closed it, or is gone.
     is_closed: bool,
-    /// The reader has been told.
+    /// The end of the stream has reached the reader.
     is_ended: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -75,11 +75,11 @@ struct Pipe {
 
 struct Connection {
     hosts: [usize; 2],
-    /// `pipes[side]` carries what that side sends.
+    /// `pipes[side]` carries the data that this side sends.
     pipes: [Pipe; 2],
     /// The side's socket is gone.
     gone: [bool; 2],
-    /// The side has been told that the connection is broken.
+    /// Whether each side has received a reset.
     reset: [bool; 2],
 }
 
@@ -95,7 +95,7 @@ struct Call {
 #[derive(Default)]
 struct Network {
     now_ms: u64,
-    ways: BTreeMap<(usize, usize), Way>,
+    links: BTreeMap<(usize, usize), LinkState>,
     listeners: BTreeMap<SocketAddr, mpsc::UnboundedSender<io::Result<Stream>>>,
     connections: BTreeMap<u64, Connection>,
     calls: Vec<Call>,
@@ -108,12 +108,12 @@ thread_local! {
     static NETWORK: RefCell<Network> = RefCell::default();
 }
 
-/// Streams must not be dropped in here: that is a call of its own.
+/// Borrows the network. `work` must not drop a [`Stream`], because that borrows the network too.
 fn with<T>(work: impl FnOnce(&mut Network) -> T) -> T {
     NETWORK.with_borrow_mut(work)
 }
 
-/// Where a machine listens for others.
+/// Returns the peer address of a machine.
 pub(super) fn address(host: usize) -> SocketAddr {
     (Ipv4Addr::new(10, 0, 0, host as u8 + 1), 2380).into()
 }
@@ -125,7 +125,7 @@ fn host_at(address: SocketAddr) -> usize {
     }
 }
 
-/// Takes an address on the machine whose turn it is.
+/// Binds an address on the current machine.
 pub(super) fn listen(address: SocketAddr) -> io::Result<mpsc::UnboundedReceiver<io::Result<Stream>>> {
     let (sender, receiver) = mpsc::unbounded_channel();
     with(|network| {
@@ -138,7 +138,7 @@ pub(super) fn listen(address: SocketAddr) -> io::Result<mpsc::UnboundedReceiver<
     })
 }
 
-/// Connects the machine whose turn it is.
+/// Connects from the current machine.
 pub(super) async fn connect(address: SocketAddr) -> io::Result<Stream> {
     let from = clock::turn().map_or(usize::MAX, |turn| turn.host);
     let (reply, connected) = oneshot::channel();
@@ -161,15 +161,15 @@ pub(super) async fn connect(address: SocketAddr) -> io::Result<Stream> {
 pub(super) fn change(from: usize, to: usize, change: impl FnOnce(&mut Link)) {
     with(|network| {
         let now_ms = network.now_ms;
-        let way = network.ways.entry((from, to)).or_default();
-        let was_cut = way.link.is_cut;
-        change(&mut way.link);
-        match (was_cut, way.link.is_cut) {
-            (false, true) => way.cut_since_ms = now_ms,
-            // The longer a sender was not answered, the longer it waits until it tries again.
+        let state = network.links.entry((from, to)).or_default();
+        let was_cut = state.link.is_cut;
+        change(&mut state.link);
+        match (was_cut, state.link.is_cut) {
+            (false, true) => state.cut_since_ms = now_ms,
+            // As in TCP, the retransmission backoff grows with the length of the outage.
             (true, false) => {
-                let longest = (now_ms - way.cut_since_ms).clamp(1, 3_000);
-                way.silent_until_ms = now_ms + rand::rng().random_range(0..longest);
+                let longest = (now_ms - state.cut_since_ms).clamp(1, 3_000);
+                state.silent_until_ms = now_ms + rand::rng().random_range(0..longest);
             }
             _ => {}
         }
@@ -188,7 +188,8 @@ pub(super) fn reset(one: usize, other: usize) {
     });
 }
 
-/// Power goes off or on. Without it, a machine closes no connection; with it again, it breaks those that it doesn't know.
+/// Switches a machine's power. A machine without power closes no connections, and resets its old connections
+/// once it is back.
 pub(super) fn set_power(host: usize, on: bool) {
     with(|network| {
         network.off.retain(|off| *off != host);
@@ -203,12 +204,12 @@ pub(super) fn set_power(host: usize, on: bool) {
     });
 }
 
-/// Forgets everything, at the end of a simulation.
+/// Discards all state at the end of a simulation.
 pub(super) fn clear() {
     drop(NETWORK.take());
 }
 
-/// Moves what has arrived by now.
+/// Delivers the data and the connection requests that are due.
 pub(super) fn deliver(now_ms: u64) {
     with(|network| {
         network.now_ms = now_ms;
@@ -221,11 +222,11 @@ pub(super) fn deliver(now_ms: u64) {
         due
     });
     for call in due {
-        answer(call, now_ms);
+        respond(call, now_ms);
     }
 }
 
-fn answer(mut call: Call, now_ms: u64) {
+fn respond(mut call: Call, now_ms: u64) {
     if call.reply.is_closed() {
         return;
     }
@@ -233,7 +234,7 @@ fn answer(mut call: Call, now_ms: u64) {
     let (from, is_open) = (call.from, |network: &Network, from, to| network.is_open(from, to));
     if let Some(stream) = call.accepted.take() {
         if with(|network| is_open(network, to, from)) {
-            // A caller that has given up drops the stream, which closes the connection.
+            // If the caller has cancelled, the stream is dropped, which closes the connection.
             let _ = call.reply.send(Ok(stream));
         } else {
             call.accepted = Some(stream);
@@ -260,20 +261,21 @@ fn answer(mut call: Call, now_ms: u64) {
 
 impl Network {
     fn is_open(&self, from: usize, to: usize) -> bool {
-        let way = self.ways.get(&(from, to));
-        let is_silent = way.is_some_and(|way| way.link.is_cut || way.silent_until_ms > self.now_ms);
+        let state = self.links.get(&(from, to));
+        let is_silent = state.is_some_and(|state| state.link.is_cut || state.silent_until_ms > self.now_ms);
         !is_silent && !self.off.contains(&from) && !self.off.contains(&to)
     }
 
-    /// When something that is sent now arrives.
+    /// Returns the arrival time of data that is sent now.
     fn arrival(&mut self, from: usize, to: usize, bytes: usize) -> u64 {
         let now_us = self.now_ms * 1_000;
-        let way = self.ways.entry((from, to)).or_default();
-        let link = way.link;
+        let state = self.links.entry((from, to)).or_default();
+        let link = state.link;
         let sending_us = (bytes as u64 * 1_000).checked_div(link.bytes_per_ms).unwrap_or(0);
-        way.busy_until_us = way.busy_until_us.max(now_us) + sending_us;
+        state.busy_until_us = state.busy_until_us.max(now_us) + sending_us;
         let mut rng = rand::rng();
-        let mut arrival = way.busy_until_us / 1_000 + link.latency_ms + rng.random_range(0..=link.jitter_ms);
+        let mut arrival =
+            state.busy_until_us / 1_000 + link.latency_ms + rng.random_range(0..=link.jitter_ms);
         while link.lost_percent > 0 && rng.random_range(0..100) < link.lost_percent {
             arrival += RESENT_AFTER_MS;
         }
@@ -322,23 +324,23 @@ impl Pipe {
     }
 
     fn buffered(&self) -> usize {
-        self.bytes_on_the_way + self.arrived.len()
+        self.bytes_in_flight + self.arrived.len()
     }
 
-    /// Moves what has arrived to the reader; whether there was anything.
+    /// Moves the due data to the reader. Returns whether anything arrived.
     fn arrive(&mut self, now_ms: u64) -> bool {
         let mut has_arrived = false;
         while self
-            .on_the_way
+            .in_flight
             .front()
             .is_some_and(|(arrival, _)| *arrival <= now_ms)
-            && let Some((_, bytes)) = self.on_the_way.pop_front()
+            && let Some((_, bytes)) = self.in_flight.pop_front()
         {
             has_arrived = true;
-            self.bytes_on_the_way -= bytes.len();
+            self.bytes_in_flight -= bytes.len();
             self.arrived.extend_from_slice(&bytes);
         }
-        if self.is_closed && !self.is_ended && self.on_the_way.is_empty() {
+        if self.is_closed && !self.is_ended && self.in_flight.is_empty() {
             self.is_ended = true;
             has_arrived = true;
         }
@@ -362,7 +364,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Looks at the connection: what the side reads from, what it writes to, and whether it was told of an end.
+    /// Calls `work` with this side's incoming and outgoing pipes, unless the connection was reset.
     fn poll<T>(&self, work: impl FnOnce(&mut Pipe, &mut Pipe) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if clock::is_dead() {
             return Poll::Pending;
@@ -406,16 +408,16 @@ impl AsyncRead for Stream {
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let room = self.poll(|_, pipe| {
-            let room = BUFFERED_BYTES.saturating_sub(pipe.buffered());
-            if room == 0 {
+        let space = self.poll(|_, pipe| {
+            let space = BUFFERED_BYTES.saturating_sub(pipe.buffered());
+            if space == 0 {
                 pipe.writer = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            Poll::Ready(Ok(room))
+            Poll::Ready(Ok(space))
         });
-        let len = match room {
-            Poll::Ready(Ok(room)) => room.min(bytes.len()),
+        let len = match space {
+            Poll::Ready(Ok(space)) => space.min(bytes.len()),
             other => return other,
         };
         with(|network| {
@@ -426,11 +428,11 @@ impl AsyncWrite for Stream {
             let arrival = network.arrival(from, to, len);
             if let Some(connection) = network.connections.get_mut(&self.id) {
                 let pipe = &mut connection.pipes[self.side];
-                // Nothing overtakes what was sent before.
-                let last = pipe.on_the_way.back().map_or(0, |(arrival, _)| *arrival);
-                pipe.on_the_way
+                // Data arrives in order.
+                let last = pipe.in_flight.back().map_or(0, |(arrival, _)| *arrival);
+                pipe.in_flight
                     .push_back((arrival.max(last), Bytes::copy_from_slice(&bytes[..len])));
-                pipe.bytes_on_the_way += len;
+                pipe.bytes_in_flight += len;
             }
         });
         Poll::Ready(Ok(len))
@@ -450,7 +452,7 @@ impl AsyncWrite for Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // The thread may be ending.
+        // The thread may be exiting.
         let _ = NETWORK.try_with(|network| {
             let mut network = network.borrow_mut();
             if let Some(connection) = network.connections.get_mut(&self.id)

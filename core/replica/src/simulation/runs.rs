@@ -1,4 +1,4 @@
-//! Runs of the simulation: each in a process of its own, where nothing comes from earlier ones.
+//! Runs the simulation. Each seed gets its own process, so that no state leaks between runs.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Formatter};
@@ -11,19 +11,19 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use super::faults::{self, Fault};
-use super::workload::{self, Planted};
+use super::workload::{self, ClientBug};
 use super::world::{World, random};
 use super::{checks, clock, network, syscalls};
 
-/// Simulated minutes of one run, unless CFGSTORE_SIMULATION_MINUTES says something else.
+/// Simulated minutes per run, unless CFGSTORE_SIMULATION_MINUTES is set.
 const MINUTES: u64 = 10;
-/// How long a turn may take, by the clock on the wall.
+/// Real time after which a turn is considered stuck.
 const STUCK: Duration = Duration::from_secs(300);
-/// How many seeds are run when no number of hours is asked for.
+/// Number of seeds, unless CFGSTORE_SIMULATION_HOURS is set.
 const QUICK: u64 = 2;
-/// How many kinds of faults there must have been in all runs together: without faults, they would prove little.
+/// Minimum number of fault kinds over all runs. Runs without faults would prove little.
 const KINDS: usize = 20;
-/// How the line begins that sums up a run.
+/// Prefix of a run's summary line.
 const SUMMARY: &str = "seconds, trace and faults: ";
 
 fn setting<T: FromStr>(name: &str) -> Option<T> {
@@ -37,7 +37,6 @@ fn minutes() -> u64 {
     setting("MINUTES").unwrap_or(MINUTES)
 }
 
-/// What came of a run.
 struct Outcome {
     seconds: u64,
     faults: BTreeMap<Fault, u64>,
@@ -45,7 +44,7 @@ struct Outcome {
     trace: u64,
 }
 
-/// Works in virtual time, on a thread that has done nothing else.
+/// Runs `work` in virtual time on a new thread.
 pub(super) fn in_virtual_time<T: Send + 'static>(seed: u64, work: impl FnOnce() -> T + Send + 'static) -> T {
     let run = move || {
         syscalls::seed(seed);
@@ -56,14 +55,14 @@ pub(super) fn in_virtual_time<T: Send + 'static>(seed: u64, work: impl FnOnce() 
     thread.unwrap().join().unwrap()
 }
 
-/// Simulates a cluster for so many minutes.
+/// Simulates a cluster for `minutes`.
 fn simulate(seed: u64, minutes: u64) -> Outcome {
-    // Kinds of faults that are left out, to find the one that matters.
+    // Excluding fault kinds helps to find the one that causes a failure.
     let without: String = setting("WITHOUT").unwrap_or_default();
     let is_left_out = move |fault: Fault| without.split(',').any(|name| name == format!("{fault:?}"));
-    let planted = setting("PLANTED");
+    let bug = setting("CLIENT_BUG");
     in_virtual_time(seed, move || {
-        workload::plant(planted);
+        workload::inject(bug);
         let mut world = World::new();
         let mut begun = BTreeMap::new();
         world.run(15_000);
@@ -99,7 +98,7 @@ fn simulate(seed: u64, minutes: u64) -> Outcome {
     })
 }
 
-/// Shows what members log, with the time and the machine.
+/// Prints the members' log messages with the world time and the machine.
 fn show_log(level: tracing::Level) {
     struct Time;
     impl tracing_subscriber::fmt::time::FormatTime for Time {
@@ -112,11 +111,11 @@ fn show_log(level: tracing::Level) {
     subscriber.with_writer(std::io::stderr).with_ansi(false).init();
 }
 
-/// The run that CFGSTORE_SIMULATION_SEED names. The other tests start it for many seeds.
+/// Runs the seed in CFGSTORE_SIMULATION_SEED. The other tests start this test as a child process.
 #[test]
 fn one_seed() {
     let seed = setting("SEED").unwrap_or(1);
-    // Another build may take other turns.
+    // Only the same binary is guaranteed to repeat the run.
     let program = std::env::current_exe().unwrap();
     println!(
         "\nTo repeat this run: CFGSTORE_SIMULATION_SEED={seed} {} --exact simulation::runs::one_seed --nocapture",
@@ -125,7 +124,7 @@ fn one_seed() {
     if let Some(level) = setting("LOG") {
         show_log(level);
     }
-    // A task that panics ends alone: here it ends the run.
+    // A panic normally stops only its task. This hook makes it fail the run.
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         default(panic);
@@ -137,7 +136,7 @@ fn one_seed() {
         while ending.recv_timeout(STUCK) == Err(RecvTimeoutError::Timeout) {
             let now = clock::progress();
             if now == before {
-                eprintln!("seed {seed}: time stands still, as a task never waits");
+                eprintln!("seed {seed}: virtual time does not advance, because a task never yields");
                 std::process::abort();
             }
             before = now;
@@ -161,14 +160,14 @@ fn one_seed() {
     }
 }
 
-/// How a run ended that had a process of its own.
+/// Output and exit status of a child process.
 struct Report {
     text: String,
     succeeded: bool,
 }
 
 impl Report {
-    /// What the line tells that `one_seed` prints at the end: simulated seconds, the trace, and how often each fault happened.
+    /// Parses the summary line of `one_seed` into simulated seconds, trace hash and fault counts.
     fn line(&self) -> Option<(u64, &str, BTreeMap<&str, u64>)> {
         let line = self.text.lines().find_map(|line| line.strip_prefix(SUMMARY))?;
         let mut words = line.split(' ');
@@ -179,8 +178,8 @@ impl Report {
     }
 }
 
-/// Runs one seed in a process of its own, with settings besides those of this one.
-fn run_apart(seed: u64, settings: &[(&str, &str)]) -> Report {
+/// Runs one seed in a child process with additional environment variables.
+fn run_in_child(seed: u64, settings: &[(&str, &str)]) -> Report {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args(["--exact", "simulation::runs::one_seed", "--nocapture"])
@@ -195,7 +194,7 @@ fn run_apart(seed: u64, settings: &[(&str, &str)]) -> Report {
     }
 }
 
-/// What all runs together came to.
+/// Totals over all runs.
 #[derive(Default)]
 struct Total {
     seconds: u64,
@@ -226,9 +225,9 @@ impl Display for Total {
     }
 }
 
-/// The seeds that follow the one of `one_seed`. CFGSTORE_SIMULATION_HOURS says for how many hours of simulated time.
+/// Runs the seeds after that of `one_seed`. CFGSTORE_SIMULATION_HOURS sets the total simulated time.
 #[test]
-fn what_is_promised_holds_whatever_fails() {
+fn invariants_hold_under_random_faults() {
     let first = 1 + setting::<u64>("SEED").unwrap_or(1);
     let runs = setting::<u64>("HOURS").map_or(QUICK, |hours| (60 * hours).div_ceil(minutes()));
     let seeds = first..first + runs;
@@ -236,7 +235,7 @@ fn what_is_promised_holds_whatever_fails() {
     let next = || seeds.lock().unwrap().next();
     let run = || {
         while let Some(seed) = next() {
-            let report = run_apart(seed, &[]);
+            let report = run_in_child(seed, &[]);
             total.lock().unwrap().add(seed, &report);
         }
     };
@@ -252,10 +251,10 @@ fn what_is_promised_holds_whatever_fails() {
     assert!(kinds >= KINDS, "there were only {kinds} kinds of faults");
 }
 
-/// Else a seed that fails would be worth nothing.
+/// A failing seed is useful only if it can be reproduced.
 #[test]
 fn a_seed_repeats_a_run_exactly() {
-    let run = |seed| run_apart(seed, &[("CFGSTORE_SIMULATION_MINUTES", "3")]);
+    let run = |seed| run_in_child(seed, &[("CFGSTORE_SIMULATION_MINUTES", "3")]);
     let (first, again, other) = (run(7), run(7), run(8));
     let trace = |report: &Report| report.line().map(|(_, trace, _)| trace.to_owned());
     assert!(trace(&first).is_some(), "{}", first.text);
@@ -263,18 +262,18 @@ fn a_seed_repeats_a_run_exactly() {
     assert_ne!(trace(&first), trace(&other));
 }
 
-/// A simulation that finds nothing proves nothing.
+/// Shows that the simulation can detect bugs.
 #[test]
-fn faults_that_are_planted_are_found() {
-    for (planted, found) in [
-        (Planted::StaleReads, "a read was answered from revision"),
-        (Planted::RepeatedWrites, "is applied"),
-        (Planted::ForgottenRenewals, "before its holder's time did"),
+fn injected_client_bugs_are_found() {
+    for (bug, found) in [
+        (ClientBug::StaleReads, "a read was answered from revision"),
+        (ClientBug::RepeatedWrites, "is applied"),
+        (ClientBug::ForgottenRenewals, "before its holder's time did"),
     ] {
-        let planted = format!("{planted:?}");
-        let mut reports = (1..=5).map(|seed| run_apart(seed, &[("CFGSTORE_SIMULATION_PLANTED", &planted)]));
+        let bug = format!("{bug:?}");
+        let mut reports = (1..=5).map(|seed| run_in_child(seed, &[("CFGSTORE_SIMULATION_CLIENT_BUG", &bug)]));
         let report = reports.find(|report| !report.succeeded);
-        let report = report.unwrap_or_else(|| panic!("{planted} was not found"));
-        assert!(report.text.contains(found), "{planted}: {}", report.text);
+        let report = report.unwrap_or_else(|| panic!("{bug} was not found"));
+        assert!(report.text.contains(found), "{bug}: {}", report.text);
     }
 }

@@ -1,24 +1,24 @@
-//! What a program learns from outside of itself: the time, and random numbers. The functions of libc below take the place of the
-//! system's in the test program. A thread that simulates is answered by the simulation, every other one by the kernel.
+//! Replaces libc's time and random number functions in the test binary. A simulating thread gets simulated
+//! values, and all other threads call the kernel.
 //!
-//! So the code under test needs no clock of its own, and libraries can't bring anything into a run that its seed doesn't decide:
-//! the order of hash maps, the branches of `select!`, the election timeouts.
+//! The code under test therefore needs no clock abstraction. The seed also determines the randomness in
+//! libraries, such as hash map order, `select!` branches and election timeouts.
 
 use std::cell::Cell;
 
 use super::clock;
 
 thread_local! {
-    /// The state of the random numbers of a thread that simulates.
+    /// State of the random number generator on a simulating thread.
     static RANDOM: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// From now on, all that is random on this thread follows from the seed.
+/// Derives all further randomness on this thread from `seed`.
 pub(super) fn seed(seed: u64) {
     RANDOM.set(Some(seed));
 }
 
-/// The next number (SplitMix64), on a thread that simulates.
+/// Returns the next number (SplitMix64), on a thread that simulates.
 fn random() -> Option<u64> {
     let state = RANDOM.get()?.wrapping_add(0x9e37_79b9_7f4a_7c15);
     RANDOM.set(Some(state));
@@ -28,11 +28,11 @@ fn random() -> Option<u64> {
     Some(number ^ (number >> 31))
 }
 
-/// Takes the place of libc's function.
+/// Overrides libc's function.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut libc::c_void, len: usize, flags: libc::c_uint) -> isize {
     if RANDOM.get().is_none() {
-        // SAFETY: the arguments are the caller's, for the system call that they are meant for.
+        // SAFETY: the caller's arguments are forwarded unchanged to the matching system call.
         return unsafe { libc::syscall(libc::SYS_getrandom, buffer, len, flags) } as isize;
     }
     for offset in 0..len {
@@ -43,7 +43,7 @@ unsafe extern "C" fn getrandom(buffer: *mut libc::c_void, len: usize, flags: lib
     len as isize
 }
 
-/// Takes the place of libc's function.
+/// Overrides libc's function.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> libc::c_int {
     let simulated = match clock {
@@ -51,14 +51,14 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::time
         _ => clock::monotonic(),
     };
     let Some(now) = simulated else {
-        // SAFETY: the arguments are the caller's, for the system call that they are meant for.
+        // SAFETY: the caller's arguments are forwarded unchanged to the matching system call.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) } as libc::c_int;
     };
     let now = libc::timespec {
         tv_sec: now.as_secs() as libc::time_t,
         tv_nsec: now.subsec_nanos().into(),
     };
-    // SAFETY: the caller gives the place of a timespec.
+    // SAFETY: the caller passes a valid pointer to a timespec.
     unsafe { time.write(now) };
     0
 }

@@ -1,4 +1,5 @@
-//! Clients. They run in the process of the member that they use, so they end with it; what they were not told remains open.
+//! Simulated clients. They run in their member's process and stop with it, which leaves the outcome of their
+//! pending requests unknown.
 
 use std::cell::Cell;
 use std::str::FromStr;
@@ -22,46 +23,44 @@ const LEASES: u64 = 5;
 /// Revisions that are kept when a client compacts.
 const HISTORY: i64 = 200;
 
-/// What clients do wrong, so that the checks have something to find.
+/// A deliberate client bug that the checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Planted {
-    /// They take any state for the newest.
+pub(super) enum ClientBug {
+    /// Clients read without a read barrier.
     StaleReads,
-    /// They repeat writes whose fate is unknown.
+    /// Clients retry writes whose outcome is unknown.
     RepeatedWrites,
-    /// They count on leases that they don't renew.
+    /// Clients rely on leases that they do not renew.
     ForgottenRenewals,
 }
 
-impl FromStr for Planted {
+impl FromStr for ClientBug {
     type Err = ();
 
-    fn from_str(name: &str) -> Result<Planted, ()> {
+    fn from_str(name: &str) -> Result<ClientBug, ()> {
         let all = [
-            Planted::StaleReads,
-            Planted::RepeatedWrites,
-            Planted::ForgottenRenewals,
+            ClientBug::StaleReads,
+            ClientBug::RepeatedWrites,
+            ClientBug::ForgottenRenewals,
         ];
-        all.into_iter()
-            .find(|planted| format!("{planted:?}") == name)
-            .ok_or(())
+        all.into_iter().find(|bug| format!("{bug:?}") == name).ok_or(())
     }
 }
 
 thread_local! {
     static RESTING: Cell<bool> = const { Cell::new(false) };
-    static PLANTED: Cell<Option<Planted>> = const { Cell::new(None) };
+    static CLIENT_BUG: Cell<Option<ClientBug>> = const { Cell::new(None) };
 }
 
-pub(super) fn plant(planted: Option<Planted>) {
-    PLANTED.set(planted);
+pub(super) fn inject(bug: Option<ClientBug>) {
+    CLIENT_BUG.set(bug);
 }
 
-fn is_planted(planted: Planted) -> bool {
-    PLANTED.get() == Some(planted)
+fn is_injected(bug: ClientBug) -> bool {
+    CLIENT_BUG.get() == Some(bug)
 }
 
-/// Whether clients ask for nothing new.
+/// Pauses or resumes new client requests.
 pub(super) fn rest(resting: bool) {
     RESTING.set(resting);
 }
@@ -109,14 +108,14 @@ async fn propose(member: &Member, command: Command) -> Result<(Outcome, i64), Op
     }
 }
 
-/// Takes note of a write that failed, unless its fate is unknown.
+/// Records a failed write as refused, unless its outcome is unknown.
 fn failed(error: Option<ProposeError>, value: Bytes) {
     if error.is_none_or(|error| !error.maybe_committed()) {
         checks::refused(value);
     }
 }
 
-/// Writes a key, and says whether that succeeded.
+/// Writes a key and returns whether that succeeded.
 async fn put(member: &Member, key: Bytes) -> bool {
     let len = if random(0, 20) == 0 { 2_000 } else { 40 };
     let value = checks::new_value(len);
@@ -125,16 +124,16 @@ async fn put(member: &Member, key: Bytes) -> bool {
         value: value.clone(),
         ..Put::default()
     });
-    let asked = checks::asked();
+    let min_revision = checks::min_revision();
     let mut outcome = propose(member, command.clone()).await;
-    if is_planted(Planted::RepeatedWrites)
+    if is_injected(ClientBug::RepeatedWrites)
         && let Err(Some(ProposeError::Timeout { .. } | ProposeError::Unavailable { .. })) = &outcome
     {
         outcome = propose(member, command).await;
     }
     match outcome {
         Ok((_, revision)) => {
-            checks::wrote(asked, revision, &key, &value);
+            checks::wrote(min_revision, revision, &key, &value);
             true
         }
         Err(error) => {
@@ -148,19 +147,19 @@ async fn write(member: &Member, key: Bytes) {
     put(member, key).await;
 }
 
-/// Writes through a member once; whether that succeeded.
+/// Returns whether one write and one read succeed on a member.
 pub(super) async fn try_once(member: &Member) -> bool {
     put(member, "key/0".into()).await && member.read_barrier().await.is_ok()
 }
 
 async fn read(member: &Member) {
-    let asked = checks::asked();
-    if is_planted(Planted::StaleReads) || member.read_barrier().await.is_ok() {
-        checks::read(asked, &member.state());
+    let min_revision = checks::min_revision();
+    if is_injected(ClientBug::StaleReads) || member.read_barrier().await.is_ok() {
+        checks::read(min_revision, &member.state());
     }
 }
 
-/// Replaces a value by another, if nobody else has meanwhile.
+/// Replaces a value with a compare-and-swap.
 async fn replace(member: &Member, key: Bytes) {
     let state = member.state();
     let Some(record) = state.get(&key) else { return };
@@ -179,9 +178,11 @@ async fn replace(member: &Member, key: Bytes) {
         })],
         failure: Vec::new(),
     });
-    let asked = checks::asked();
+    let min_revision = checks::min_revision();
     match propose(member, command).await {
-        Ok((Outcome::Txn(txn), revision)) if txn.succeeded => checks::wrote(asked, revision, &key, &value),
+        Ok((Outcome::Txn(txn), revision)) if txn.succeeded => {
+            checks::wrote(min_revision, revision, &key, &value)
+        }
         Ok(_) => checks::refused(value),
         Err(error) => failed(error, value),
     }
@@ -202,7 +203,7 @@ async fn compact(member: &Member) {
     }
 }
 
-/// Follows all changes, as the watch hub of a server does. After a restart of the machine, it goes on where it was.
+/// Follows all changes, like a server's watch hub. After a restart it resumes at its last revision.
 async fn watch(member: Member) {
     let machine = clock::turn().map_or(0, |turn| turn.host);
     let mut applied = member.applied();
@@ -217,17 +218,17 @@ async fn watch(member: Member) {
     }
 }
 
-/// Takes a lease, and says whether that succeeded.
+/// Requests a lease and returns whether it was granted.
 async fn grant(member: &Member, id: i64, ttl_secs: i64) -> bool {
-    let asked_ms = clock::world_ms();
+    let requested_ms = clock::world_ms();
     let granted = propose(member, Command::LeaseGrant(LeaseGrant { id, ttl_secs })).await;
     if granted.is_ok() {
-        checks::promised(id, asked_ms, ttl_secs, true);
+        checks::promised(id, requested_ms, ttl_secs, true);
     }
     granted.is_ok()
 }
 
-/// Takes a lease whose id others want too, and lets it end by itself.
+/// Competes with other clients for lease ids and lets the leases expire.
 async fn lease(member: Member) {
     loop {
         pause(500, 5_000).await;
@@ -235,14 +236,14 @@ async fn lease(member: Member) {
     }
 }
 
-/// Takes a lock as the client core does, holds it for a while, and gives it back, or forgets it.
+/// Acquires a lock as the client core does, holds it for a while, and then releases or abandons it.
 async fn lock(member: Member) {
     loop {
         pause(500, 5_000).await;
         let lock = Bytes::from(format!("lock/{}", random(0, LOCKS)));
         let id = random(LEASES, i64::MAX as u64) as i64;
         let ttl_secs = random(3, 8) as i64;
-        let mut asked_ms = clock::world_ms();
+        let mut requested_ms = clock::world_ms();
         if !grant(&member, id, ttl_secs).await {
             continue;
         }
@@ -263,11 +264,11 @@ async fn lock(member: Member) {
         });
         match propose(&member, take).await {
             Ok((Outcome::Txn(txn), _)) if txn.succeeded => {
-                checks::locked(&lock, id, asked_ms, ttl_secs);
+                checks::locked(&lock, id, requested_ms, ttl_secs);
                 for _ in 0..random(0, 8) {
                     pause(500, ttl_secs as u64 * 500).await;
-                    asked_ms = clock::world_ms();
-                    let renewed = if is_planted(Planted::ForgottenRenewals) {
+                    requested_ms = clock::world_ms();
+                    let renewed = if is_injected(ClientBug::ForgottenRenewals) {
                         Ok(ttl_secs)
                     } else {
                         member.lease_keep_alive(id).await
@@ -275,20 +276,20 @@ async fn lock(member: Member) {
                     match renewed {
                         Ok(0) => break,
                         Ok(ttl_secs) => {
-                            checks::promised(id, asked_ms, ttl_secs, false);
-                            checks::locked(&lock, id, asked_ms, ttl_secs);
+                            checks::promised(id, requested_ms, ttl_secs, false);
+                            checks::locked(&lock, id, requested_ms, ttl_secs);
                         }
                         Err(_) => {}
                     }
                 }
                 if random(0, 3) == 0 {
-                    // It forgets the lock, whose lease ends by itself.
+                    // Abandon the lock, so that its lease expires.
                     continue;
                 }
                 checks::unlocked(&lock);
             }
             Ok(_) => {}
-            // It may hold the lock without knowing.
+            // The client may hold the lock without knowing it.
             Err(_) if random(0, 2) == 0 => continue,
             Err(_) => {}
         }

@@ -1,5 +1,5 @@
-//! The machines, the order in which they take their turns, and who looks after them: an operator who starts what has ended, and
-//! keeps to the guide.
+//! Schedules the machines, and simulates an operator who restarts and replaces members as the deployment
+//! guide describes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,26 +12,26 @@ use super::{checks, clock, faults, network, workload};
 use crate::disk::sim::{POWER_IS_OFF, SimDisk};
 use crate::{Bootstrap, InitialMember, Member, MemberConfig};
 
-/// How long a turn is. What one machine sends takes one turn at least to reach another.
+/// Length of a turn, which is also the minimum network latency.
 const TURN_MS: u64 = 5;
-/// Machines of the first members, and all that there are.
+/// Number of initial members, and total number of machines.
 pub(super) const FIRST: usize = 3;
 const HOSTS: usize = 5;
-/// How often the operator looks whether members are missing.
+/// How often the operator checks for missing members.
 const COUNTED_EVERY_MS: u64 = 10_000;
-/// What a member says whose files are damaged so much that it can't start.
+/// Part of the error of a member whose files are too damaged to start.
 const NO_STATE: &str = "no valid checkpoint or snapshot";
 /// How long a cluster without faults may take until all its members serve and agree.
 const SETTLED_WITHIN_MS: u64 = 240_000;
 
-/// What a machine is for.
+/// Role of a machine.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Role {
-    /// It has no member.
+    /// The machine has no member.
     Spare,
-    /// It has a member, which was started like this.
+    /// The machine has a member with this bootstrap setting.
     Member(Bootstrap),
-    /// Its member has lost its data, and is to be removed.
+    /// The member has lost its data and must be removed.
     Lost,
 }
 
@@ -41,12 +41,12 @@ pub(super) struct World {
     pub(super) now_ms: u64,
     pub(super) hosts: Vec<Host>,
     pub(super) roles: Vec<Role>,
-    /// What is to happen, by time.
+    /// Scheduled actions, by time.
     agenda: BTreeMap<(u64, u64), Action>,
     actions: u64,
-    /// Tells the clusters apart that follow each other by restores.
+    /// Cluster token, which changes with each restore.
     pub(super) token: String,
-    /// The machine whose files may be damaged. Two could be a majority that has lost its data.
+    /// The only machine whose files may be damaged. Two such machines could be a majority.
     pub(super) damaged: Option<usize>,
 }
 
@@ -54,7 +54,6 @@ fn url(host: usize) -> String {
     format!("http://{}", network::address(host))
 }
 
-/// A member as the settings name it.
 fn initial(host: usize) -> InitialMember {
     InitialMember {
         name: format!("m{host}"),
@@ -67,7 +66,7 @@ pub(super) fn random(from: u64, to: u64) -> u64 {
 }
 
 impl World {
-    /// A new cluster.
+    /// Returns a new cluster.
     pub(super) fn new() -> World {
         let mut world = World {
             now_ms: 0,
@@ -85,7 +84,7 @@ impl World {
         world
     }
 
-    /// The role of a first member of the cluster.
+    /// Returns the role of a initial member of the cluster.
     pub(super) fn first_role(&self) -> Role {
         Role::Member(Bootstrap::New {
             members: (0..FIRST).map(initial).collect(),
@@ -93,7 +92,8 @@ impl World {
         })
     }
 
-    /// Settings that bring about within minutes what else takes days: new segments, snapshots, members that lag behind the log.
+    /// Returns settings with small limits, so that segment rotation, snapshots and snapshot transfers occur
+    /// within minutes.
     pub(super) fn config(&self, host: usize, bootstrap: Bootstrap) -> MemberConfig {
         let mut config = MemberConfig::new("/simulated");
         config.name = format!("m{host}");
@@ -110,14 +110,14 @@ impl World {
         config
     }
 
-    /// Has something happen later.
+    /// Schedules an action.
     pub(super) fn after(&mut self, millis: u64, action: impl FnOnce(&mut World) + 'static) {
         self.actions += 1;
         self.agenda
             .insert((self.now_ms + millis, self.actions), Box::new(action));
     }
 
-    /// Starts a machine's member, if it has one that does not run.
+    /// Starts a machine's member unless it is already running.
     pub(super) fn start(&mut self, host: usize) {
         network::set_power(host, true);
         if let Role::Member(bootstrap) = self.roles[host].clone()
@@ -128,12 +128,11 @@ impl World {
         }
     }
 
-    /// Ends a machine's member from one moment to the next.
     pub(super) fn kill(&mut self, host: usize) {
         self.hosts[host].kill(self.now_ms);
     }
 
-    /// Takes a machine's member and its data away.
+    /// Kills a machine's member and erases its disk.
     pub(super) fn wipe(&mut self, host: usize, role: Role) {
         self.kill(host);
         self.hosts[host].disk = SimDisk::default();
@@ -141,14 +140,15 @@ impl World {
         self.damaged = self.damaged.filter(|damaged| *damaged != host);
     }
 
-    /// Whether this machine's data may be lost: all others have theirs, and are a majority.
+    /// Returns whether this machine may lose its data, which requires that all other members are intact and
+    /// form a majority.
     pub(super) fn may_lose(&self, host: usize) -> bool {
         let all_serve = self.serving().len() == self.with_member().len();
         let is_complete = checks::voters() >= FIRST && all_serve && !self.roles.contains(&Role::Lost);
         is_complete && self.damaged.is_none_or(|damaged| damaged == host)
     }
 
-    /// Machines whose members serve.
+    /// Returns the machines whose members serve.
     pub(super) fn serving(&self) -> Vec<(usize, Member)> {
         let members = self.hosts.iter().map(|host| (host.number, host.member()));
         members
@@ -156,7 +156,7 @@ impl World {
             .collect()
     }
 
-    /// Machines that have a member.
+    /// Returns the machines that have a member.
     pub(super) fn with_member(&self) -> Vec<usize> {
         let is_member = |host: &usize| matches!(self.roles[*host], Role::Member(_));
         (0..HOSTS).filter(is_member).collect()
@@ -167,14 +167,17 @@ impl World {
         self.hosts.iter().find(leads).map(|host| host.number)
     }
 
-    /// Asks a member for something, any of them.
-    pub(super) fn ask<F: Future<Output = ()> + Send + 'static>(&self, question: impl FnOnce(Member) -> F) {
+    /// Runs a request on a random member.
+    pub(super) fn request<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        operation: impl FnOnce(Member) -> F,
+    ) {
         if let Some((host, member)) = self.serving().choose(&mut rand::rng()) {
-            self.hosts[*host].spawn(question(member.clone()));
+            self.hosts[*host].spawn(operation(member.clone()));
         }
     }
 
-    /// Lets the time of one turn pass.
+    /// Advances the simulation by one turn.
     pub(super) fn turn(&mut self) {
         network::deliver(self.now_ms);
         while let Some(next) = self.agenda.first_entry()
@@ -187,7 +190,7 @@ impl World {
         order.shuffle(&mut rand::rng());
         for host in order {
             self.hosts[host].run(self.now_ms, TURN_MS);
-            self.attend(host);
+            self.handle_exit(host);
         }
         self.now_ms += TURN_MS;
         if self.now_ms.is_multiple_of(50) {
@@ -201,15 +204,15 @@ impl World {
         }
     }
 
-    /// Runs until then, or until something is violated.
+    /// Runs until `until_ms` or the first violation.
     pub(super) fn run(&mut self, until_ms: u64) {
         while self.now_ms < until_ms && checks::violation().is_none() {
             self.turn();
         }
     }
 
-    /// Looks after a process that has ended by itself.
-    fn attend(&mut self, host: usize) {
+    /// Handles a process that has exited.
+    fn handle_exit(&mut self, host: usize) {
         match self.hosts[host].stage() {
             Some(Stage::Failed(reason)) => {
                 tracing::info!(host, reason, "a process has ended");
@@ -232,7 +235,7 @@ impl World {
                 checks::removed(&url(host));
                 self.wipe(host, Role::Spare);
             }
-            // A machine without power says nothing more, whether or not its process needed the disk.
+            // A power cut stops the machine even if its process has not noticed a disk error.
             _ if self.hosts[host].disk.is_cut() => {
                 faults::cut_power(self, host);
                 self.after(random(500, 20_000), move |world| world.start(host));
@@ -241,7 +244,7 @@ impl World {
         }
     }
 
-    /// Starts members that were added, and takes the data of those that were removed.
+    /// Starts added members and wipes removed members.
     fn follow_membership(&mut self) {
         let members = checks::members();
         if members.is_empty() {
@@ -262,10 +265,10 @@ impl World {
                 }
                 (Role::Lost, Some((id, _))) => {
                     let id = *id;
-                    self.ask(|member| async move { drop(member.remove_member(id).await) });
+                    self.request(|member| async move { drop(member.remove_member(id).await) });
                 }
                 (Role::Lost, None) => self.roles[host] = Role::Spare,
-                // It can't learn of its removal.
+                // A stopped member cannot detect its removal.
                 (Role::Member(_), None) if self.hosts[host].stage().is_none() => self.wipe(host, Role::Spare),
                 _ => {}
             }
@@ -308,27 +311,27 @@ impl World {
         if !complete || !serving.iter().all(no_leases) || !progress.all(|progress| Some(progress) == first) {
             return false;
         }
-        self.all_answer()
+        self.all_respond()
     }
 
-    /// Whether all members that serve take a write and answer a read.
-    pub(super) fn all_answer(&mut self) -> bool {
+    /// Returns whether a write and a read succeed on every serving member.
+    pub(super) fn all_respond(&mut self) -> bool {
         let serving = self.serving();
-        let answers = Arc::new(Mutex::new(0));
+        let responses = Arc::new(Mutex::new(0));
         for (host, member) in &serving {
-            let (member, answers) = (member.clone(), answers.clone());
+            let (member, responses) = (member.clone(), responses.clone());
             self.hosts[*host].spawn(async move {
                 if workload::try_once(&member).await {
-                    *answers.lock().unwrap() += 1;
+                    *responses.lock().unwrap() += 1;
                 }
             });
         }
         self.run(self.now_ms + 2_000);
-        let answered = *answers.lock().unwrap();
+        let answered = *responses.lock().unwrap();
         answered == serving.len()
     }
 
-    /// What the members are doing.
+    /// Describes the state of all machines for a failure message.
     pub(super) fn describe(&self) -> String {
         let describe = |host: &Host| {
             let stage = match host.stage() {

@@ -1,5 +1,8 @@
-//! Snapshot files: the whole state in one checksummed file, written beside its place and renamed into it.
-//! `docs/snapshot-format.md` describes the bytes. The log is purged only up to what these files cover.
+//! Snapshot files, each of which holds the whole state with checksums. A snapshot is written to a temporary
+//! file and then renamed. `docs/snapshot-format.md` describes the format.
+//!
+//! The log is purged only up to a snapshot. A snapshot that turns out to be damaged when another member needs
+//! it is quarantined and rewritten from the state.
 
 mod read;
 pub(crate) mod transfer;
@@ -24,7 +27,7 @@ pub(crate) use read::load;
 
 /// First bytes of a snapshot file.
 pub(crate) const MAGIC: [u8; 8] = *b"CFGSNAP\x1a";
-/// Newest format this program reads, and the one it writes. Version 1 knows no alarms, version 2 neither rules nor changes.
+/// The only format that this program reads and writes.
 pub(crate) const FORMAT_VERSION: u32 = 3;
 /// Bytes of the header before the membership.
 const HEADER_BYTES: usize = 112;
@@ -39,7 +42,7 @@ const BLOCK_ALARMS: u32 = 4;
 const BLOCK_RULES: u32 = 5;
 const BLOCK_CHANGES: u32 = 6;
 
-/// Newer snapshots kept beside the newest; the log is kept back to the oldest of them.
+/// Number of snapshots that are retained. The log is retained back to the oldest of them.
 pub(crate) const KEPT: usize = 2;
 
 /// Why a snapshot file cannot be used.
@@ -70,22 +73,22 @@ pub(crate) enum SnapshotError {
 pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
     pub(crate) size_bytes: u64,
-    carried: Carried,
+    attachments: Attachments,
 }
 
-/// What a snapshot file holds.
+/// The contents of a snapshot file.
 pub(crate) type Loaded = (Store, LogId, StoredMembership);
 
-/// What goes with a file on its way through openraft.
+/// Data that accompanies a snapshot file through openraft.
 #[derive(Clone, Default)]
-struct Carried {
-    /// To be sent: open, so that its removal meanwhile does no harm.
+struct Attachments {
+    /// For sending: the open file, which stays readable even if it is removed.
     opened: Option<Arc<dyn DiskFile>>,
-    /// Received: read back already.
+    /// After receiving: the contents, which were loaded during verification.
     loaded: Arc<Mutex<Option<Loaded>>>,
 }
 
-impl fmt::Debug for Carried {
+impl fmt::Debug for Attachments {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("..")
     }
@@ -96,11 +99,11 @@ impl SnapshotFile {
         Self {
             path,
             size_bytes,
-            carried: Carried::default(),
+            attachments: Attachments::default(),
         }
     }
 
-    /// A file that has been received, is durable, and was read back.
+    /// Describes a received file that has been synced and loaded.
     pub(crate) fn received(path: PathBuf, size_bytes: u64, loaded: Loaded) -> Self {
         let file = Self::new(path, size_bytes);
         *file.lock() = Some(loaded);
@@ -108,21 +111,21 @@ impl SnapshotFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Loaded>> {
-        self.carried.loaded.lock().ignore_poison()
+        self.attachments.loaded.lock().ignore_poison()
     }
 
-    /// What a received file holds; the first caller gets it.
+    /// Takes the contents of a received file. Later calls return `None`.
     pub(crate) fn take_loaded(&self) -> Option<Loaded> {
         self.lock().take()
     }
 
-    /// The file, if it was opened to be sent.
+    /// Returns the file, if it was opened to be sent.
     pub(crate) fn opened(&self) -> Option<Arc<dyn DiskFile>> {
-        self.carried.opened.clone()
+        self.attachments.opened.clone()
     }
 }
 
-/// A snapshot file and what it covers.
+/// A snapshot file with its last entry and membership.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotInfo {
     pub(crate) file: SnapshotFile,
@@ -130,7 +133,7 @@ pub(crate) struct SnapshotInfo {
     pub(crate) membership: Arc<StoredMembership>,
 }
 
-/// The folder of snapshot files. Clones share it.
+/// The directory of snapshot files. Clones share it.
 #[derive(Clone)]
 pub(crate) struct SnapshotDir {
     disk: Arc<dyn Disk>,
@@ -138,9 +141,9 @@ pub(crate) struct SnapshotDir {
     group_id: u64,
     /// Oldest first; at most [`KEPT`].
     files: Arc<Mutex<Vec<SnapshotInfo>>>,
-    /// Held while a file is written: two who write the same snapshot would do it under the same name.
+    /// Serializes writers, because two writers of the same snapshot would use the same file name.
     writing: Arc<Mutex<()>>,
-    /// A file of a newer format, and which.
+    /// Path and version of a file with a newer format.
     newer: Option<(PathBuf, u32)>,
 }
 
@@ -149,8 +152,7 @@ fn file_name(log_id: LogId) -> String {
 }
 
 impl SnapshotDir {
-    /// Opens the folder, creating it when it is missing. Files whose header cannot be used are named in the log and left
-    /// alone.
+    /// Opens the directory, creating it if necessary. Files with an unusable header are logged and ignored.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
@@ -166,7 +168,7 @@ impl SnapshotDir {
         for name in disk.list(&dir).map_err(io_error("list"))? {
             let path = dir.join(&name);
             if name.ends_with(".snap.tmp") {
-                // Left by a crash while it was written.
+                // A crash left this file incomplete.
                 disk.remove(&path)
                     .map_err(io_error("remove the unfinished snapshot in"))?;
             } else if name.ends_with(".snap") {
@@ -196,38 +198,36 @@ impl SnapshotDir {
         self.files.lock().ignore_poison()
     }
 
-    /// All usable snapshots, oldest first.
+    /// Returns all usable snapshots, oldest first.
     pub(crate) fn list(&self) -> Vec<SnapshotInfo> {
         self.lock().clone()
     }
 
-    /// The newest usable snapshot.
+    /// Returns the newest usable snapshot.
     pub(crate) fn newest(&self) -> Option<SnapshotInfo> {
         self.lock().last().cloned()
     }
 
-    /// A file that was there from the start and only a newer version can read, and its format.
+    /// Returns the path and version of a file with a newer format, if one was found at startup.
     pub(crate) fn newer(&self) -> Option<&(PathBuf, u32)> {
         self.newer.as_ref()
     }
 
-    /// The cluster whose snapshots these are.
     pub(crate) fn group_id(&self) -> u64 {
         self.group_id
     }
 
-    /// Where the files are.
     pub(crate) fn disk(&self) -> &dyn Disk {
         &*self.disk
     }
 
-    fn forget(&self, path: &Path) {
+    fn discard(&self, path: &Path) {
         self.lock().retain(|info| info.file.path != path);
     }
 
-    /// Stops using a snapshot that turned out to be damaged; the file stays for inspection, under another name.
-    pub(crate) fn set_aside(&self, path: &Path) {
-        self.forget(path);
+    /// Stops using a damaged snapshot and renames it, so that it can be inspected.
+    pub(crate) fn quarantine(&self, path: &Path) {
+        self.discard(path);
         let mut aside = path.as_os_str().to_owned();
         aside.push(".damaged");
         if let Err(error) = self
@@ -239,11 +239,11 @@ impl SnapshotDir {
         }
     }
 
-    /// Reads a whole file that another member could not use. If it is damaged here already, no attempt with it will ever
-    /// do better: it is set aside, and a snapshot of `position` takes its place. Blocks.
+    /// Verifies a snapshot that another member could not load. If the local file is damaged, it is
+    /// quarantined and replaced by a snapshot of `position`. Blocks.
     pub(crate) fn replace_if_damaged(&self, path: &Path, position: impl FnOnce() -> Position) {
         if !self.lock().iter().any(|info| info.file.path == path) {
-            // A newer one has taken its place.
+            // A newer snapshot has replaced it.
             return;
         }
         let Err(error) = load(&*self.disk, path, self.group_id) else {
@@ -251,21 +251,20 @@ impl SnapshotDir {
         };
         tracing::error!(
             %error,
-            "a snapshot that another member needs cannot be used any more; a new one is made from the state"
+            "a snapshot that another member needs is unusable; writing a new one"
         );
         match error {
-            // It may be read another time, by the next start if need be.
-            SnapshotError::Io { .. } => self.forget(path),
-            _ => self.set_aside(path),
+            // The error may be temporary, so the file is left for the next start.
+            SnapshotError::Io { .. } => self.discard(path),
+            _ => self.quarantine(path),
         }
         if let Err(error) = self.write(&position()) {
-            tracing::error!(%error, "writing a snapshot failed; it is tried again when one is needed");
+            tracing::error!(%error, "writing a snapshot failed; it will be retried when a snapshot is needed");
         }
     }
 
-    /// Writes a snapshot of the position, durable when this returns, and removes those beyond [`KEPT`]. A position
-    /// without any applied entry has no snapshot. Blocks for as long as it takes; others may use the folder meanwhile, but
-    /// not write.
+    /// Durably writes a snapshot of `position` and keeps the newest [`KEPT`] snapshots. Returns `None` if no
+    /// entry has been applied. Blocks this thread and other writers, but not readers.
     pub(crate) fn write(&self, position: &Position) -> Result<Option<SnapshotInfo>, SnapshotError> {
         let Some(log_id) = position.log_id else {
             return Ok(None);
@@ -293,7 +292,7 @@ impl SnapshotDir {
         Ok(Some(info))
     }
 
-    /// Takes note of a new file, and removes those beyond [`KEPT`].
+    /// Registers a new file and keeps the newest [`KEPT`] snapshots.
     fn add(&self, info: SnapshotInfo) {
         {
             let mut files = self.lock();
@@ -320,8 +319,9 @@ impl SnapshotDir {
         }
     }
 
-    /// Removes all snapshots but the newest, for a disk with little room; before, that one is read back whole. Returns whether it is
-    /// the only one now, so that the log before it can go. It takes little memory, since nothing else helps when the disk is full. Blocks.
+    /// Verifies the newest snapshot and then removes all others to free space. Returns whether that
+    /// succeeded, in which case the log can be purged up to it. It needs little memory, because it is the
+    /// last resort on a full disk. Blocks.
     pub(crate) fn keep_newest(&self) -> bool {
         while let Some(newest) = self.newest() {
             match read::verify(&*self.disk, &newest.file.path, self.group_id) {
@@ -332,19 +332,19 @@ impl SnapshotDir {
                 Err(SnapshotError::Io { .. }) => return false,
                 Err(error) => {
                     tracing::error!(%error, "the newest snapshot is damaged");
-                    self.set_aside(&newest.file.path);
+                    self.quarantine(&newest.file.path);
                 }
             }
         }
         false
     }
 
-    /// Where a file is put while it is received; removed by the next start if it is still there.
+    /// Returns the temporary path of an incoming file. The next start removes leftovers.
     pub(crate) fn incoming_path(&self, number: u64) -> PathBuf {
         self.dir.join(format!("incoming-{number}.snap.tmp"))
     }
 
-    /// Gives a received file its place, durable when this returns. Blocks.
+    /// Durably renames a received file to its final name. Blocks.
     pub(crate) fn adopt(
         &self,
         file: &SnapshotFile,
@@ -363,18 +363,18 @@ impl SnapshotDir {
         Ok(())
     }
 
-    /// The newest usable snapshot, opened to be sent.
+    /// Returns the newest usable snapshot, opened to be sent.
     pub(crate) fn open_newest(&self) -> io::Result<Option<SnapshotInfo>> {
         while let Some(mut info) = self.newest() {
             match self.disk.open(&info.file.path) {
                 Ok(file) => {
-                    info.file.carried.opened = Some(file);
+                    info.file.attachments.opened = Some(file);
                     return Ok(Some(info));
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    // Superseded in this moment, or removed by somebody else.
+                    // A newer snapshot has just replaced the file, or another program removed it.
                     tracing::warn!(file = %info.file.path.display(), "a snapshot is gone");
-                    self.forget(&info.file.path);
+                    self.discard(&info.file.path);
                 }
                 Err(error) => return Err(error),
             }

@@ -1,4 +1,4 @@
-//! Reading a snapshot file back.
+//! Reads and verifies snapshot files.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::position::{take_log_id, take_membership};
 use crate::raft::types::StoredMembership;
 use crate::wal::format::LogId;
 
-/// More than any membership takes; keeps a damaged length from being believed.
+/// Limit that keeps a damaged length field from causing a huge allocation. It exceeds any real membership.
 const MAX_HEADER_BYTES: u64 = 16 << 20;
 
 struct Header {
@@ -69,7 +69,7 @@ pub(crate) fn load(
     Ok((store, header.log_id, header.membership))
 }
 
-/// Reads the whole file and checks that it is as it was written. It takes no more memory than a block does.
+/// Verifies the whole file, using only the memory for one block.
 pub(super) fn verify(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<(), SnapshotError> {
     let mut reader = Reader::open(disk, path)?;
     let header = reader.header(group_id)?;
@@ -189,8 +189,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Passes on every item behind the header, each with the kind of its block, and checks that all are there. An error says what is
-    /// wrong with the item.
+    /// Calls `take` with each item and its block kind, and checks that the file is complete. `take` returns a
+    /// description of an invalid item.
     fn items(
         &mut self,
         header: &Header,

@@ -1,4 +1,4 @@
-//! Snapshot files: what is written is read back, and nothing else is.
+//! Tests that snapshots round-trip and that damage is detected.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::*;
 use crate::disk::DiskFile;
 use crate::disk::sim::{SimDisk, Survival};
 use crate::position::items;
-use crate::space::Room;
+use crate::space::DiskSpace;
 
 const CLUSTER: u64 = 0xc1;
 
@@ -25,7 +25,7 @@ fn log_id(index: u64) -> LogId {
     }
 }
 
-/// A state with leases, deleted keys, old revisions and a value larger than a block.
+/// Returns a state with leases, deleted keys, old revisions and a value larger than a block.
 fn position(index: u64) -> Position {
     let mut store = Store::new();
     let mut apply = |command| drop(store.apply(0, &Caller::default(), &command).unwrap());
@@ -83,20 +83,20 @@ fn a_snapshot_is_read_back_whole() {
 }
 
 #[test]
-fn every_changed_byte_and_every_missing_end_is_noticed() {
+fn changed_bytes_and_truncation_are_detected() {
     let disk = SimDisk::default();
     let path = dir(&disk).write(&position(9)).unwrap().unwrap().file.path;
     let good = disk.content(&path);
     let is_refused = || load(&disk, &path, CLUSTER).is_err() && read::verify(&disk, &path, CLUSTER).is_err();
     read::verify(&disk, &path, CLUSTER).unwrap();
-    // Every byte of the start, of the end and of the many small records; every 97th of the large value.
-    let places =
-        (0..good.len()).filter(|place| *place < 4000 || *place + 4000 > good.len() || place % 97 == 0);
-    for place in places {
+    // Test every byte near the start and the end, and every 97th byte of the large value.
+    let offsets =
+        (0..good.len()).filter(|offset| *offset < 4000 || *offset + 4000 > good.len() || offset % 97 == 0);
+    for offset in offsets {
         let mut bad = good.clone();
-        bad[place] ^= 1 << (place % 8);
+        bad[offset] ^= 1 << (offset % 8);
         disk.set_content(&path, bad);
-        assert!(is_refused(), "byte {place}");
+        assert!(is_refused(), "byte {offset}");
     }
     for len in (0..good.len()).filter(|len| *len < 1000 || *len + 1000 > good.len() || len % 509 == 0) {
         disk.set_content(&path, good[..len].to_vec());
@@ -109,7 +109,7 @@ fn every_changed_byte_and_every_missing_end_is_noticed() {
 }
 
 #[test]
-fn rules_and_changes_come_back() {
+fn rules_and_changes_round_trip() {
     let disk = SimDisk::default();
     let mut store = Store::new();
     for value in ["1", "2"] {
@@ -145,7 +145,7 @@ fn rules_and_changes_come_back() {
 }
 
 #[test]
-fn the_room_that_a_snapshot_needs_is_known_before() {
+fn the_size_estimate_is_an_upper_bound() {
     let mut store = Store::new();
     let caller = Caller::default();
     for n in 0..20_000_u32 {
@@ -163,12 +163,12 @@ fn the_room_that_a_snapshot_needs_is_known_before() {
     let disk = SimDisk::default();
     let file = dir(&disk).write(&position).unwrap().unwrap().file;
     disk.set_capacity(Some(disk.used() + file.size_bytes as usize - 1));
-    let room = Room::look(&disk, Path::new("/"), &position.state, 0);
-    assert!(!room.fits_snapshot());
+    let space = DiskSpace::measure(&disk, Path::new("/"), &position.state, 0);
+    assert!(!space.fits_snapshot());
 }
 
 #[test]
-fn other_files_are_told_apart() {
+fn foreign_older_and_newer_files_are_distinguished() {
     let disk = SimDisk::default();
     let path = dir(&disk).write(&position(9)).unwrap().unwrap().file.path;
     assert!(matches!(
@@ -202,7 +202,7 @@ fn other_files_are_told_apart() {
 }
 
 #[test]
-fn two_are_kept_and_the_same_is_not_written_twice() {
+fn two_snapshots_are_kept_and_duplicates_are_skipped() {
     let disk = SimDisk::default();
     let snapshots = dir(&disk);
     for index in [5, 9, 12] {
@@ -240,7 +240,7 @@ fn a_full_disk_leaves_nothing_behind_and_the_next_attempt_succeeds() {
     assert!(snapshots.write(&position(9)).unwrap().is_some());
 }
 
-/// The log is purged up to a snapshot as soon as it is written: wherever power fails, one that was finished is there.
+/// The log may be purged as soon as a snapshot is written, so a finished snapshot must survive any power cut.
 #[test]
 fn a_finished_snapshot_survives_power_cuts_anywhere() {
     let disk = SimDisk::default();
@@ -291,7 +291,7 @@ impl DiskFile for Unreadable {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_not_called_damaged() {
+fn a_read_error_is_not_reported_as_damage() {
     struct Disk1;
     impl Disk for Disk1 {
         fn create(&self, _: &Path) -> io::Result<Arc<dyn DiskFile>> {

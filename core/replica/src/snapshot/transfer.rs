@@ -1,8 +1,8 @@
-//! Snapshot files on their way to members that lag so much that the log no longer reaches back to them.
+//! Sends snapshots to members that need entries which the leader has already purged.
 //!
-//! The file travels as it is, in pieces, on a connection of its own; how much of it is in memory does not depend on its
-//! size. The receiver writes it beside its place and checks all of it before Raft hears of it. A transfer that fails
-//! begins anew: the next attempt may well have a newer file.
+//! The file is streamed unchanged on a dedicated connection, with constant memory use. The receiver writes it
+//! to a temporary file and verifies it completely before handing it to Raft. A failed transfer restarts from
+//! the beginning, because a newer snapshot may exist by then.
 
 use std::io;
 use std::path::PathBuf;
@@ -30,16 +30,17 @@ use crate::raft::types::{LogId, Raft, SnapshotMeta, Vote, from_wal_id};
 use crate::snapshot::{self, SnapshotDir, SnapshotFile};
 use crate::stats::Counters;
 
-const PIECE_BYTES: usize = 128 << 10;
-/// Pieces read ahead of the network.
-const PIECES_AHEAD: usize = 4;
-/// A transfer in which no piece gets on for this long has failed.
-const STALLED: Duration = Duration::from_secs(30);
-/// How long the receiver may take to check and install what it has received; that it lives shows on the connection.
-const INSTALLATION: Duration = Duration::from_secs(600);
-/// After a snapshot could not be written, for lack of room, say.
+const CHUNK_BYTES: usize = 128 << 10;
+/// Number of chunks that are read ahead of the network.
+const CHUNKS_AHEAD: usize = 4;
+/// A transfer that makes no progress for this long fails.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the receiver to verify and install the snapshot. Keep-alive pings detect a dead receiver
+/// earlier.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// Backoff after a snapshot could not be written, for example on a full disk.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Synced each time this much was written.
+/// Number of bytes written between syncs.
 const SYNC_BYTES: u64 = 4 << 20;
 
 /// Sends snapshots to other members. Clones share it.
@@ -47,13 +48,13 @@ const SYNC_BYTES: u64 = 4 << 20;
 pub(crate) struct Sender {
     pub(crate) peers: Peers,
     pub(crate) snapshots: SnapshotDir,
-    /// What a new snapshot is made of when the one there is turns out to be damaged.
+    /// Provides the state for a new snapshot if the existing file is damaged or missing.
     pub(crate) published: Published,
 }
 
 impl Sender {
-    /// Sends a snapshot; returns the receiver's vote once it is installed there, or was not needed. When this fails
-    /// because the file is damaged on this member's disk, there is another one for the next attempt.
+    /// Sends a snapshot, and returns the receiver's vote once it has installed or skipped it. If the local
+    /// file is damaged, it is replaced for the next attempt.
     pub(crate) async fn send(
         &self,
         peer: &Peer,
@@ -81,13 +82,13 @@ impl Sender {
         }
     }
 
-    /// Writes a file for the next attempt; says why this one fails.
+    /// Writes a snapshot for the next attempt and returns the error for the current attempt.
     async fn make_file(&self) -> Status {
         let (snapshots, published) = (self.snapshots.clone(), self.published.clone());
         match blocking(move || snapshots.write(&published.position())).await {
             Ok(Ok(_)) => Status::unavailable("the snapshot had to be written first"),
             Ok(Err(error)) => {
-                tracing::error!(%error, "no snapshot can be written for another member; it is tried again");
+                tracing::error!(%error, "cannot write a snapshot for another member; retrying");
                 tokio::time::sleep(PAUSE).await;
                 Status::unavailable(error.to_string())
             }
@@ -104,28 +105,28 @@ async fn send(
     snapshot: &SnapshotFile,
 ) -> Result<Vote, Status> {
     let (channel, generation) = peers.channel(peer, &peer.snapshots)?;
-    let (pieces, receiver) = mpsc::channel(PIECES_AHEAD);
+    let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let mut client = SnapshotsClient::new(channel);
     let head = pb::InstallHead {
         vote: Some(convert::from_vote(vote)),
         last: Some(convert::from_log_id(last)),
         size_bytes: snapshot.size_bytes,
     };
-    let sending = feed(snapshot.clone(), head, pieces);
+    let sending = feed(snapshot.clone(), head, chunks);
     let installing = client.install(peers.request(peer, ReceiverStream::new(receiver)));
     tokio::pin!(sending, installing);
-    let answer = tokio::select! {
-        // The receiver may answer before it has read everything: it refuses.
-        answer = &mut installing => answer,
+    let response = tokio::select! {
+        // The receiver may refuse the snapshot before it has read all of it.
+        response = &mut installing => response,
         sent = &mut sending => match sent {
-            Ok(()) => match timeout(INSTALLATION, installing).await {
-                Ok(answer) => answer,
+            Ok(()) => match timeout(INSTALL_TIMEOUT, installing).await {
+                Ok(response) => response,
                 Err(_) => Err(Status::deadline_exceeded("the snapshot was sent, but not installed in time")),
             },
             Err(status) => Err(status),
         },
     };
-    match answer {
+    match response {
         Ok(response) => convert::to_vote(response.into_inner().vote),
         Err(status) => {
             peers.failed(&peer.snapshots, generation, &status);
@@ -134,11 +135,11 @@ async fn send(
     }
 }
 
-/// Hands the file over piece by piece, as fast as they are taken.
+/// Reads the file in chunks, as fast as the connection accepts them.
 async fn feed(
     snapshot: SnapshotFile,
     head: pb::InstallHead,
-    pieces: mpsc::Sender<pb::InstallRequest>,
+    chunks: mpsc::Sender<pb::InstallRequest>,
 ) -> Result<(), Status> {
     let local = |error: &dyn std::fmt::Display| {
         Status::data_loss(format!("cannot read {}: {error}", snapshot.path.display()))
@@ -148,29 +149,29 @@ async fn feed(
     let mut offset = 0;
     while let Some(next) = part.take() {
         let request = pb::InstallRequest { part: Some(next) };
-        match timeout(STALLED, pieces.send(request)).await {
+        match timeout(STALL_TIMEOUT, chunks.send(request)).await {
             Ok(Ok(())) => {}
-            // The call has ended, and says why.
+            // The call has finished and reports the error itself.
             Ok(Err(_)) => return std::future::pending().await,
             Err(_) => {
                 return Err(Status::deadline_exceeded(format!(
-                    "nothing of the snapshot was taken within {STALLED:?}"
+                    "the snapshot transfer made no progress for {STALL_TIMEOUT:?}"
                 )));
             }
         }
-        let len = (snapshot.size_bytes - offset).min(PIECE_BYTES as u64) as usize;
+        let len = (snapshot.size_bytes - offset).min(CHUNK_BYTES as u64) as usize;
         if len > 0 {
             let file = file.clone();
             let read = platform::blocking(move || {
-                let mut piece = vec![0; len];
-                file.read_exact_at(&mut piece, offset).map(|()| piece)
+                let mut chunk = vec![0; len];
+                file.read_exact_at(&mut chunk, offset).map(|()| chunk)
             });
-            let piece = read
+            let chunk = read
                 .await
                 .map_err(|error| local(&error))?
                 .map_err(|error| local(&error))?;
             offset += len as u64;
-            part = Some(Part::Data(Bytes::from(piece)));
+            part = Some(Part::Data(Bytes::from(chunk)));
         }
     }
     Ok(())
@@ -181,7 +182,8 @@ pub(crate) struct SnapshotService {
     snapshots: SnapshotDir,
     raft: Raft,
     counters: Arc<Counters>,
-    /// Numbers the transfers: a new one ends the one before, whose sender has given it up.
+    /// Number of the newest transfer. A new transfer cancels the previous one, which its sender has
+    /// abandoned.
     newest: AtomicU64,
 }
 
@@ -207,7 +209,7 @@ impl SnapshotService {
                 return Err(Status::aborted("a newer transfer has begun"));
             }
             let Some(Part::Data(bytes)) = message.part else {
-                return Err(Status::invalid_argument("a piece of the snapshot was expected"));
+                return Err(Status::invalid_argument("expected a snapshot chunk"));
             };
             incoming.write(bytes).await?;
         }
@@ -224,7 +226,7 @@ impl Snapshots for SnapshotService {
         let sender = caller(&request)?;
         let mut messages = request.into_inner();
         let Some(Part::Head(head)) = messages.message().await?.and_then(|message| message.part) else {
-            return Err(Status::invalid_argument("the head of a snapshot was expected"));
+            return Err(Status::invalid_argument("expected the snapshot header"));
         };
         let vote = convert::to_vote(head.vote)?;
         let last = head
@@ -241,13 +243,13 @@ impl Snapshots for SnapshotService {
         );
         let incoming = self.receive(&mut messages, head.size_bytes, number).await?;
         let raft = self.raft.clone();
-        // Raft goes on with it even if the sender does not wait for that.
+        // The installation runs as a task, because Raft continues it even if the sender cancels.
         let installing = tokio::spawn(async move {
             let (file, meta) = incoming.check(last).await?;
             let snapshot = openraft::Snapshot { meta, snapshot: file };
             let installed = raft.install_full_snapshot(vote, snapshot).await;
             drop(incoming);
-            installed.map_err(|error| Status::unavailable(format!("Raft has ended: {error}")))
+            installed.map_err(|error| Status::unavailable(format!("Raft has stopped: {error}")))
         });
         let installed = installing
             .await
@@ -259,7 +261,7 @@ impl Snapshots for SnapshotService {
     }
 }
 
-/// A file that is being received. It is removed when it is dropped, unless it has been given its name by then.
+/// A file that is being received. Dropping it removes the file unless it has been installed.
 struct Incoming {
     snapshots: SnapshotDir,
     path: PathBuf,
@@ -297,9 +299,7 @@ impl Incoming {
     async fn write(&mut self, bytes: Bytes) -> Result<(), Status> {
         let (offset, len) = (self.offset, bytes.len() as u64);
         if len > self.size_bytes - offset {
-            return Err(Status::invalid_argument(
-                "more of the snapshot came than was announced",
-            ));
+            return Err(Status::invalid_argument("the snapshot is larger than announced"));
         }
         let sync = offset + len - self.synced >= SYNC_BYTES;
         let file = self.file.clone();
@@ -316,7 +316,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// Makes the file durable and reads all of it back; Raft gets it together with what it holds.
+    /// Syncs and loads the file. The result includes the loaded state, so that it is not read twice.
     async fn check(&self, last: LogId) -> Result<(SnapshotFile, SnapshotMeta), Status> {
         if self.offset != self.size_bytes {
             return Err(Status::aborted("the snapshot ended early"));
@@ -343,7 +343,7 @@ impl Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        // Gone already when it was installed; and the next start removes what is left.
+        // An installed file has already been renamed. The next start removes any leftover.
         let _ = self.snapshots.disk().remove(&self.path);
     }
 }

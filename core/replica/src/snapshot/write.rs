@@ -15,10 +15,10 @@ use crate::disk::{Disk, DiskFile};
 use crate::position::{Position, put_membership};
 use crate::wal::format::put_log_id;
 
-/// Synced each time this much has been written, so that the disk is never busy for long with it while the log waits.
+/// Number of bytes written between syncs. Frequent short syncs avoid long delays for the log's syncs.
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// Writes the file beside its place, then renames it there; durable when this returns. Returns its size.
+/// Durably writes a temporary file and renames it to `path`. Returns the file size.
 pub(super) fn write_file(
     disk: &dyn Disk,
     dir: &Path,
@@ -38,7 +38,7 @@ pub(super) fn write_file(
         Ok(size_bytes)
     });
     if written.is_err() {
-        // Gives the space back; the next start removes it otherwise.
+        // Free the space now. If this fails, the next start removes the file.
         let _ = disk.remove(tmp);
     }
     written
@@ -76,7 +76,7 @@ struct Blocks<'a> {
     offset: u64,
     synced: u64,
     number: u32,
-    /// The open block: its header's place, then its items.
+    /// The current block: space for its header, followed by its items.
     block: Vec<u8>,
     items: u32,
 }

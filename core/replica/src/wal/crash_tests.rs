@@ -1,5 +1,5 @@
-//! Power is cut at every single write, sync and change of a folder of a random workload; what was acknowledged must be
-//! there afterwards, what was not may be, and the log must go on working.
+//! Cuts the power at every disk operation of a random workload. Acknowledged records must survive, other
+//! records may survive, and the log must remain usable.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -8,7 +8,8 @@ use super::test_support::{Model, commit, open};
 use crate::disk::sim::{SimDisk, Survival};
 use crate::wal::log::Log;
 
-/// Works until power fails or `commits` are done. Returns what was acknowledged, and what may be there besides.
+/// Commits until the power fails or `commits` is reached. Returns the acknowledged state, and the state
+/// including a failed commit.
 fn work(
     disk: &SimDisk,
     mut log: Log,
@@ -42,8 +43,8 @@ fn check(disk: &SimDisk, acknowledged: &Model, possible: Option<&Model>, context
     (log, found)
 }
 
-/// One life: created, worked on, cut at `cut`, found again, worked on, cut again anywhere, found again.
-fn life(seed: u64, cut: u64, survival: Survival) {
+/// Creates a log, writes until operation `cut`, and recovers. Then it repeats this with a random cut.
+fn crash_and_recover(seed: u64, cut: u64, survival: Survival) {
     let context = format!("seed {seed}, cut before operation {cut}, {survival:?} survives");
     let mut rng = StdRng::seed_from_u64(seed);
     let disk = SimDisk::default();
@@ -52,7 +53,7 @@ fn life(seed: u64, cut: u64, survival: Survival) {
         Ok((log, _)) => work(&disk, log, Model::default(), 40, &mut rng),
         Err(_) => (Model::default(), None),
     };
-    // What follows differs from cut to cut.
+    // Each cut point continues with different random numbers.
     let mut rng = StdRng::seed_from_u64(seed ^ (cut << 32));
     let mut disk = disk.crash(survival, &mut rng);
     // Power may fail while the log is being recovered, too.
@@ -77,7 +78,7 @@ fn life(seed: u64, cut: u64, survival: Survival) {
         &disk,
         &acknowledged,
         possible.as_ref(),
-        &format!("{context}, second life"),
+        &format!("{context}, second run"),
     );
 }
 
@@ -91,7 +92,7 @@ fn nothing_acknowledged_is_lost_wherever_power_fails() {
         assert!(operations > 80, "the workload is too small to mean anything");
         for cut in 1..=operations {
             for survival in Survival::ALL {
-                life(seed, cut, survival);
+                crash_and_recover(seed, cut, survival);
             }
         }
     }
@@ -108,7 +109,7 @@ fn nothing_acknowledged_is_lost_when_any_operation_fails() {
                 Ok((log, _)) => work(&disk, log, Model::default(), 40, &mut rng),
                 Err(_) => (Model::default(), None),
             };
-            // The process ends itself after such a failure; the disk keeps what it likes.
+            // The process aborts after such a failure, and any part of the unsynced data may survive.
             let disk = disk.crash(Survival::ALL[fail as usize % 4], &mut rng);
             check(
                 &disk,
@@ -120,10 +121,10 @@ fn nothing_acknowledged_is_lost_when_any_operation_fails() {
     }
 }
 
-/// What a start finds after a kill may still be in the system's cache only. Once the log is open, others act on it, so it
-/// must survive a power cut right after.
+/// After a kill, recovered records may exist only in the page cache. Other members act on them once the log
+/// is open, so they must survive an immediate power cut.
 #[test]
-fn what_a_start_found_after_a_kill_survives_power_loss() {
+fn records_recovered_after_a_kill_survive_power_loss() {
     for seed in 200..203 {
         for cut in 1..150 {
             let mut rng = StdRng::seed_from_u64(seed);

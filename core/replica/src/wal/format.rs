@@ -1,4 +1,5 @@
-//! The bytes of a log segment. `docs/wal-format.md` is the specification; this file is its only implementation.
+//! The bytes of a log segment. `docs/wal-format.md` is the specification; this file is its only
+//! implementation.
 //!
 //! All integers are little-endian. Nothing here performs I/O, and decoding never panics on any input.
 
@@ -10,7 +11,8 @@ pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"CFGSWAL\x1a";
 pub(crate) const FORMAT_VERSION: u32 = 1;
 /// A segment header fills the first sector.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 512;
-/// Frames start and end at multiples of this, so that no write ever touches a sector that holds an acknowledged frame.
+/// Frames start and end at multiples of this, so that no write ever touches a sector that holds an
+/// acknowledged frame.
 pub(crate) const SECTOR_BYTES: usize = 512;
 /// First bytes of a frame ("CFRM").
 pub(crate) const FRAME_MAGIC: u32 = 0x4d52_4643;
@@ -43,10 +45,9 @@ pub(crate) struct Vote {
     pub(crate) committed: bool,
 }
 
-/// One log entry as stored. What `kind` and `payload` mean is the entry codec's business.
+/// A stored log entry. `raft::codec` interprets `kind` and `payload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RawEntry {
-    /// Its identity.
     pub(crate) log_id: LogId,
     /// Kind of payload.
     pub(crate) kind: u8,
@@ -54,7 +55,7 @@ pub(crate) struct RawEntry {
     pub(crate) payload: Bytes,
 }
 
-/// What a record of the log says.
+/// A record in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
     /// An entry was appended; its index is one more than the last.
@@ -75,7 +76,7 @@ const KIND_TRUNCATE: u8 = 3;
 const KIND_PURGE: u8 = 4;
 const KIND_COMMITTED: u8 = 5;
 
-/// What is known of the log where a segment starts, so that earlier segments can be removed.
+/// The state of the log at the start of a segment. Storing it allows earlier segments to be removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BaseState {
     /// Last vote.
@@ -95,8 +96,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) id: u64,
     /// Sequence number of its first frame.
     pub(crate) first_sequence: u64,
-    /// Random number that every checksum in the segment starts from. Bytes from elsewhere (another segment, a value that
-    /// a client chose) can therefore not pass as a frame.
+    /// Random seed of all checksums in the segment. It prevents data from another segment, or a value chosen
+    /// by a client, from being mistaken for a frame.
     pub(crate) salt: u64,
     /// Cluster the log belongs to.
     pub(crate) group_id: u64,
@@ -111,7 +112,7 @@ pub(crate) struct SegmentHeader {
 /// Why a segment header was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeaderError {
-    /// Other magic bytes.
+    /// The magic bytes are wrong.
     Foreign,
     /// A format of a later version.
     Newer(u32),
@@ -329,7 +330,7 @@ impl FrameBuilder {
     }
 }
 
-/// Space a record takes in a frame.
+/// Returns the space a record takes in a frame.
 pub(crate) fn record_bytes(record: &Record) -> usize {
     RECORD_HEADER_BYTES
         + match record {
@@ -339,7 +340,7 @@ pub(crate) fn record_bytes(record: &Record) -> usize {
         }
 }
 
-/// Space a frame takes in a segment when its records take `records` bytes.
+/// Returns the space a frame takes in a segment when its records take `records` bytes.
 pub(crate) fn frame_bytes(records: usize) -> usize {
     (FRAME_HEADER_BYTES + records).next_multiple_of(SECTOR_BYTES)
 }
@@ -377,13 +378,14 @@ impl Frame {
         })
     }
 
-    /// Space it takes in the segment, padding included.
+    /// Returns the space it takes in the segment, padding included.
     pub(crate) fn total_bytes(&self) -> usize {
         frame_bytes(self.payload_bytes)
     }
 }
 
-/// Reads the record at the start of `bytes`; also returns its length, header included. The payload of an entry is copied.
+/// Reads the record at the start of `bytes`; also returns its length, header included. The payload of an
+/// entry is copied.
 pub(crate) fn decode_record(bytes: &[u8], salt: u64) -> Option<(Record, usize)> {
     let body_bytes = u32_at(bytes, 0)? as usize;
     let crc = u32_at(bytes, 4)?;
@@ -454,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn header_round_trips_and_every_flipped_bit_is_noticed() {
+    fn header_round_trips_and_every_flipped_bit_is_detected() {
         let bytes = header().encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header()));
         for bit in 0..bytes.len() * 8 {
@@ -468,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn header_says_foreign_and_newer() {
+    fn foreign_and_newer_headers_are_recognized() {
         let mut bytes = header().encode();
         bytes[8] = 2;
         assert_eq!(SegmentHeader::decode(&bytes), Err(HeaderError::Newer(2)));
@@ -477,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_round_trips_and_every_flipped_bit_is_noticed() {
+    fn frame_round_trips_and_every_flipped_bit_is_detected() {
         let records = [
             Record::Vote(Vote {
                 term: 3,

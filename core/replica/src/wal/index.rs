@@ -1,4 +1,4 @@
-//! Where each entry of the log lies on disk, and reading entries back from there.
+//! Maps log indexes to file locations and reads entries from disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -9,7 +9,7 @@ use cfgstore_common::IgnorePoison;
 use crate::disk::DiskFile;
 use crate::wal::format::{LogId, RawEntry, Record, decode_record};
 
-/// Place of one record. Segments are at most 2 GiB, so 32 bits suffice.
+/// Location of a record. Segments are at most 2 GiB, so 32 bits suffice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Location {
     pub(crate) segment: u64,
@@ -35,18 +35,18 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    /// Sets where the log continues when it holds no entry.
+    /// Clears the index and sets the index of the next entry.
     pub(crate) fn restart_at(&mut self, next_index: u64) {
         self.locations.clear();
         self.first = next_index;
     }
 
-    /// Index of the first entry held, or of the next one when none is.
+    /// Returns the index of the first entry, or of the next entry if the log is empty.
     pub(crate) fn first(&self) -> u64 {
         self.first
     }
 
-    /// Number of segment files.
+    /// Returns the number of segment files.
     pub(crate) fn file_count(&self) -> usize {
         self.files.len()
     }
@@ -63,7 +63,7 @@ impl Index {
         self.locations.push_back(location);
     }
 
-    /// Forgets entries from `next_index` on.
+    /// Discards the entries from `next_index` onwards.
     pub(crate) fn truncate(&mut self, next_index: u64) {
         if next_index < self.first {
             self.restart_at(next_index);
@@ -73,7 +73,7 @@ impl Index {
         }
     }
 
-    /// Forgets entries up to and including `upto`.
+    /// Discards the entries up to and including `upto`.
     pub(crate) fn purge(&mut self, upto: u64) {
         while self.first <= upto && self.locations.pop_front().is_some() {
             self.first += 1;
@@ -83,7 +83,7 @@ impl Index {
         }
     }
 
-    /// Bytes of the entries held from `start` on.
+    /// Returns the total size of the entries from `start` onwards.
     pub(crate) fn bytes_from(&self, start: u64) -> u64 {
         let skip = usize::try_from(start.saturating_sub(self.first)).unwrap_or(usize::MAX);
         self.locations
@@ -93,7 +93,7 @@ impl Index {
             .sum()
     }
 
-    /// Takes out the files of segments before `active` that hold no entry any more; returns their ids, oldest first.
+    /// Unregisters the segments before `active` that have no entries left. Returns their ids, oldest first.
     pub(crate) fn take_unused_files(&mut self, active: u64) -> Vec<u64> {
         let keep_from = self
             .locations
@@ -108,7 +108,7 @@ impl Index {
 #[derive(Clone, Default)]
 pub(crate) struct SharedIndex(Arc<Mutex<Index>>);
 
-/// A span of consecutive records of one segment is read at once up to this size.
+/// Size limit for reading consecutive records with one system call.
 const READ_SPAN_BYTES: u64 = 1 << 20;
 
 impl SharedIndex {
@@ -126,7 +126,7 @@ impl SharedIndex {
         Ok(entries)
     }
 
-    /// Reads at least one of the entries `start..end`, as many as one read of the file gives.
+    /// Reads a non-empty prefix of the entries `start..end` with one file read.
     pub(crate) fn read_some(&self, start: u64, end: u64) -> io::Result<Vec<RawEntry>> {
         let (file, span) = self.span(start, end)?;
         let offset = u64::from(span[0].offset);
@@ -151,7 +151,7 @@ impl SharedIndex {
         span.iter().enumerate().map(read).collect()
     }
 
-    /// The longest run of entries from `start` that lies in one segment and within the span limit.
+    /// Returns the longest run of entries from `start` that lies in one segment and within the span limit.
     fn span(&self, start: u64, end: u64) -> io::Result<(SegmentFile, Vec<Location>)> {
         let index = self.lock();
         let missing = || {
@@ -177,7 +177,7 @@ impl SharedIndex {
     }
 }
 
-/// Index after `log_id`: where the log continues.
+/// Returns the index after `log_id`, or 0 for `None`.
 pub(crate) fn next_index(log_id: Option<LogId>) -> u64 {
     log_id.map_or(0, |log_id| log_id.index + 1)
 }

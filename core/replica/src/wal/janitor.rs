@@ -1,5 +1,5 @@
-//! The worker that prepares the next segment file and removes those no longer needed, so that the writer does not wait
-//! for either, and a full disk is noticed a whole segment before it matters.
+//! The worker that prepares the next segment file and removes purged segments. The writer then does not wait
+//! for either, and a full disk is detected one segment in advance.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,16 +11,16 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::platform::Worker;
-use crate::wal::log::{Place, Spare, prepare_spare, remove_segments};
+use crate::wal::log::{LogSettings, Spare, prepare_spare, remove_segments};
 use crate::wal::writer::WalStats;
 
-/// How often a full disk, or a file that could not be removed, is tried again.
+/// Retry interval after a full disk or a failed removal.
 const RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 struct Work {
     spare: Option<Spare>,
-    /// Oldest first; a segment is only removed after all before it, so that the rest stays consecutive.
+    /// Segments to remove, oldest first, so that the remaining segments stay consecutive.
     remove: Vec<u64>,
     /// The writer waits for a segment.
     is_awaited: bool,
@@ -40,7 +40,7 @@ impl Work {
 }
 
 struct Shared {
-    place: Place,
+    settings: LogSettings,
     stats: Arc<WalStats>,
     work: Mutex<Work>,
     /// Wakes the worker.
@@ -59,7 +59,7 @@ pub(crate) struct Janitor {
 
 impl Janitor {
     pub(crate) fn start(
-        place: Place,
+        settings: LogSettings,
         stats: Arc<WalStats>,
         remove: Vec<u64>,
         spare: Option<Spare>,
@@ -70,7 +70,7 @@ impl Janitor {
             ..Work::default()
         });
         let shared = Arc::new(Shared {
-            place,
+            settings,
             stats,
             work,
             wake: Notify::new(),
@@ -88,14 +88,15 @@ impl Janitor {
         self.shared.wake.notify_one();
     }
 
-    /// A file of at least `size_bytes`, allocated. Waits until there is space; one caller at a time.
+    /// Takes an allocated file of at least `size_bytes`, waiting for disk space if necessary. Calls must not
+    /// overlap.
     pub(crate) async fn take(&self, size_bytes: u64) -> io::Result<Spare> {
         let shared = &self.shared;
-        let is_large = size_bytes > shared.place.segment_size_bytes;
+        let is_large = size_bytes > shared.settings.segment_size_bytes;
         loop {
-            // A frame too large for an ordinary segment: rare enough to be prepared on the spot.
+            // A frame that exceeds the normal segment size is rare, so its file is prepared on demand.
             if is_large
-                && let Ok(spare) = prepare_spare(&shared.place, shared.next_number(), size_bytes, false)
+                && let Ok(spare) = prepare_spare(&shared.settings, shared.next_number(), size_bytes, false)
             {
                 return Ok(spare);
             }
@@ -114,19 +115,19 @@ impl Janitor {
         }
     }
 
-    /// Takes note that the disk had no room for a write, and returns when it is time to try again.
-    pub(crate) async fn wait_for_room(&self, error: &io::Error) -> io::Result<()> {
-        self.shared.tell_no_space(error);
+    /// Records that a write failed on a full disk, and waits until it should be retried.
+    pub(crate) async fn wait_for_space(&self, error: &io::Error) -> io::Result<()> {
+        self.shared.report_no_space(error);
         let _ = timeout(RETRY, self.shared.ready.notified()).await;
         self.shared.lock().check_open()
     }
 
-    /// A write that had to wait found room.
-    pub(crate) fn found_room(&self) {
-        self.shared.tell_space();
+    /// Records that a retried write succeeded.
+    pub(crate) fn found_space(&self) {
+        self.shared.report_space();
     }
 
-    /// Ends the worker soon; a writer waiting for space gives up.
+    /// Signals the worker to stop. A write that waits for space fails.
     pub(crate) fn close(&self) {
         self.shared.lock().closed = true;
         self.shared.wake.notify_one();
@@ -137,7 +138,7 @@ impl Janitor {
         self.shared.lock().closed
     }
 
-    /// Waits until the worker has ended.
+    /// Waits until the worker has stopped.
     pub(crate) async fn ended(&self) {
         // A panic has already been reported where it happened.
         let _ = self.worker.ended().await;
@@ -149,13 +150,13 @@ impl Shared {
         self.work.lock().ignore_poison()
     }
 
-    /// A number that no file prepared before has.
+    /// Returns a unique number for a spare file.
     fn next_number(&self) -> u64 {
         self.prepared.fetch_add(1, Relaxed) + 1
     }
 
-    /// The next segment comes before the removal of old ones, since the writer waits for it. Where there is no room for it, an old
-    /// one that goes makes some.
+    /// Prepares the next segment first, because the writer may be waiting for it, and then removes old
+    /// segments. A removal can free the space that the preparation lacked.
     async fn run(&self) {
         loop {
             let (oldest, has_spare) = {
@@ -173,16 +174,16 @@ impl Shared {
                     continue;
                 }
                 (Ok(()), Some(false)) => {}
-                (Err(error), _) => self.tell_no_space(&error),
+                (Err(error), _) => self.report_no_space(&error),
             }
-            // Whoever wakes it has it try again at once.
+            // A wake-up causes an immediate retry.
             let _ = timeout(RETRY, self.wake.notified()).await;
         }
     }
 
-    /// Removes the oldest segment; whether that succeeded.
+    /// Removes the oldest segment and returns whether that succeeded.
     fn remove(&self, oldest: u64) -> bool {
-        match remove_segments(&*self.place.disk, &self.place.dir, &[oldest]) {
+        match remove_segments(&*self.settings.disk, &self.settings.dir, &[oldest]) {
             Ok(()) => {
                 self.lock().remove.remove(0);
                 true
@@ -194,49 +195,50 @@ impl Shared {
         }
     }
 
-    /// Bytes that must be free for the next segment.
+    /// Returns the bytes that must be free for the next segment.
     fn needed_bytes(&self) -> u64 {
-        // A writer that waits has to go on: it writes votes, and what gives space back.
+        // A waiting writer may use the reserve, because it also writes votes and the commands that free
+        // space.
         let reserve = if self.lock().is_awaited {
             0
         } else {
             self.stats.reserve.load(Relaxed)
         };
-        self.place.segment_size_bytes.saturating_add(reserve)
+        self.settings.segment_size_bytes.saturating_add(reserve)
     }
 
-    /// Prepares the next segment. Nothing of the log is in that file yet, so whatever went wrong, it can be tried again.
+    /// Prepares the next segment. The file contains no log data yet, so any failure can be retried.
     fn prepare(&self) -> io::Result<()> {
-        let Place {
+        let LogSettings {
             disk,
             dir,
             segment_size_bytes,
             ..
-        } = &self.place;
+        } = &self.settings;
         let needed = self.needed_bytes();
         if disk.free_bytes(dir).is_some_and(|free| free < needed) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let spare = prepare_spare(&self.place, self.next_number(), *segment_size_bytes, true)?;
-        self.tell_space();
+        let spare = prepare_spare(&self.settings, self.next_number(), *segment_size_bytes, true)?;
+        self.report_space();
         self.lock().spare = Some(spare);
         self.ready.notify_one();
         Ok(())
     }
 
-    fn tell_space(&self) {
+    fn report_space(&self) {
         if self.stats.no_space.swap(false, Relaxed) {
             tracing::info!("there is space for the log again");
         }
     }
 
-    fn tell_no_space(&self, error: &io::Error) {
+    fn report_no_space(&self, error: &io::Error) {
         if !self.stats.no_space.swap(true, Relaxed) {
             tracing::error!(
                 %error,
-                folder = %self.place.dir.display(),
+                directory = %self.settings.dir.display(),
                 needed_bytes = self.needed_bytes(),
-                "there is no room for more of the log: free space there, writes resume by themselves"
+                "there is no space to grow the log: free some space and writes resume automatically"
             );
         }
     }

@@ -12,16 +12,16 @@ use crate::wal::format::{
 };
 use crate::wal::index::{Location, SegmentFile, SharedIndex, next_index};
 
-/// Whose log it is; stamped into every segment.
+/// The cluster and member that a file belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) group_id: u64,
     pub(crate) member_id: u64,
 }
 
-/// Where the log lives.
+/// Location, owner and segment size of a log.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct LogSettings {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) owner: Owner,
@@ -37,13 +37,13 @@ pub(crate) struct Spare {
 
 /// Gives the log its next segment file.
 pub(crate) trait SpareSource {
-    /// A file of at least `size_bytes`, allocated; may block until there is space.
+    /// Returns an allocated file of at least `size_bytes`. May block until there is space.
     fn take(&mut self, size_bytes: u64) -> io::Result<Spare>;
 }
 
-/// The file that was prepared before the last end, if there is one; else one is prepared when it is needed.
+/// Uses the spare file from the previous run if it exists, and otherwise prepares one on demand.
 struct OnDemand {
-    place: Place,
+    settings: LogSettings,
     left: Option<Spare>,
 }
 
@@ -51,12 +51,12 @@ impl SpareSource for OnDemand {
     fn take(&mut self, size_bytes: u64) -> io::Result<Spare> {
         match self.left.take() {
             Some(left) => Ok(left),
-            None => prepare_spare(&self.place, 0, size_bytes, false),
+            None => prepare_spare(&self.settings, 0, size_bytes, false),
         }
     }
 }
 
-/// One that was taken before.
+/// A spare file that the caller obtained in advance.
 impl SpareSource for Option<Spare> {
     fn take(&mut self, _size_bytes: u64) -> io::Result<Spare> {
         Option::take(self).ok_or_else(|| io::Error::other("no segment was prepared"))
@@ -72,56 +72,61 @@ pub(crate) struct Active {
     pub(crate) offset: u64,
 }
 
-/// The log. After an error from [`Log::commit`] it must not be used again, as what is on disk is unknown then; unless the disk had no
-/// room for the write.
+/// The log. It must not be used after [`Log::commit`] has failed, because the disk contents are then unknown.
+/// The only exception is a write that failed on a full disk.
 pub(crate) struct Log {
-    pub(crate) place: Place,
+    pub(crate) settings: LogSettings,
     pub(crate) active: Active,
     pub(crate) next_sequence: u64,
     pub(crate) state: BaseState,
     pub(crate) index: SharedIndex,
-    /// A file that was prepared before the last end, for whoever prepares the next.
+    /// The spare file from the previous run.
     pub(crate) spare: Option<Spare>,
-    /// Bytes that the log has to leave free on the disk, to begin with.
+    /// Initial amount of disk space that the log must leave free.
     pub(crate) reserve_bytes: u64,
     /// How long the last commit's sync took.
     pub(crate) last_sync: Duration,
     builder: FrameBuilder,
 }
 
-/// File name of a segment.
+/// Returns the file name of a segment.
 pub(crate) fn segment_name(id: u64) -> String {
     format!("{id:016x}.wal")
 }
 
-/// Ending of the names of files that are prepared to become segments.
+/// File name suffix of spare files.
 pub(crate) const SPARE_SUFFIX: &str = ".tmp";
 
-/// Takes over a file that was prepared before the last end: the disk may have no room for another by now.
-pub(crate) fn take_over_spare(place: &Place, path: &Path) -> io::Result<Spare> {
-    let file = place.disk.open(path)?;
-    if file.len()? != place.segment_size_bytes {
+/// Reuses a spare file from the previous run, because the disk may now be too full for a new one.
+pub(crate) fn reuse_spare(settings: &LogSettings, path: &Path) -> io::Result<Spare> {
+    let file = settings.disk.open(path)?;
+    if file.len()? != settings.segment_size_bytes {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    // It may have been prepared only in part. What it holds besides zeros is a header at most, which is written again.
-    file.allocate(place.segment_size_bytes)?;
+    // The file may be incomplete. It contains only zeros and possibly a header, which will be overwritten.
+    file.allocate(settings.segment_size_bytes)?;
     file.sync()?;
-    // Those prepared from now on are numbered from 1.
-    let kept = place.dir.join(format!("spare-0{SPARE_SUFFIX}"));
-    place.disk.rename(path, &kept)?;
+    // Number 0 is free, because new spare files are numbered from 1.
+    let kept = settings.dir.join(format!("spare-0{SPARE_SUFFIX}"));
+    settings.disk.rename(path, &kept)?;
     Ok(Spare {
         file,
         path: kept,
-        size_bytes: place.segment_size_bytes,
+        size_bytes: settings.segment_size_bytes,
     })
 }
 
-/// Creates a segment file's content: reserved, and durable as far as its length goes. `zeroed` also writes zeros, which
-/// makes later syncs of it cheaper (no block is "unwritten" any more) but takes a moment. `number` is one that no other
-/// file prepared since the start has: that one may not have been renamed yet.
-pub(crate) fn prepare_spare(place: &Place, number: u64, size_bytes: u64, zeroed: bool) -> io::Result<Spare> {
-    let path = place.dir.join(format!("spare-{number}{SPARE_SUFFIX}"));
-    let file = place.disk.create(&path)?;
+/// Creates, allocates and syncs a spare file. `zeroed` also writes zeros, which takes time now but makes
+/// later syncs cheaper because no extent is "unwritten". `number` must be unique since the start, because an
+/// earlier spare file may not have been renamed yet.
+pub(crate) fn prepare_spare(
+    settings: &LogSettings,
+    number: u64,
+    size_bytes: u64,
+    zeroed: bool,
+) -> io::Result<Spare> {
+    let path = settings.dir.join(format!("spare-{number}{SPARE_SUFFIX}"));
+    let file = settings.disk.create(&path)?;
     let fill = || -> io::Result<()> {
         file.allocate(size_bytes)?;
         if zeroed {
@@ -142,8 +147,8 @@ pub(crate) fn prepare_spare(place: &Place, number: u64, size_bytes: u64, zeroed:
             size_bytes,
         }),
         Err(error) => {
-            // Gives what was reserved back; should that fail too, the next start does.
-            let _ = place.disk.remove(&path);
+            // Free the space now. If this fails, the next start cleans up.
+            let _ = settings.disk.remove(&path);
             Err(error)
         }
     }
@@ -151,14 +156,14 @@ pub(crate) fn prepare_spare(place: &Place, number: u64, size_bytes: u64, zeroed:
 
 impl Log {
     pub(crate) fn new(
-        place: Place,
+        settings: LogSettings,
         active: Active,
         next_sequence: u64,
         state: BaseState,
         index: SharedIndex,
     ) -> Log {
         Log {
-            place,
+            settings,
             active,
             next_sequence,
             state,
@@ -170,9 +175,9 @@ impl Log {
         }
     }
 
-    /// Turns a spare file into segment `id`, durable with its name.
+    /// Durably turns a spare file into segment `id`.
     pub(crate) fn start_segment(
-        place: &Place,
+        settings: &LogSettings,
         spare: Spare,
         id: u64,
         first_sequence: u64,
@@ -183,21 +188,25 @@ impl Log {
             id,
             first_sequence,
             salt,
-            group_id: place.owner.group_id,
-            member_id: place.owner.member_id,
+            group_id: settings.owner.group_id,
+            member_id: settings.owner.member_id,
             size_bytes: spare.size_bytes,
             base,
         };
         let header_written = spare.file.write_all_at(&header.encode(), 0);
         let named = header_written
             .and_then(|()| synced(spare.file.sync()))
-            .and_then(|()| place.disk.rename(&spare.path, &place.dir.join(segment_name(id))));
+            .and_then(|()| {
+                settings
+                    .disk
+                    .rename(&spare.path, &settings.dir.join(segment_name(id)))
+            });
         if let Err(error) = named {
-            // Nothing of the log is in it yet. Another one is prepared when there is room.
-            let _ = place.disk.remove(&spare.path);
+            // The file contains no log data yet. Another one is prepared when there is space.
+            let _ = settings.disk.remove(&spare.path);
             return Err(error);
         }
-        synced(place.disk.sync_dir(&place.dir))?;
+        synced(settings.disk.sync_dir(&settings.dir))?;
         Ok(Active {
             id,
             file: spare.file,
@@ -207,41 +216,43 @@ impl Log {
         })
     }
 
-    /// Bytes that can still be written to the active segment.
+    /// Returns the bytes that can still be written to the active segment.
     pub(crate) fn remaining_bytes(&self) -> u64 {
         self.active.size_bytes.saturating_sub(self.active.offset)
     }
 
-    /// Most record bytes a frame may have to fit into an ordinary segment.
+    /// Returns the maximum size of the records in a frame that fits in a normal segment.
     pub(crate) fn frame_limit_bytes(&self) -> usize {
-        usize::try_from(self.place.segment_size_bytes).unwrap_or(usize::MAX)
+        usize::try_from(self.settings.segment_size_bytes).unwrap_or(usize::MAX)
             - SEGMENT_HEADER_BYTES
             - FRAME_HEADER_BYTES
     }
 
-    /// Size of the segment that a commit of these records needs, unless there is room for them in the one being written.
+    /// Returns the size of the new segment that these records need, or `None` if they fit in the active
+    /// segment.
     pub(crate) fn next_segment_bytes(&self, records: &[Record]) -> Option<u64> {
         let total = frame_bytes(records.iter().map(record_bytes).sum()) as u64;
         let size = total + SEGMENT_HEADER_BYTES as u64;
-        (total > self.remaining_bytes()).then(|| size.max(self.place.segment_size_bytes))
+        (total > self.remaining_bytes()).then(|| size.max(self.settings.segment_size_bytes))
     }
 
-    /// The same as [`Log::commit`] for a log that no writer has taken over. It also removes the segments that are no longer needed.
+    /// Like [`Log::commit`], for use while no writer runs. It also removes unused segments.
     pub(crate) fn commit_without_writer(&mut self, records: &[Record]) -> io::Result<()> {
         let mut spares = OnDemand {
-            place: self.place.clone(),
+            settings: self.settings.clone(),
             left: self.spare.take(),
         };
         let unused = self.commit(records, &mut spares);
         self.spare = spares.left;
-        remove_segments(&*self.place.disk, &self.place.dir, &unused?)
+        remove_segments(&*self.settings.disk, &self.settings.dir, &unused?)
     }
 
-    /// Writes the records as one frame and makes it durable. Returns the segments that are no longer needed, oldest
-    /// first; the caller removes them, in that order, syncing the folder after each.
+    /// Durably writes the records as one frame. Returns the unused segments, oldest first, which the caller
+    /// must pass to [`remove_segments`].
     ///
-    /// A file system that copies what is overwritten needs room for that, though the segment is allocated. An error that says that there
-    /// is none ([`is_out_of_space`](crate::disk::is_out_of_space)) leaves the log as it was, and the same records can be committed again.
+    /// A copy-on-write file system needs free space even to write to an allocated segment. An out-of-space
+    /// error ([`is_out_of_space`](crate::disk::is_out_of_space)) leaves the log unchanged, and the commit can
+    /// be retried.
     pub(crate) fn commit(
         &mut self,
         records: &[Record],
@@ -251,7 +262,7 @@ impl Log {
         if let Some(size) = self.next_segment_bytes(records) {
             let spare = spares.take(size)?;
             self.active = Self::start_segment(
-                &self.place,
+                &self.settings,
                 spare,
                 self.active.id + 1,
                 self.next_sequence,
@@ -302,14 +313,14 @@ impl Log {
     }
 }
 
-/// The result of syncing a file or a folder. Its error never says that there was no room: unlike after a write, what the disk holds is
-/// unknown then.
+/// Erases the kind of a sync error, so that it is never retried as a full disk. After a failed sync, the disk
+/// contents are unknown.
 fn synced(result: io::Result<()>) -> io::Result<()> {
     result.map_err(io::Error::other)
 }
 
-/// Removes the files of segments that are no longer needed. The folder is synced after each, so that after a crash
-/// the remaining segments are consecutive.
+/// Removes the files of segments that are no longer needed. The directory is synced after each, so that after
+/// a crash the remaining segments are consecutive.
 pub(crate) fn remove_segments(disk: &dyn Disk, dir: &Path, ids: &[u64]) -> io::Result<()> {
     for id in ids {
         disk.remove_if_exists(&dir.join(segment_name(*id)))?;
@@ -318,7 +329,7 @@ pub(crate) fn remove_segments(disk: &dyn Disk, dir: &Path, ids: &[u64]) -> io::R
     Ok(())
 }
 
-/// Follows a record in the state; refuses what would leave a hole or go back behind what was purged.
+/// Applies a record to the state. Fails if the record would leave a gap or truncate purged entries.
 pub(crate) fn apply_to_state(state: &mut BaseState, record: &Record) -> io::Result<()> {
     let refuse = |what: String| Err(io::Error::new(io::ErrorKind::InvalidInput, what));
     match record {
@@ -357,7 +368,7 @@ pub(crate) fn apply_to_state(state: &mut BaseState, record: &Record) -> io::Resu
     Ok(())
 }
 
-/// Follows a record in the index.
+/// Applies a record to the index.
 pub(crate) fn apply_to_index(index: &mut super::index::Index, record: &Record, location: Location) {
     match record {
         Record::Entry(entry) => index.push(entry.log_id.index, location),

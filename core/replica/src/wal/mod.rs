@@ -1,12 +1,14 @@
-//! The write-ahead log: segment files of frames, each one group commit. `docs/wal-format.md` describes the bytes.
+//! The write-ahead log: segment files that contain one frame per group commit. `docs/wal-format.md` describes
+//! the format.
 //!
-//! * [`mod@format`]: bytes, no I/O.
-//! * [`log`]: the synchronous log: commit, rotate, purge.
-//! * [`recover`]: what a start finds on disk, what it repairs and what it refuses.
-//! * [`index`]: where entries lie, reading them back.
-//! * [`writer`]: the one thread that writes; [`janitor`]: the one that prepares and removes files.
+//! - [`mod@format`] encodes and decodes, without I/O.
+//! - [`log`] commits, rotates and purges synchronously.
+//! - [`recover`] reads, repairs or refuses the log at startup.
+//! - [`index`] locates and reads entries.
+//! - [`writer`] is the only thread that writes, and [`janitor`] prepares and removes files.
 //!
-//! This module knows neither Raft's nor the state machine's types.
+//! A frame takes one write and one `fdatasync`, and its records are acknowledged only afterwards. This module
+//! uses no types of Raft or the state machine.
 
 pub(crate) mod format;
 pub(crate) mod index;

@@ -1,4 +1,4 @@
-//! What a start finds in the log folder: what it takes over, what it repairs, what it refuses.
+//! Recovers the log at startup. An incomplete last frame is erased, and any other damage is an error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ use crate::wal::format::{
 };
 use crate::wal::index::{Location, SegmentFile, SharedIndex, next_index};
 use crate::wal::log::{
-    Active, Log, Place, SPARE_SUFFIX, Spare, apply_to_index, apply_to_state, prepare_spare, segment_name,
-    take_over_spare,
+    Active, Log, LogSettings, SPARE_SUFFIX, Spare, apply_to_index, apply_to_state, prepare_spare,
+    reuse_spare, segment_name,
 };
 
-/// An unfinished frame at the end of the log, cut off: nothing in it was ever acknowledged.
+/// An incomplete frame that was erased from the end of the log. It was never acknowledged.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TailCut {
     pub(crate) file: PathBuf,
@@ -24,27 +24,27 @@ pub(crate) struct TailCut {
     pub(crate) bytes: u64,
 }
 
-/// True when the folder holds at least one segment.
+/// Returns whether the directory holds at least one segment.
 pub(crate) fn has_segments(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
     Ok(!segment_ids(disk, dir)?.is_empty())
 }
 
-/// Opens the log, or creates it in an empty folder.
-pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
-    let dir = place.dir.clone();
-    let ids = segment_ids(&*place.disk, &dir)?;
+/// Opens the log, or creates it in an empty directory.
+pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), OpenError> {
+    let dir = settings.dir.clone();
+    let ids = segment_ids(&*settings.disk, &dir)?;
     let mut left: Option<Spare> = None;
-    for name in place.disk.list(&dir).map_err(OpenError::io("list", &dir))? {
+    for name in settings.disk.list(&dir).map_err(OpenError::io("list", &dir))? {
         let path = dir.join(&name);
         if !name.ends_with(SPARE_SUFFIX) || left.as_ref().is_some_and(|spare| spare.path == path) {
             continue;
         }
         if left.is_none() {
-            left = take_over_spare(&place, &path).ok();
+            left = reuse_spare(&settings, &path).ok();
         }
         if left.as_ref().is_none_or(|spare| spare.path != path) {
             // The file is already gone if it was reused under another name.
-            place
+            settings
                 .disk
                 .remove_if_exists(&path)
                 .map_err(OpenError::io("remove", &path))?;
@@ -53,11 +53,11 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
     if ids.is_empty() {
         let spare = match left {
             Some(spare) => spare,
-            None => prepare_spare(&place, 0, place.segment_size_bytes, false)
+            None => prepare_spare(&settings, 0, settings.segment_size_bytes, false)
                 .map_err(OpenError::io("create the first log segment in", &dir))?,
         };
         let base = BaseState::default();
-        let active = Log::start_segment(&place, spare, 1, 1, base)
+        let active = Log::start_segment(&settings, spare, 1, 1, base)
             .map_err(OpenError::io("create the first log segment in", &dir))?;
         let index = SharedIndex::default();
         index.lock().add_file(
@@ -67,10 +67,10 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
                 salt: active.salt,
             },
         );
-        return Ok((Log::new(place, active, 1, base, index), None));
+        return Ok((Log::new(settings, active, 1, base, index), None));
     }
     let mut replay = Replay {
-        place: &place,
+        settings: &settings,
         state: BaseState::default(),
         index: SharedIndex::default(),
         sequence: 0,
@@ -85,10 +85,10 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
             return Err(damaged(
                 &dir.join(segment_name(first_id + position as u64)),
                 0,
-                "this segment, which exists neither here nor elsewhere in the folder",
+                "this segment, but it is missing",
             ));
         }
-        let file = place.disk.open(&path).map_err(OpenError::io("open", &path))?;
+        let file = settings.disk.open(&path).map_err(OpenError::io("open", &path))?;
         let bytes = read_file(&*file).map_err(OpenError::io("read", &path))?;
         let header = replay.header(&path, *id, &bytes, position == 0)?;
         if position == 0 {
@@ -103,12 +103,15 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
         replay.index.lock().add_file(*id, segment);
         if is_last {
             cut = erase_tail(&*file, &path, &bytes, end)?;
-            // What was read may still be in the system's cache only, if the process was killed before a sync.
+            // If the process was killed before a sync, the recovered data may exist only in the page cache.
             file.sync().map_err(OpenError::io("sync", &path))?;
             active = Some(active_segment(&header, file, &bytes, end));
         }
     }
-    place.disk.sync_dir(&dir).map_err(OpenError::io("sync", &dir))?;
+    settings
+        .disk
+        .sync_dir(&dir)
+        .map_err(OpenError::io("sync", &dir))?;
     let Replay {
         state,
         index,
@@ -116,7 +119,7 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
         ..
     } = replay;
     let first_known = index.lock().first();
-    // The log's very first segment has no entry before it; any other one names the last that an earlier segment held.
+    // If the oldest segment continues an earlier one, all entries before it must have been purged.
     if continues && first_known > next_index(state.purged) {
         return Err(damaged(
             &dir.join(segment_name(ids[0].saturating_sub(1))),
@@ -129,8 +132,9 @@ pub(crate) fn open(place: Place) -> Result<(Log, Option<TailCut>), OpenError> {
         ));
     }
     let active = active.ok_or_else(|| damaged(&dir, 0, "at least one segment"))?;
-    // A crash between a purge and the removal of the files it freed leaves them here; the next purge removes them.
-    let mut log = Log::new(place, active, sequence, state, index);
+    // A crash between a purge and the removal of the files it freed leaves them here; the next purge removes
+    // them.
+    let mut log = Log::new(settings, active, sequence, state, index);
     log.spare = left;
     Ok((log, cut))
 }
@@ -169,7 +173,7 @@ fn damaged(file: &Path, offset: u64, expected: &str) -> OpenError {
 
 /// The state of the log as it is read back, segment by segment.
 struct Replay<'a> {
-    place: &'a Place,
+    settings: &'a LogSettings,
     state: BaseState,
     index: SharedIndex,
     /// Sequence number of the next frame.
@@ -204,7 +208,7 @@ impl Replay<'_> {
                 return Err(damaged(path, 0, "a valid segment header, found a wrong checksum"));
             }
         };
-        let owner = self.place.owner;
+        let owner = self.settings.owner;
         if (header.group_id, header.member_id) != (owner.group_id, owner.member_id) {
             return Err(OpenError::OtherMember {
                 file: path.to_owned(),
@@ -231,7 +235,7 @@ impl Replay<'_> {
         Ok(header)
     }
 
-    /// Follows the frames of a segment; returns the offset after the last valid one.
+    /// Replays the frames of a segment. Returns the offset after the last valid frame.
     fn frames(
         &mut self,
         path: &Path,
@@ -257,8 +261,8 @@ impl Replay<'_> {
                     return Ok(offset);
                 }
                 None => {
-                    // Whether frames are missing here is seen at the next header, which names the sequence number it
-                    // continues at; what is left of the file must not hold any, either.
+                    // The rest of the file must contain no valid frame, and the next segment's header must
+                    // continue at this sequence number.
                     self.require_no_later_frame(path, header, bytes, offset)?;
                     return self.require_continuation(path, header, offset);
                 }
@@ -266,7 +270,7 @@ impl Replay<'_> {
         }
     }
 
-    /// The frame is whole; so must be what it holds.
+    /// Replays a frame. Its checksum is valid, so an invalid record in it is damage.
     fn frame(
         &mut self,
         path: &Path,
@@ -311,8 +315,9 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// The frame at `offset` is not valid. A frame is written only after the one before it was synced, so at most the
-    /// last frame can be unfinished: a valid one behind it means that an acknowledged frame was damaged.
+    /// The frame at `offset` is not valid. A frame is written only after the one before it was synced, so at
+    /// most the last frame can be unfinished: a valid one behind it means that an acknowledged frame was
+    /// damaged.
     fn require_no_later_frame(
         &self,
         path: &Path,
@@ -341,9 +346,9 @@ impl Replay<'_> {
         header: &SegmentHeader,
         offset: usize,
     ) -> Result<usize, OpenError> {
-        let next_path = self.place.dir.join(segment_name(header.id + 1));
+        let next_path = self.settings.dir.join(segment_name(header.id + 1));
         let read = || -> io::Result<Vec<u8>> {
-            let file = self.place.disk.open(&next_path)?;
+            let file = self.settings.disk.open(&next_path)?;
             let mut bytes = vec![0; SEGMENT_HEADER_BYTES];
             let n = file.read_at(&mut bytes, 0)?;
             bytes.truncate(n);
@@ -363,7 +368,8 @@ impl Replay<'_> {
     }
 }
 
-/// Overwrites what an unfinished write left behind the last valid frame, so that it can never be taken for anything.
+/// Zeroes the remains of an incomplete write after the last valid frame, so that they are never mistaken for
+/// data.
 fn erase_tail(
     file: &dyn DiskFile,
     path: &Path,

@@ -1,10 +1,10 @@
-//! Damage of every kind: what is repaired, and what is refused and how.
+//! Tests which kinds of damage recovery repairs and which it refuses.
 
 use bytes::Bytes;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::test_support::{Model, OWNER, SEGMENT_BYTES, commit, entry, id, open, place, segment_path};
+use super::test_support::{Model, OWNER, SEGMENT_BYTES, commit, entry, id, open, segment_path, settings};
 use crate::disk::Disk;
 use crate::disk::sim::{SimDisk, Survival};
 use crate::error::OpenError;
@@ -12,7 +12,7 @@ use crate::wal::format::{FrameBuilder, RawEntry, Record, SECTOR_BYTES, SEGMENT_H
 use crate::wal::log::Owner;
 use crate::wal::recover;
 
-/// A log of `commits` frames of one sector each.
+/// Returns a log of `commits` frames of one sector each.
 fn log_of(commits: u64) -> SimDisk {
     let disk = SimDisk::default();
     let (mut log, _) = open(&disk).unwrap();
@@ -51,9 +51,9 @@ fn assert_damaged(disk: &SimDisk, segment: u64, offset: usize, expected: &str) {
 }
 
 #[test]
-fn a_segment_prepared_before_the_end_is_used_without_a_writer() {
+fn a_spare_from_the_previous_run_is_used_without_a_writer() {
     let disk = log_of(FRAMES);
-    let spare = place(&disk).dir.join("spare-3.tmp");
+    let spare = settings(&disk).dir.join("spare-3.tmp");
     disk.set_content(&spare, vec![0; SEGMENT_BYTES as usize]);
     let (mut log, _) = open(&disk).unwrap();
     log.commit_without_writer(&[entry(FRAMES, b"value")]).unwrap();
@@ -74,7 +74,7 @@ fn a_torn_tail_is_cut_off_once() {
     );
     assert_eq!(log.state.last, Some(id(3)));
     let (mut log, cut) = open(&disk).unwrap();
-    assert_eq!(cut, None, "nothing is left of it");
+    assert_eq!(cut, None, "the tail was erased");
     commit(&disk, &mut log, &[entry(4, b"again")]).unwrap();
     assert_eq!(Model::of(&open(&disk).unwrap().0).entries.len(), 5);
 }
@@ -82,11 +82,7 @@ fn a_torn_tail_is_cut_off_once() {
 #[test]
 fn garbage_and_zeros_behind_the_last_frame_are_no_damage() {
     let disk = log_of(5);
-    assert_eq!(
-        open(&disk).unwrap().1,
-        None,
-        "a tail of zeros is how a segment looks"
-    );
+    assert_eq!(open(&disk).unwrap().1, None, "a tail of zeros is normal");
     change(&disk, 1, |content| content[frame_offset(6)..].fill(0xee));
     assert!(open(&disk).unwrap().1.is_some());
     assert_eq!(open(&disk).unwrap().1, None);
@@ -142,7 +138,7 @@ fn missing_segments_are_refused() {
 }
 
 #[test]
-fn damaged_foreign_newer_and_mixed_up_headers_are_told_apart() {
+fn damaged_foreign_newer_and_mixed_up_headers_are_distinguished() {
     let disk = log_of(3);
     change(&disk, 1, |content| content[40] ^= 1);
     assert_damaged(&disk, 1, 0, "valid segment header");
@@ -161,12 +157,12 @@ fn damaged_foreign_newer_and_mixed_up_headers_are_told_apart() {
     assert_damaged(&disk, 1, 0, "valid segment header");
 
     let disk = log_of(3);
-    let other = crate::wal::log::Place {
+    let other = crate::wal::log::LogSettings {
         owner: Owner {
             member_id: 0xb,
             ..OWNER
         },
-        ..place(&disk)
+        ..settings(&disk)
     };
     assert!(matches!(
         recover::open(other).map(|_| ()),
@@ -186,15 +182,14 @@ fn damaged_foreign_newer_and_mixed_up_headers_are_told_apart() {
 fn a_segment_of_another_history_is_refused() {
     let disk = log_of(FRAMES + 3);
     let other = log_of(FRAMES + 5);
-    // The same owner and numbers, so only the state at the segment's start can tell. Here it does not differ, but what
-    // precedes it does.
+    // Both segments have the right owner and number, but the second does not continue where the first ends.
     disk.set_content(&segment_path(1), log_of(3).content(&segment_path(1)));
     disk.set_content(&segment_path(2), other.content(&segment_path(2)));
     assert!(matches!(open(&disk).map(|_| ()), Err(OpenError::LogDamaged(_))));
 }
 
 #[test]
-fn a_value_that_looks_like_a_frame_is_not_taken_for_one() {
+fn a_value_that_imitates_a_frame_is_ignored() {
     // A client cannot know the segment's salt.
     let mut builder = FrameBuilder::default();
     builder.reset();
@@ -213,7 +208,8 @@ fn a_value_that_looks_like_a_frame_is_not_taken_for_one() {
     for chunk in payload.chunks_mut(SECTOR_BYTES) {
         chunk.copy_from_slice(&forged[..SECTOR_BYTES]);
     }
-    // The payload starts 64 bytes into the frame; shift it so that the forged frames lie on sector boundaries.
+    // The payload starts 64 bytes into the frame; shift it so that the forged frames lie on sector
+    // boundaries.
     let shift = SECTOR_BYTES - 64;
     let record = RawEntry {
         log_id: id(2),
@@ -239,7 +235,7 @@ fn a_file_shortened_at_its_unused_end_still_works() {
 }
 
 #[test]
-fn purged_segments_go_and_the_rest_stands_on_its_own() {
+fn the_log_recovers_after_purged_segments_are_removed() {
     let disk = log_of(4 * FRAMES);
     let (mut log, _) = open(&disk).unwrap();
     commit(

@@ -1,4 +1,4 @@
-//! A log on the simulated disk, and a model of what it must hold.
+//! A log on the simulated disk, and a model of its expected contents.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,9 @@ use crate::disk::sim::SimDisk;
 use crate::error::OpenError;
 use crate::wal::format::{BaseState, LogId, RawEntry, Record, Vote};
 use crate::wal::index::next_index;
-use crate::wal::log::{Log, Owner, Place, Spare, SpareSource, prepare_spare, remove_segments, segment_name};
+use crate::wal::log::{
+    Log, LogSettings, Owner, Spare, SpareSource, prepare_spare, remove_segments, segment_name,
+};
 use crate::wal::recover::{self, TailCut};
 
 pub(super) const OWNER: Owner = Owner {
@@ -22,8 +24,8 @@ pub(super) const OWNER: Owner = Owner {
 };
 pub(super) const SEGMENT_BYTES: u64 = 8 << 10;
 
-pub(super) fn place(disk: &SimDisk) -> Place {
-    Place {
+pub(super) fn settings(disk: &SimDisk) -> LogSettings {
+    LogSettings {
         disk: Arc::new(disk.clone()),
         dir: PathBuf::from("/wal"),
         owner: OWNER,
@@ -32,7 +34,7 @@ pub(super) fn place(disk: &SimDisk) -> Place {
 }
 
 pub(super) fn open(disk: &SimDisk) -> Result<(Log, Option<TailCut>), OpenError> {
-    recover::open(place(disk))
+    recover::open(settings(disk))
 }
 
 pub(super) fn segment_path(id: u64) -> PathBuf {
@@ -44,14 +46,14 @@ pub(super) struct OnDemand<'a>(pub(super) &'a SimDisk);
 
 impl SpareSource for OnDemand<'_> {
     fn take(&mut self, size_bytes: u64) -> io::Result<Spare> {
-        prepare_spare(&place(self.0), self.0.operations(), size_bytes, false)
+        prepare_spare(&settings(self.0), self.0.operations(), size_bytes, false)
     }
 }
 
-/// Commits and removes what is no longer needed, as the threads do.
+/// Commits and removes unused segments, as the workers do.
 pub(super) fn commit(disk: &SimDisk, log: &mut Log, records: &[Record]) -> io::Result<()> {
     let unused = log.commit(records, &mut OnDemand(disk))?;
-    remove_segments(disk, &log.place.dir, &unused)
+    remove_segments(disk, &log.settings.dir, &unused)
 }
 
 pub(super) fn id(index: u64) -> LogId {
@@ -70,7 +72,7 @@ pub(super) fn entry(index: u64, payload: &[u8]) -> Record {
     })
 }
 
-/// What the log must hold.
+/// The expected contents of the log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Model {
     pub(super) state: BaseState,
@@ -102,7 +104,7 @@ impl Model {
         }
     }
 
-    /// What the log does hold.
+    /// Reads the actual contents of a log.
     pub(super) fn of(log: &Log) -> Model {
         let first = log.index.lock().first().max(next_index(log.state.purged));
         let entries = log
@@ -119,7 +121,7 @@ impl Model {
         }
     }
 
-    /// The next group of records a random member would write.
+    /// Returns a random group of records that validly continues the log.
     pub(super) fn random_records(&self, rng: &mut StdRng) -> Vec<Record> {
         let mut next = self.clone();
         let mut records = Vec::new();

@@ -1,5 +1,5 @@
-//! The worker that writes the log. Every write goes through one queue in one order: votes, entries, truncations and
-//! purges. What queued while a sync was under way becomes the next frame: that is the whole of group commit.
+//! The worker that writes the log. Votes, entries, truncations and purges pass through one ordered queue. All
+//! records that are queued during a sync form the next frame (group commit).
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -20,10 +20,10 @@ use crate::wal::index::SharedIndex;
 use crate::wal::janitor::Janitor;
 use crate::wal::log::Log;
 
-/// A sync that takes this long is told of, as etcd does.
+/// A sync that takes this long is logged, as in etcd.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// Called on the writer's thread once the records are durable, or will never be.
+/// Called once the records are durable or have failed, normally on the writer's thread.
 pub(crate) type Callback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct Request {
@@ -50,7 +50,7 @@ pub(crate) struct WalStats {
     pub(crate) bytes: AtomicU64,
     /// Bytes left in the active segment.
     pub(crate) remaining: AtomicU64,
-    /// There is no room for the next segment, or another reason why it can't be prepared; or none to write to the present one.
+    /// Set while the next segment cannot be prepared, or the disk is too full to write to the active segment.
     pub(crate) no_space: AtomicBool,
     /// Bytes that the log has to leave free on the disk.
     pub(crate) reserve: AtomicU64,
@@ -78,7 +78,7 @@ impl Writer {
         stats.reserve.store(log.reserve_bytes, Relaxed);
         stats.next_sequence.store(log.next_sequence, Relaxed);
         let removable = log.index.lock().take_unused_files(log.active.id);
-        let janitor = Janitor::start(log.place.clone(), stats.clone(), removable, log.spare.take())?;
+        let janitor = Janitor::start(log.settings.clone(), stats.clone(), removable, log.spare.take())?;
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
             wake: Notify::new(),
@@ -89,7 +89,7 @@ impl Writer {
             worker: OnceLock::new(),
         });
         let worker = Worker::start("cfgstore-wal", run(shared.clone(), log, fatal))?;
-        assert!(shared.worker.set(worker).is_ok(), "it is started once");
+        assert!(shared.worker.set(worker).is_ok(), "the worker is started once");
         Ok(Writer(shared))
     }
 
@@ -117,25 +117,24 @@ impl Writer {
         }
     }
 
-    /// Where durable entries lie.
+    /// Returns the index of durable entries.
     pub(crate) fn index(&self) -> &SharedIndex {
         &self.0.index
     }
 
-    /// Counters.
     pub(crate) fn stats(&self) -> &Arc<WalStats> {
         &self.0.stats
     }
 
-    /// Has the workers finish what is queued and end.
+    /// Signals the workers to finish the queued writes and stop.
     pub(crate) fn close(&self) {
         self.0.queue.lock().ignore_poison().closed = true;
         self.0.wake.notify_one();
-        // The writer may be waiting for space; then what is queued fails.
+        // If the writer is waiting for space, the queued writes fail.
         self.0.janitor.close();
     }
 
-    /// Waits until the workers have ended and the files are closed.
+    /// Waits until the workers have stopped and the files are closed.
     pub(crate) async fn ended(&self) {
         if let Some(worker) = self.0.worker.get() {
             // A panic has already been reported where it happened.
@@ -153,11 +152,11 @@ async fn run(shared: Arc<Shared>, log: Log, fatal: FatalHook) {
     let writing = AssertUnwindSafe(write_until_closed(&shared, log));
     let reason = match writing.catch_unwind().await {
         Ok(Ok(())) => return,
-        Ok(Err(error)) => format!("writing the log failed, and what the disk holds is unknown now: {error}"),
+        Ok(Err(error)) => format!("writing the log failed, so the disk contents are unknown: {error}"),
         Err(_) => "the worker that writes the log panicked".to_owned(),
     };
     fatal.call(&reason);
-    // Only in tests does the process live on.
+    // The hook returns only in tests.
     let requests = {
         let mut queue = shared.queue.lock().ignore_poison();
         queue.failed = Some(reason.clone());
@@ -172,7 +171,7 @@ fn fail(callbacks: impl Iterator<Item = Callback>, reason: &str) {
     }
 }
 
-/// What is queued, as soon as there is something; `None` once the log is closed.
+/// Waits for queued requests. Returns `None` once the log is closed and the queue is empty.
 async fn next_requests(shared: &Shared) -> Option<Vec<Request>> {
     loop {
         {
@@ -193,7 +192,7 @@ async fn write_until_closed(shared: &Shared, mut log: Log) -> io::Result<()> {
     let mut callbacks: Vec<Callback> = Vec::new();
     while let Some(requests) = next_requests(shared).await {
         let mut requests = requests.into_iter().peekable();
-        // One frame for all of it, unless it does not fit into a segment.
+        // All requests share one frame, unless that would exceed a segment.
         while requests.peek().is_some() {
             let mut bytes = 0;
             while let Some(request) = requests.next_if(|request| {
@@ -210,7 +209,8 @@ async fn write_until_closed(shared: &Shared, mut log: Log) -> io::Result<()> {
                 Err(error) => {
                     let rest = requests.filter_map(|request| request.done);
                     fail(callbacks.drain(..).chain(rest), &error.to_string());
-                    // Closing while waiting for space is no failure of the disk: nothing was written.
+                    // Closing the log while it waits for space is not a disk failure, because nothing was
+                    // written.
                     return if shared.janitor.is_closed() && error.kind() == io::ErrorKind::NotConnected {
                         Ok(())
                     } else {
@@ -237,22 +237,23 @@ async fn commit(shared: &Shared, log: &mut Log, records: &[Record]) -> io::Resul
         match log.commit(records, &mut spare) {
             Err(error) if is_out_of_space(&error) => {
                 has_waited = true;
-                // What is left of the segment is of no use, so no more is taken on.
+                // The rest of the segment is unusable, so the member must refuse new commands.
                 shared.stats.remaining.store(0, Relaxed);
-                shared.janitor.wait_for_room(&error).await?;
+                shared.janitor.wait_for_space(&error).await?;
             }
             committed => break committed?,
         }
     };
     if has_waited {
-        shared.janitor.found_room();
+        shared.janitor.found_space();
     }
     platform::disk_time().await;
     shared.counters.wal_fsync.record(log.last_sync);
     if log.last_sync >= SLOW_SYNC {
         tracing::warn!(
             took = ?log.last_sync,
-            "the disk took long to make the log durable, and every write waited for it: give the data folder a faster disk, or one of its own"
+            "slow log sync, which delayed all writes: move the data directory to a faster or dedicated \
+             disk"
         );
     }
     let bytes: usize = records.iter().map(record_bytes).sum();

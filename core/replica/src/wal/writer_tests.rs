@@ -1,11 +1,11 @@
-//! The log's workers: ordering, group commit, a full disk, a failing disk, the end.
+//! Tests of the log's workers: ordering, group commit, full and failing disks, and shutdown.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use super::test_support::{Model, OnDemand, SEGMENT_BYTES, commit, entry, open, place};
+use super::test_support::{Model, OnDemand, SEGMENT_BYTES, commit, entry, open, settings};
 use crate::disk::sim::SimDisk;
 use crate::disk::{Disk, is_out_of_space};
 use crate::fatal::FatalHook;
@@ -66,16 +66,16 @@ fn purge(writer: &Writer, upto: u64) {
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(started.elapsed() < WAIT, "waited in vain until {what}");
+        assert!(started.elapsed() < WAIT, "timed out waiting until {what}");
         std::thread::yield_now();
     }
 }
 
 #[test]
-fn what_queues_during_a_sync_shares_the_next_one() {
+fn records_queued_during_a_sync_share_the_next_sync() {
     let disk = SimDisk::default();
     let (writer, _) = start(&disk);
-    // The first callback holds the writer while the others queue.
+    // The first callback blocks the writer while the other records are queued.
     let (release, held) = mpsc::channel::<()>();
     let first_is_done = Arc::new(AtomicBool::new(false));
     let done = {
@@ -121,7 +121,7 @@ fn a_full_disk_is_waited_for_and_nothing_is_lost() {
             });
         }
     }
-    // Go on until the segment is full; the next write has to wait.
+    // Fill the segment, so that the next write has to wait.
     while writer.stats().remaining.load(Relaxed) >= 3584 {
         submit(&writer, entry(index, &large))
             .recv_timeout(WAIT)
@@ -143,11 +143,11 @@ fn a_full_disk_is_waited_for_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_disk_that_has_no_room_to_overwrite_is_waited_for_and_nothing_is_lost() {
+fn a_full_copy_on_write_disk_is_waited_for_and_nothing_is_lost() {
     let disk = SimDisk::default();
     disk.copy_on_write();
     let (writer, fatal) = start(&disk);
-    // Each third entry begins a segment, whose header needs room too.
+    // Some entries start a new segment, whose header needs space too.
     for index in 0..6 {
         wait_until("the spare is there", || disk.has_spare());
         disk.set_capacity(Some(disk.used()));
@@ -166,13 +166,13 @@ fn a_disk_that_has_no_room_to_overwrite_is_waited_for_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_segment_that_finds_no_room_leaves_no_file_and_only_what_can_be_tried_again_says_so() {
-    // What beginning a segment with a frame takes, after the file was prepared.
+fn rotation_on_a_full_disk_leaves_no_spare_and_is_retryable_unless_a_sync_failed() {
+    // The operations that start a segment and write its first frame, and whether each can be retried.
     let operations = [
         ("write the header", true),
         ("sync the header", false),
         ("rename the file", true),
-        ("sync the folder", false),
+        ("sync the directory", false),
         ("write the frame", true),
         ("sync the frame", false),
     ];
@@ -196,7 +196,7 @@ fn a_segment_that_finds_no_room_leaves_no_file_and_only_what_can_be_tried_again_
 }
 
 #[test]
-fn closing_while_the_disk_is_full_fails_what_waits() {
+fn closing_on_a_full_disk_fails_the_waiting_writes() {
     let disk = SimDisk::default();
     let (writer, fatal) = start(&disk);
     wait_until("the spare is there", || disk.used() == 2 * SEGMENT_BYTES as usize);
@@ -248,7 +248,7 @@ fn a_failed_write_or_sync_is_fatal_and_final() {
             fatal.lock().unwrap()[0].contains("simulated I/O error"),
             "{fatal:?}"
         );
-        wait_until("it is final", || {
+        wait_until("later writes fail too", || {
             submit(&writer, entry(1, b"retry"))
                 .recv_timeout(WAIT)
                 .unwrap()
@@ -265,7 +265,7 @@ fn segments_are_removed_behind_a_purge_also_after_a_failure() {
     write_entries(&writer, 0..100);
     assert!(writer.index().lock().file_count() > 5);
     purge(&writer, 98);
-    // The active one and the spare.
+    // Only the active segment and the spare remain.
     wait_until("the segments are gone", || {
         disk.used() == 2 * SEGMENT_BYTES as usize
     });
@@ -274,7 +274,7 @@ fn segments_are_removed_behind_a_purge_also_after_a_failure() {
 }
 
 #[test]
-fn writes_go_on_while_an_old_segment_cannot_be_removed() {
+fn writes_continue_while_an_old_segment_cannot_be_removed() {
     let disk = SimDisk::default();
     let (writer, _) = start(&disk);
     write_entries(&writer, 0..100);
@@ -292,7 +292,7 @@ fn writes_go_on_while_an_old_segment_cannot_be_removed() {
 }
 
 #[test]
-fn on_a_full_disk_old_segments_make_room_for_the_next() {
+fn removing_old_segments_frees_space_on_a_full_disk() {
     let disk = SimDisk::default();
     let (writer, _) = start(&disk);
     write_entries(&writer, 0..100);
@@ -304,13 +304,13 @@ fn on_a_full_disk_old_segments_make_room_for_the_next() {
     end(&writer);
 }
 
-/// The next file is prepared as soon as one is taken, and must not get in the way of it.
+/// The next spare is prepared as soon as one is taken, and must not interfere with it.
 #[test]
 fn a_file_taken_is_not_touched_while_the_next_is_prepared() {
     let disk = SimDisk::default();
     let (mut log, _) = open(&disk).unwrap();
     let stats = Arc::new(WalStats::default());
-    let janitor = Janitor::start(place(&disk), stats, Vec::new(), None).unwrap();
+    let janitor = Janitor::start(settings(&disk), stats, Vec::new(), None).unwrap();
     let take = |size_bytes| block_on(janitor.take(size_bytes)).unwrap();
     let (first, second, large) = (take(SEGMENT_BYTES), take(SEGMENT_BYTES), take(2 * SEGMENT_BYTES));
     janitor.close();

@@ -1,4 +1,4 @@
-//! What the tests of durability share.
+//! Helpers for the integration tests.
 #![allow(dead_code)] // each test binary uses its part
 
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_store::{Caller, Command, Compact, Put, State, StateHeader, codec};
 
-/// Settings under which segments, checkpoints and snapshots turn over quickly.
+/// Returns the settings under which segments, checkpoints and snapshots turn over quickly.
 pub fn small(data_dir: &Path) -> MemberConfig {
     let mut config = MemberConfig::new(data_dir);
     config.max_request_bytes = 32 << 10;
@@ -33,7 +33,7 @@ pub async fn apply(member: &Member, command: Command) -> i64 {
     applied.revision
 }
 
-/// Everything a state holds, as bytes: equal states have equal dumps.
+/// Encodes a state, so that tests can compare states.
 pub fn dump(state: &State) -> (StateHeader, Vec<Vec<u8>>) {
     let mut items = Vec::new();
     for lease in state.leases() {
@@ -103,7 +103,7 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Bytes on disk of a folder.
+/// Returns the bytes on disk of a directory.
 pub fn disk_bytes(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let Ok(entries) = fs::read_dir(dir) else { return 0 };

@@ -2,7 +2,7 @@
 
 use cfgstore_store::Caller;
 
-use super::support::{CUT, Cluster, WHOLE, put, wait_for, write};
+use super::support::{CONNECTED, CUT, Cluster, put, wait_for, write};
 use crate::raft::applier::requests;
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn members_elect_and_append_while_a_command_is_applied() {
     .await;
 
     cluster.isolate(old, CUT);
-    let new = cluster.leader_but(Some(old)).await;
+    let new = cluster.leader_except(Some(old)).await;
     assert_ne!(new, old);
     let committed = cluster.member(new).status().committed_index;
     let short = propose(new, Caller::default(), "short");
@@ -39,9 +39,9 @@ async fn members_elect_and_append_while_a_command_is_applied() {
     tokio::task::spawn_blocking(|| requests::MEETING.wait())
         .await
         .unwrap();
-    cluster.isolate(old, WHOLE);
-    for answer in [long, short] {
-        answer.await.unwrap().unwrap().result.unwrap();
+    cluster.isolate(old, CONNECTED);
+    for response in [long, short] {
+        response.await.unwrap().unwrap().result.unwrap();
     }
     write(cluster.member(old), "after", "v").await;
     cluster.agree().await;

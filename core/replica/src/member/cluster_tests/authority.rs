@@ -1,4 +1,4 @@
-//! What a leader may decide, and for how long.
+//! Tests that a leader's decisions are valid only in its term, and tests of leader handover and readiness.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, LeaseGrant, Put};
 use openraft::raft::VoteRequest;
 
-use super::support::{CUT, Cluster, WHOLE, put, wait_for, write};
+use super::support::{CONNECTED, CUT, Cluster, put, wait_for, write};
 use crate::raft::types::{from_wal_id, from_wal_vote};
 use crate::wal::format::{LogId, Vote};
 use crate::{Member, ProposeError};
@@ -25,9 +25,9 @@ fn put_with_lease(key: &str, lease: i64) -> Command {
     })
 }
 
-/// A leader that was cut off has taken a lease for expired that its successor has renewed.
+/// A partitioned leader considers a lease expired, while the new leader has renewed it.
 #[tokio::test]
-async fn a_deposed_leader_ends_no_lease_and_compacts_nothing() {
+async fn a_deposed_leader_cannot_revoke_leases_or_compact() {
     const TTL: Duration = Duration::from_secs(3);
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
@@ -42,17 +42,17 @@ async fn a_deposed_leader_ends_no_lease_and_compacts_nothing() {
     let mandate = cluster.member(old).mandate().unwrap();
     cluster.isolate(old, CUT);
     let cut_off = Instant::now();
-    let new = cluster.leader_but(Some(old)).await;
+    let new = cluster.leader_except(Some(old)).await;
     while cut_off.elapsed() < TTL + Duration::from_millis(500) {
         assert_eq!(cluster.member(new).lease_keep_alive(7).await.unwrap(), ttl_secs);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    // Decided in the dark, as the end of the lease was.
+    // Like the revocation, this compaction is decided during the partition.
     let stale = cluster.member(old).clone();
     let compact = Command::Compact(Compact { revision: 2 });
     let stale = tokio::spawn(async move { stale.propose_as_leader(mandate, compact).await });
-    cluster.isolate(old, WHOLE);
-    // Queued behind what it had decided.
+    cluster.isolate(old, CONNECTED);
+    // This write is queued behind the stale commands.
     write(cluster.member(old), "after", "v").await;
     assert!(matches!(stale.await.unwrap(), Err(ProposeError::NoLeader { .. })));
     cluster.agree().await;
@@ -66,7 +66,7 @@ async fn a_deposed_leader_ends_no_lease_and_compacts_nothing() {
 }
 
 #[tokio::test]
-async fn a_lease_that_expires_while_nothing_is_applied_ends_afterwards() {
+async fn a_lease_that_expires_during_a_corruption_alarm_is_revoked_afterwards() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
     let alarm = |raised| {
@@ -90,7 +90,7 @@ async fn a_lease_that_expires_while_nothing_is_applied_ends_afterwards() {
     apply(member, alarm(false)).await;
     assert!(
         member.status().applied_index <= applied + 2,
-        "what can't be applied does not fill the log"
+        "refused revocations do not fill the log"
     );
     wait_for("the lease to end", || async {
         member.state().get(b"lock").is_none().then_some(())
@@ -100,7 +100,7 @@ async fn a_lease_that_expires_while_nothing_is_applied_ends_afterwards() {
     cluster.shutdown().await;
 }
 
-/// etcd's clients see the term in each answer.
+/// etcd's clients see the term in each response, so a term must have only one leader.
 #[tokio::test]
 async fn a_member_votes_once_in_a_term() {
     let mut cluster = Cluster::prepare(3).await;
@@ -125,14 +125,15 @@ async fn a_member_votes_once_in_a_term() {
     assert!(granted(first).await);
     assert!(!granted(u64::MAX).await);
     assert!(!granted(1).await);
-    assert!(granted(first).await, "it is asked again");
+    assert!(granted(first).await, "a repeated request is granted again");
     cluster.shutdown().await;
 }
 
-/// As in a rolling restart, under load.
+/// The leader stops under load, as in a rolling restart.
 #[tokio::test]
-async fn a_leader_that_ends_leaves_another_one_behind() {
-    // So long would nobody lead otherwise, and so long may it take on a busy machine.
+async fn a_leader_transfers_leadership_at_shutdown() {
+    // Without a transfer there would be no leader for this long. It is far more than a transfer needs on a
+    // busy machine.
     const MISSED_AFTER_MS: u64 = 5_000;
     let mut cluster = Cluster::prepare(3).await;
     for member in 0..3 {
@@ -156,7 +157,7 @@ async fn a_leader_that_ends_leaves_another_one_behind() {
         .collect();
     cluster.end(old).await;
     let elected = async {
-        // The old one may hear of it before the new one has its last vote.
+        // The old leader may stop before the new leader has received its last vote.
         while !cluster.running().any(|(_, member)| member.status().is_leader) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -167,16 +168,16 @@ async fn a_leader_that_ends_leaves_another_one_behind() {
     for writer in writers {
         writer.await.unwrap();
     }
-    assert!(leads, "nobody leads until the old leader is missed");
+    assert!(leads, "there was no leader before the election timeout");
     cluster.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_member_that_is_removed_learns_it_at_once() {
+async fn a_removed_member_is_notified() {
     let mut cluster = Cluster::prepare(3).await;
     cluster.open(0).await;
     cluster.open(1).await;
-    // By itself this one would not miss its leader within the time of a test.
+    // With these timeouts, the member cannot detect its removal by itself during the test.
     let mut config = cluster.config(2);
     config.election_timeout_min_ms = 600_000;
     config.election_timeout_max_ms = 900_000;
@@ -211,9 +212,9 @@ async fn a_member_is_ready_once_there_is_a_leader_that_knows_it() {
     cluster.shutdown().await;
 }
 
-/// The leader's clock is ahead, since nobody has written for some days.
+/// A clock that is three days ahead simulates three days without writes.
 #[tokio::test]
-async fn time_passes_while_nobody_writes() {
+async fn store_time_advances_without_writes() {
     const DAYS_MS: i64 = 3 * 24 * 3600 * 1000;
     let mut cluster = Cluster::prepare(1).await;
     cluster.open(0).await;

@@ -1,12 +1,12 @@
-//! A cluster whose majority is lost for good.
+//! Recovery of a cluster whose majority is permanently lost.
 
 use cfgstore_store::Caller;
 
 use super::support::{Cluster, put, read, wait_for, write};
 
 #[tokio::test]
-async fn one_member_goes_on_alone_and_those_that_come_back_stay_out() {
-    let mut cluster = Cluster::start_impatient(3).await;
+async fn a_forced_member_continues_alone_and_refuses_former_members() {
+    let mut cluster = Cluster::start_with_short_timeouts(3).await;
     let leader = cluster.leader().await;
     let survivor = (leader + 1) % 3;
     write(cluster.member(survivor), "before", "v").await;
@@ -23,12 +23,12 @@ async fn one_member_goes_on_alone_and_those_that_come_back_stay_out() {
     write(cluster.member(survivor), "after", "v").await;
     cluster.end(survivor).await;
 
-    // As it is started from then on.
+    // Later starts do not use the flag.
     cluster.open(survivor).await;
     assert_eq!(read(cluster.member(survivor), "after").unwrap(), b"v");
     let revision = write(cluster.member(survivor), "later", "v").await;
 
-    // Together, the others are a majority of what they know, and go on without it.
+    // The other two members are a majority of the old membership, so they may continue without the survivor.
     let others = [leader, (leader + 2) % 3];
     for member in others {
         cluster.open(member).await;

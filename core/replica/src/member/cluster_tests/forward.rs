@@ -1,4 +1,4 @@
-//! Writes, reads and leases on members that don't lead.
+//! Writes, reads and lease requests on followers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use cfgstore_store::{Caller, Command, LeaseGrant};
 
-use super::support::{CUT, Cluster, WHOLE, put, read, wait_for, write};
+use super::support::{CONNECTED, CUT, Cluster, put, read, wait_for, write};
 use crate::{Member, ProposeError, ReadError};
 
 #[tokio::test]
-async fn every_member_takes_writes_and_answers_once_it_has_them() {
+async fn every_member_accepts_writes_and_responds_after_applying_them() {
     let cluster = Cluster::start(3).await;
     cluster.leader().await;
     for round in 0..20 {
         for (number, member) in cluster.running() {
             let key = format!("k{number}");
             write(member, &key, &round.to_string()).await;
-            // Its own state, without a barrier.
+            // The member that wrote needs no read barrier.
             assert_eq!(read(member, &key).unwrap(), round.to_string().as_bytes());
             for (_, other) in cluster.running() {
                 other.read_barrier().await.unwrap();
@@ -29,7 +29,7 @@ async fn every_member_takes_writes_and_answers_once_it_has_them() {
 }
 
 #[tokio::test]
-async fn leases_are_renewed_and_asked_for_on_every_member() {
+async fn every_member_renews_and_queries_leases() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let grant = Command::LeaseGrant(LeaseGrant {
@@ -54,8 +54,8 @@ async fn leases_are_renewed_and_asked_for_on_every_member() {
 }
 
 #[tokio::test]
-async fn without_a_majority_nothing_is_written_and_the_error_says_so() {
-    let mut cluster = Cluster::start_impatient(3).await;
+async fn requests_fail_with_no_leader_without_a_majority() {
+    let mut cluster = Cluster::start_with_short_timeouts(3).await;
     let leader = cluster.leader().await;
     write(cluster.member(leader), "k", "v").await;
     cluster.agree().await;
@@ -63,8 +63,8 @@ async fn without_a_majority_nothing_is_written_and_the_error_says_so() {
     cluster.end(leader).await;
     cluster.end(second).await;
     let member = cluster.member(survivor).clone();
-    // Alone it can't elect itself.
-    wait_for("the leader to be missed", || async {
+    // One member of three cannot elect itself.
+    wait_for("the loss of the leader to be detected", || async {
         (!member.has_leader()).then_some(())
     })
     .await;
@@ -87,12 +87,12 @@ async fn without_a_majority_nothing_is_written_and_the_error_says_so() {
     cluster.open(second).await;
     cluster.leader().await;
     write(&member, "k", "w").await;
-    // What was refused was not written meanwhile.
+    // The refused write was not applied later.
     assert_eq!(member.state().get(b"k").unwrap().version(), 2);
     cluster.shutdown().await;
 }
 
-/// Writes keys until told to stop, each once. Returns those acknowledged.
+/// Writes distinct keys until `stop` is set. Returns the acknowledged keys.
 async fn create_keys(
     member: Member,
     writer: usize,
@@ -111,7 +111,7 @@ async fn create_keys(
                 written.fetch_add(1, Relaxed);
                 acknowledged.push(key);
             }
-            // Unknown ones are checked to be there at most once, like all others.
+            // The test checks that these writes, like all others, are applied at most once.
             Err(error) if error.maybe_committed() => {}
             Err(ProposeError::NoLeader { .. }) => {}
             Err(error) => panic!("{error}"),
@@ -120,24 +120,24 @@ async fn create_keys(
     acknowledged
 }
 
-/// Under load, the network and the leaders fail again and again; whatever was acknowledged is there, and nothing was
-/// applied twice.
+/// The network and the leaders fail repeatedly under load. Every acknowledged write must exist, and no write
+/// may be applied twice.
 #[tokio::test]
 async fn no_write_is_lost_or_applied_twice_while_leaders_fail() {
-    let mut cluster = Cluster::start_impatient(3).await;
+    let mut cluster = Cluster::start_with_short_timeouts(3).await;
     cluster.leader().await;
     let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU64::new(0));
     let more = |written: &Arc<AtomicU64>| {
         let (written, before) = (written.clone(), written.load(Relaxed));
         async move {
-            wait_for("writes to go on", || async {
+            wait_for("more writes", || async {
                 (written.load(Relaxed) > before + 50).then_some(())
             })
             .await;
         }
     };
-    // Writers stay on their member, so the one that ends below has none.
+    // Writers cannot switch members, so no writer uses the member that is restarted below.
     let last = cluster.leader().await;
     let writers: Vec<_> = (0..30)
         .map(|writer| {
@@ -149,9 +149,9 @@ async fn no_write_is_lost_or_applied_twice_while_leaders_fail() {
         more(&written).await;
         let leader = cluster.leader().await;
         cluster.isolate(leader, CUT);
-        cluster.leader_but(Some(leader)).await;
+        cluster.leader_except(Some(leader)).await;
         more(&written).await;
-        cluster.isolate(leader, WHOLE);
+        cluster.isolate(leader, CONNECTED);
         cluster.leader().await;
         if round % 2 == 1 {
             cluster.end(last).await;
@@ -160,7 +160,7 @@ async fn no_write_is_lost_or_applied_twice_while_leaders_fail() {
             cluster.leader().await;
         }
     }
-    // A connection that breaks while the leader stays: what was on it is asked after.
+    // A connection breaks within a term, so the follower must probe for its lost proposals.
     for _ in 0..10 {
         more(&written).await;
         let leader = cluster.leader().await;

@@ -1,4 +1,4 @@
-//! Members whose disks are full, among others that have room.
+//! Clusters in which some members have full disks.
 
 use cfgstore_store::{Caller, Command, DeleteRange};
 
@@ -6,7 +6,7 @@ use super::support::{Cluster, put, wait_for, write};
 use crate::ProposeError;
 use crate::disk::sim::SimDisk;
 
-/// Writes through `leader` until `member` finds no room for its next log segment.
+/// Writes through `leader` until `member` has no space for its next log segment.
 async fn fill(cluster: &Cluster, disks: &[SimDisk], member: usize, leader: usize) {
     disks[member].set_capacity(Some(0));
     let value = "v".repeat(20_000);
@@ -26,12 +26,12 @@ async fn start() -> (Cluster, Vec<SimDisk>) {
 }
 
 #[tokio::test]
-async fn writes_go_on_while_a_majority_has_room_whoever_led() {
+async fn writes_continue_while_a_majority_has_free_space() {
     let (cluster, disks) = start().await;
     let first = cluster.leader().await;
     fill(&cluster, &disks, first, first).await;
-    let second = wait_for("a leader that has room", || async {
-        let leader = cluster.leader_but(Some(first)).await;
+    let second = wait_for("a leader with free space", || async {
+        let leader = cluster.leader_except(Some(first)).await;
         (leader != first).then_some(leader)
     })
     .await;
@@ -48,7 +48,7 @@ async fn writes_go_on_while_a_majority_has_room_whoever_led() {
     })
     .await;
     disks.iter().for_each(|disk| disk.set_capacity(None));
-    wait_for("the leader to know of the room", || async {
+    wait_for("the leader to see the free space", || async {
         cluster.member(second).full_voters().is_empty().then_some(())
     })
     .await;
@@ -58,7 +58,7 @@ async fn writes_go_on_while_a_majority_has_room_whoever_led() {
 }
 
 #[tokio::test]
-async fn a_member_on_a_full_disk_passes_on_what_makes_the_data_smaller() {
+async fn a_follower_with_a_full_disk_forwards_deletes() {
     let (cluster, disks) = start().await;
     let leader = cluster.leader().await;
     let full = (leader + 1) % 3;
@@ -71,14 +71,14 @@ async fn a_member_on_a_full_disk_passes_on_what_makes_the_data_smaller() {
     while !cluster.member(full).0.space.is_short_for(&delete) {
         write(cluster.member(leader), "k", &"v".repeat(5_000)).await;
     }
-    // It may have no room to learn what became of it.
-    let passed_on = cluster.member(full).propose(Caller::default(), delete);
+    // The follower may have no space for the entry, and then never sees the result.
+    let forwarded = cluster.member(full).propose(Caller::default(), delete);
     let deleted = wait_for("the key to be deleted", || async {
         let state = cluster.member(leader).state();
         state.get(b"old").is_none().then_some(())
     });
     tokio::select! {
-        answer = passed_on => drop(answer.unwrap()),
+        response = forwarded => drop(response.unwrap()),
         () = deleted => {}
     }
     disks.iter().for_each(|disk| disk.set_capacity(None));

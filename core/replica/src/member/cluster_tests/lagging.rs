@@ -1,11 +1,11 @@
-//! A member that answers, but does not keep up.
+//! A member that responds to heartbeats but does not keep up with the log.
 
 use cfgstore_store::{Caller, Command, Compact, Retention, SetRetention};
 
 use super::support::{Cluster, wait_for, write};
 
 #[tokio::test]
-async fn the_log_is_purged_although_a_member_takes_no_more_of_it() {
+async fn the_log_is_purged_although_a_follower_is_stuck() {
     let (cluster, disks) = Cluster::on_disks(|config| {
         config.segment_size_bytes = 256 << 10;
         config.snapshot_log_bytes = 64 << 10;
@@ -14,7 +14,7 @@ async fn the_log_is_purged_although_a_member_takes_no_more_of_it() {
     .await;
     let leader = cluster.leader().await;
     let stuck = (leader + 1) % 3;
-    // Its appends stay unanswered as soon as its log segments are full.
+    // The member stops acknowledging appends once its log segments are full.
     disks[stuck].set_capacity(Some(0));
     let apply = async |command| {
         let applied = cluster.member(leader).propose(Caller::default(), command).await;

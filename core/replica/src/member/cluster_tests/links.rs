@@ -1,15 +1,15 @@
-//! Members with long and with narrow links between them. The times of these clusters are a third of the defaults.
+//! Clusters on high-latency and low-bandwidth links.
 
 use std::time::Duration;
 
-use super::proxy::Pace;
+use super::proxy::LinkSpeed;
 use super::support::{Cluster, read, wait_for, write};
 
-/// The round trip takes longer than the interval of heartbeats: as do 220 ms with the default settings.
+/// The round trip takes longer than the heartbeat interval, as 220 ms would with the default settings.
 #[tokio::test]
-async fn a_cluster_works_over_long_links() {
+async fn a_cluster_works_over_high_latency_links() {
     let cluster = Cluster::prepare(3).await;
-    cluster.slow_down(Pace {
+    cluster.slow_down(LinkSpeed {
         delay: Duration::from_millis(35),
         bytes_per_sec: f64::INFINITY,
     });
@@ -29,15 +29,15 @@ async fn a_cluster_works_over_long_links() {
     cluster.shutdown().await;
 }
 
-/// Each value takes longer to send than the leader may be silent.
+/// Sending one value takes longer than the election timeout.
 const VALUE_BYTES: usize = 400_000;
-const NARROW: Pace = Pace {
+const NARROW: LinkSpeed = LinkSpeed {
     delay: Duration::ZERO,
     bytes_per_sec: 600_000.0,
 };
 
 #[tokio::test]
-async fn large_values_pass_narrow_links_and_a_member_catches_up_over_one() {
+async fn large_values_and_catch_up_work_over_low_bandwidth_links() {
     let cluster = Cluster::prepare(3).await;
     cluster.slow_down(NARROW);
     let mut cluster = cluster.opened().await;
@@ -46,7 +46,7 @@ async fn large_values_pass_narrow_links_and_a_member_catches_up_over_one() {
     let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.end(away).await;
     for n in 0..3 {
-        // From a follower, so that each value takes both ways.
+        // Writing through a follower sends each value in both directions.
         write(cluster.member(other), &format!("k{n}"), &"v".repeat(VALUE_BYTES)).await;
     }
     cluster.open(away).await;
@@ -62,7 +62,7 @@ async fn large_values_pass_narrow_links_and_a_member_catches_up_over_one() {
 }
 
 #[tokio::test]
-async fn a_snapshot_passes_a_narrow_link_in_one_go() {
+async fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
     let cluster = Cluster::prepare(3).await;
     cluster.slow_down(NARROW);
     let mut cluster = cluster;

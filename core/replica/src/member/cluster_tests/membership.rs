@@ -1,4 +1,4 @@
-//! Growing, shrinking, replacing: changes of the membership, and how members come and go.
+//! Adding, removing, replacing and restarting members.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cfgstore_store::Caller;
 
-use super::support::{CUT, Cluster, WHOLE, put, read, wait_for, write};
+use super::support::{CONNECTED, CUT, Cluster, put, read, wait_for, write};
 use crate::error::BootstrapError;
 use crate::{Bootstrap, InitialMember, Member, MemberConfig, MembershipError, OpenError};
 
@@ -21,7 +21,7 @@ fn listed(cluster: &Cluster, members: impl IntoIterator<Item = usize>) -> Vec<In
     members.into_iter().map(entry).collect()
 }
 
-/// Settings of one of the first `size` members.
+/// Returns the settings of one of the first `size` members.
 fn first(cluster: &Cluster, member: usize, size: usize) -> MemberConfig {
     let mut config = cluster.config(member);
     config.bootstrap = Bootstrap::New {
@@ -31,7 +31,7 @@ fn first(cluster: &Cluster, member: usize, size: usize) -> MemberConfig {
     config
 }
 
-/// Settings of a member that joins those there are.
+/// Returns the settings of a member that joins `others`.
 fn joining(cluster: &Cluster, member: usize, others: impl IntoIterator<Item = usize>) -> MemberConfig {
     let mut config = cluster.config(member);
     config.bootstrap = Bootstrap::Existing {
@@ -40,14 +40,13 @@ fn joining(cluster: &Cluster, member: usize, others: impl IntoIterator<Item = us
     config
 }
 
-async fn start(size: usize, places: usize) -> Cluster {
-    let mut cluster = Cluster::prepare(places).await;
+async fn start(size: usize, capacity: usize) -> Cluster {
+    let mut cluster = Cluster::prepare(capacity).await;
     for member in 0..size {
         let config = first(&cluster, member, size);
         cluster.open_with(member, config).await;
     }
     cluster.leader().await;
-    // So that everyone has told who it is.
     wait_for("all to be published", || async {
         let published = |member: &Member| {
             let members = member.members();
@@ -66,11 +65,11 @@ fn id(cluster: &Cluster, member: usize) -> u64 {
     cluster.member(member).status().member_id
 }
 
-/// Adds a voter by way of `through`, starts it, and waits until it votes.
+/// Adds a voter through member `through`, starts it, and waits until it votes.
 async fn grow(cluster: &mut Cluster, member: usize, others: &[usize], through: usize) {
     let urls = cluster.config(member).peer_urls;
     let added = loop {
-        // The one before may not have started in the eyes of the leader yet.
+        // The leader may not yet know that the previous member has started.
         match cluster.member(through).add_member(urls.clone(), false).await {
             Ok(added) => break added,
             Err(MembershipError::NotEnoughStarted | MembershipError::Unhealthy) => {
@@ -86,7 +85,7 @@ async fn grow(cluster: &mut Cluster, member: usize, others: &[usize], through: u
     votes(cluster, member).await;
 }
 
-/// Waits until a member is a voter in everybody's eyes.
+/// Waits until all members list this member as a voter.
 async fn votes(cluster: &Cluster, member: usize) {
     let id = id(cluster, member);
     wait_for("the member to vote", || async {
@@ -99,7 +98,7 @@ async fn votes(cluster: &Cluster, member: usize) {
     .await;
 }
 
-/// Writes all the time, to whoever leads; what was acknowledged is there in the end.
+/// A task that continuously writes to the current leader.
 struct Load {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
@@ -133,7 +132,7 @@ impl Load {
         }
     }
 
-    /// Ends it; how many writes were acknowledged.
+    /// Stops the task and returns the number of acknowledged writes.
     async fn end(self) -> u64 {
         self.stop.store(true, Relaxed);
         self.writer.await.unwrap();
@@ -141,7 +140,7 @@ impl Load {
     }
 }
 
-/// Writes once to whoever leads, though the lead may be changing just now.
+/// Writes to the current leader, retrying during leader changes.
 async fn write_to_leader(cluster: &Cluster, key: &str, value: &str) {
     wait_for("a write", || async {
         let leader = cluster.leader().await;
@@ -169,7 +168,7 @@ async fn a_group_of_one_grows_to_five_and_shrinks_under_load() {
     let load = Load::start(vec![cluster.member(0).clone()]);
     for member in 1..5 {
         let others: Vec<usize> = (0..member).collect();
-        // Any member can be asked.
+        // Any member accepts the request.
         grow(&mut cluster, member, &others, member - 1).await;
     }
     assert_eq!(cluster.member(4).members().len(), 5);
@@ -187,7 +186,7 @@ async fn a_group_of_one_grows_to_five_and_shrinks_under_load() {
 }
 
 #[tokio::test]
-async fn a_wiped_member_is_refused_and_comes_back_as_another() {
+async fn a_wiped_member_is_refused_and_rejoins_with_a_new_id() {
     let mut cluster = start(3, 3).await;
     let leader = cluster.leader().await;
     write(cluster.member(leader), "k", "v").await;
@@ -195,7 +194,7 @@ async fn a_wiped_member_is_refused_and_comes_back_as_another() {
     let lost_id = id(&cluster, lost);
     cluster.end(lost).await;
     cluster.wipe(lost);
-    // With the settings it was started with first, and with those of a member that joins.
+    // The member is refused both with its original settings and as a joining member.
     let configs = [
         first(&cluster, lost, 3),
         joining(&cluster, lost, (0..3).filter(|other| *other != lost)),
@@ -227,7 +226,7 @@ async fn a_wiped_member_is_refused_and_comes_back_as_another() {
 }
 
 #[tokio::test]
-async fn learners_are_few_and_promoted_on_request() {
+async fn learners_are_limited_and_promoted_on_request() {
     let mut cluster = start(1, 3).await;
     let learner_urls = cluster.config(1).peer_urls;
     let learner = cluster
@@ -256,7 +255,7 @@ async fn learners_are_few_and_promoted_on_request() {
     );
     let config = joining(&cluster, 1, [0]);
     cluster.open_with(1, config).await;
-    // A learner is asked to have itself promoted: it passes that on.
+    // The learner forwards the request for its own promotion.
     wait_for("the learner to be ready", || async {
         match cluster.member(1).promote_member(learner.id).await {
             Ok(()) => Some(()),
@@ -288,7 +287,7 @@ async fn learners_are_few_and_promoted_on_request() {
 }
 
 #[tokio::test]
-async fn the_lead_is_handed_over_on_request_and_by_a_leader_that_is_removed() {
+async fn leadership_is_transferred_on_request_and_when_the_leader_is_removed() {
     let mut cluster = start(3, 3).await;
     let old = cluster.leader().await;
     let new = (old + 1) % 3;
@@ -304,7 +303,7 @@ async fn the_lead_is_handed_over_on_request_and_by_a_leader_that_is_removed() {
     cluster.member(old).move_leader(new_id).await.unwrap();
     assert_eq!(cluster.leader().await, new);
     write_to_leader(&cluster, "k", "v").await;
-    // It removes itself, asked by way of another.
+    // A follower requests the removal of the leader.
     cluster.member(old).remove_member(new_id).await.unwrap();
     cluster.member(new).removed().await;
     cluster.end(new).await;
@@ -313,11 +312,11 @@ async fn the_lead_is_handed_over_on_request_and_by_a_leader_that_is_removed() {
     cluster.shutdown().await;
 }
 
-/// The others need not tell it, who may be gone by then: its own state says so.
+/// The member needs no other member for this, because its own state shows the removal.
 #[tokio::test]
 async fn a_member_whose_state_holds_its_removal_notices_when_it_starts() {
     let mut cluster = start(3, 4).await;
-    // One of the first members, and one that joined them.
+    // The test removes both an initial member and a member that joined later.
     grow(&mut cluster, 3, &[0, 1, 2], 0).await;
     let leader = cluster.leader().await;
     let first = (0..3).find(|member| *member != leader).unwrap();
@@ -328,7 +327,7 @@ async fn a_member_whose_state_holds_its_removal_notices_when_it_starts() {
         let config = cluster.config(gone);
         let leader = cluster.leader().await;
         cluster.member(leader).remove_member(gone_id).await.unwrap();
-        // As if it had applied that, and ended before it had acted on it.
+        // Simulate a member that applied its removal and stopped before reacting to it.
         let position = cluster.member(leader).0.published.position();
         let group_id = cluster.member(leader).status().group_id;
         let disk = Arc::new(crate::disk::RealDisk);
@@ -337,13 +336,13 @@ async fn a_member_whose_state_holds_its_removal_notices_when_it_starts() {
         cluster.isolate(gone, CUT);
         cluster.open_with(gone, config).await;
         let removed = tokio::time::timeout(Duration::from_secs(60), cluster.member(gone).removed());
-        removed.await.expect("it knows");
+        removed.await.expect("the member detects its removal");
         cluster.end(gone).await;
     }
     cluster.shutdown().await;
 }
 
-/// It never campaigns, and nobody calls it any more.
+/// A learner never campaigns, and no member calls it after its removal.
 #[tokio::test]
 async fn a_learner_that_is_removed_while_it_is_cut_off_learns_of_it() {
     let mut cluster = start(1, 2).await;
@@ -351,35 +350,37 @@ async fn a_learner_that_is_removed_while_it_is_cut_off_learns_of_it() {
     let learner = cluster.member(0).add_member(urls, true).await.unwrap();
     let config = joining(&cluster, 1, [0]);
     cluster.open_with(1, config).await;
-    wait_for("the learner to have said who it is", || async {
+    wait_for("the learner to publish its attributes", || async {
         let known = cluster.member(1).members().iter().all(|info| info.started);
         known.then_some(())
     })
     .await;
     cluster.isolate(1, CUT);
     cluster.member(0).remove_member(learner.id).await.unwrap();
-    // What was on its way is lost.
+    // Messages in flight are lost.
     cluster.reset(0, 1);
     cluster.reset(1, 0);
-    cluster.isolate(1, WHOLE);
+    cluster.isolate(1, CONNECTED);
     let removed = tokio::time::timeout(Duration::from_secs(60), cluster.member(1).removed());
-    removed.await.expect("it is told");
+    removed.await.expect("the learner detects its removal");
     cluster.shutdown().await;
 }
 
-/// Settings of one of three first members that write snapshots often, and keep little of the log.
-fn forgetful(cluster: &Cluster, member: usize) -> MemberConfig {
+/// Returns the settings of one of three initial members that write snapshots often, and keep little of the
+/// log.
+fn short_log_config(cluster: &Cluster, member: usize) -> MemberConfig {
     let mut config = first(cluster, member, 3);
     config.snapshot_log_bytes = 64 << 10;
     config.max_log_bytes_for_followers = 0;
     config
 }
 
-/// Three members, under load, of which one is away until the others have no log for it any more; and which one.
+/// Starts three members under load, and stops one until the others have purged the entries it needs. Also
+/// returns that member's number.
 async fn one_far_behind() -> (Cluster, usize, Load) {
     let mut cluster = Cluster::prepare(3).await;
     for member in 0..3 {
-        let config = forgetful(&cluster, member);
+        let config = short_log_config(&cluster, member);
         cluster.open_with(member, config).await;
     }
     let leader = cluster.leader().await;
@@ -396,9 +397,9 @@ async fn one_far_behind() -> (Cluster, usize, Load) {
 }
 
 #[tokio::test]
-async fn a_member_whose_log_is_gone_is_caught_up_by_a_snapshot_while_writes_go_on() {
+async fn a_lagging_member_catches_up_from_a_snapshot_under_load() {
     let (mut cluster, away, load) = one_far_behind().await;
-    let config = forgetful(&cluster, away);
+    let config = short_log_config(&cluster, away);
     cluster.open_with(away, config).await;
     wait_for("the snapshot to be installed", || async {
         (cluster.member(away).stats().snapshots_installed > 0).then_some(())
@@ -411,9 +412,9 @@ async fn a_member_whose_log_is_gone_is_caught_up_by_a_snapshot_while_writes_go_o
     let sent = cluster.running().flat_map(|(_, member)| member.stats().peers);
     let to_it = sent.filter(|peer| peer.id == id(&cluster, away));
     assert!(to_it.map(|peer| peer.snapshots_sent.succeeded).sum::<u64>() > 0);
-    // What it was sent is also what it starts from.
+    // The member can restart from the received snapshot.
     cluster.end(away).await;
-    let config = forgetful(&cluster, away);
+    let config = short_log_config(&cluster, away);
     cluster.open_with(away, config).await;
     everything_is_there(&cluster, acknowledged).await;
     cluster.shutdown().await;
@@ -424,7 +425,7 @@ async fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
     let (mut cluster, away, load) = one_far_behind().await;
     let acknowledged = load.end().await;
     cluster.agree().await;
-    // Whoever leads when the member comes back has only damaged ones.
+    // Damage the snapshots of every possible leader.
     let mut damaged = Vec::new();
     for (number, member) in cluster.running() {
         for info in member.0.maintenance.snapshots() {
@@ -437,7 +438,7 @@ async fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
         }
     }
     assert!(damaged.len() >= 4, "{damaged:?}");
-    let config = forgetful(&cluster, away);
+    let config = short_log_config(&cluster, away);
     cluster.open_with(away, config).await;
     everything_is_there(&cluster, acknowledged).await;
     assert_eq!(cluster.member(away).stats().snapshots_installed, 1);
@@ -447,14 +448,14 @@ async fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
         peers.retain(|peer| peer.id == id(&cluster, away));
         peers.remove(0).snapshots_sent
     };
-    wait_for("the answer that the snapshot is installed", || async {
+    wait_for("the snapshot transfer to finish", || async {
         (to_it().in_progress == 0).then_some(())
     })
     .await;
     let sent = to_it();
     assert_eq!(sent.succeeded, 1);
     assert!(sent.failed > 0);
-    // It is kept for whoever wants to know what happened to the disk.
+    // The damaged file is kept for inspection.
     let aside = |path: &std::path::Path| path.with_extension("snap.damaged");
     let mut newest = damaged.iter().filter(|(number, _)| *number == leader);
     assert!(newest.any(|(_, path)| aside(path).exists()));
@@ -462,7 +463,7 @@ async fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
 }
 
 #[tokio::test]
-async fn all_members_restart_with_what_they_had() {
+async fn all_members_keep_their_state_across_restarts() {
     let mut cluster = start(3, 3).await;
     let leader = cluster.leader().await;
     write(cluster.member(leader), "k", "v").await;
@@ -472,7 +473,7 @@ async fn all_members_restart_with_what_they_had() {
             cluster.end(member).await;
         }
         for member in 0..3 {
-            // What the settings say of a cluster is of no account any more.
+            // The bootstrap setting is ignored once the member has data.
             let mut config = cluster.config(member);
             config.bootstrap = Bootstrap::Alone;
             config.client_urls = vec![format!("http://client{round}.test:2379")];
@@ -483,17 +484,20 @@ async fn all_members_restart_with_what_they_had() {
             assert_eq!(
                 read(member, "k").unwrap(),
                 b"v",
-                "no state goes back by a restart"
+                "a restart does not move the state backwards"
             );
         }
         wait_for("the new client URLs", || async {
-            let told = |member: &Member| {
+            let is_published = |member: &Member| {
                 let members = member.members();
                 members
                     .iter()
                     .all(|info| info.client_urls == [format!("http://client{round}.test:2379")])
             };
-            cluster.running().all(|(_, member)| told(member)).then_some(())
+            cluster
+                .running()
+                .all(|(_, member)| is_published(member))
+                .then_some(())
         })
         .await;
     }
@@ -501,7 +505,7 @@ async fn all_members_restart_with_what_they_had() {
 }
 
 #[tokio::test]
-async fn the_embedded_default_becomes_growable_by_a_restart() {
+async fn an_embedded_member_can_grow_after_a_restart_with_peer_urls() {
     let mut cluster = Cluster::prepare(2).await;
     let mut alone = cluster.config(0);
     alone.bootstrap = Bootstrap::Alone;
@@ -525,10 +529,10 @@ async fn the_embedded_default_becomes_growable_by_a_restart() {
     cluster.shutdown().await;
 }
 
-/// One joins a cluster of one that has data, then leads while the next one joins: that one first learns of the very first
-/// membership, which does not name its leader.
+/// The second member leads while the third joins. The third member first applies the initial membership,
+/// which does not list its leader.
 #[tokio::test]
-async fn a_member_joins_while_one_leads_that_was_added_later() {
+async fn a_member_joins_under_a_leader_that_was_added_later() {
     let mut cluster = start(1, 3).await;
     for n in 0..10 {
         write(cluster.member(0), &format!("k{n}"), "v").await;
@@ -541,13 +545,13 @@ async fn a_member_joins_while_one_leads_that_was_added_later() {
     cluster.shutdown().await;
 }
 
-/// The membership that it knows does not name the member that leads when it comes back.
+/// When the member restarts, its membership does not list the current leader.
 #[tokio::test]
 async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     let mut cluster = Cluster::prepare(4).await;
     for member in 0..3 {
         let mut config = first(&cluster, member, 3);
-        // A member can then be added while another is away.
+        // This allows adding a member while another member is down.
         config.strict_reconfig_check = false;
         cluster.open_with(member, config).await;
     }
@@ -574,7 +578,7 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     cluster.shutdown().await;
 }
 
-/// In a cluster, a log that ends early says nothing by itself: a leader's snapshot may have taken the place of its end.
+/// In a cluster, a short log alone proves nothing, because a leader's snapshot may have replaced its end.
 #[tokio::test]
 async fn a_member_whose_log_lost_its_end_is_refused() {
     let mut cluster = start(3, 3).await;
@@ -603,28 +607,28 @@ async fn a_member_whose_log_lost_its_end_is_refused() {
 }
 
 #[tokio::test]
-async fn a_change_that_its_caller_gave_up_is_not_made() {
+async fn a_cancelled_change_is_not_applied() {
     let mut cluster = start(3, 4).await;
-    let asked = cluster.leader().await;
-    let others: Vec<usize> = (0..3).filter(|other| *other != asked).collect();
+    let survivor = cluster.leader().await;
+    let others: Vec<usize> = (0..3).filter(|other| *other != survivor).collect();
     for other in &others {
         cluster.end(*other).await;
     }
     wait_for("the leader to notice that it is alone", || async {
-        (!cluster.member(asked).has_leader()).then_some(())
+        (!cluster.member(survivor).has_leader()).then_some(())
     })
     .await;
-    let member = cluster.member(asked).clone();
+    let member = cluster.member(survivor).clone();
     let urls = cluster.config(3).peer_urls;
-    let given_up = member.add_member(urls.clone(), true);
-    tokio::time::timeout(Duration::from_millis(300), given_up)
+    let cancelled = member.add_member(urls.clone(), true);
+    tokio::time::timeout(Duration::from_millis(300), cancelled)
         .await
         .unwrap_err();
     for other in &others {
         cluster.open_with(*other, first(&cluster, *other, 3)).await;
     }
-    // What was still asked for would be made as soon as the leader hears from the others.
-    wait_for("the others to be heard", || async {
+    // If the request were still active, it would be applied as soon as the quorum returns.
+    wait_for("the other members to respond", || async {
         let leader = cluster.running().find(|(_, member)| member.status().is_leader)?;
         let peers = leader.1.stats().peers;
         (peers.iter().filter(|peer| peer.active).count() == 2).then_some(())

@@ -33,7 +33,7 @@ async fn three_members_elect_a_leader_and_replicate() {
 }
 
 #[tokio::test]
-async fn a_member_that_was_away_catches_up() {
+async fn a_restarted_member_catches_up() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     write(cluster.member(leader), "before", "v").await;

@@ -1,20 +1,20 @@
-//! Members that can't hear each other.
+//! Network partitions.
 
 use cfgstore_store::Caller;
 
 use super::proxy::Cut;
-use super::support::{CUT, Cluster, WHOLE, put, read, wait_for, write};
+use super::support::{CONNECTED, CUT, Cluster, put, read, wait_for, write};
 
 #[tokio::test]
-async fn the_majority_goes_on_without_an_isolated_leader() {
-    let cluster = Cluster::start_impatient(3).await;
+async fn the_majority_continues_without_an_isolated_leader() {
+    let cluster = Cluster::start_with_short_timeouts(3).await;
     let old = cluster.leader().await;
     write(cluster.member(old), "k", "1").await;
     cluster.isolate(old, CUT);
-    let new = cluster.leader_but(Some(old)).await;
+    let new = cluster.leader_except(Some(old)).await;
     assert_ne!(new, old);
     write(cluster.member(new), "k", "2").await;
-    // It must not answer with what it has, which is old.
+    // The old leader must not serve its stale state.
     assert!(cluster.member(old).read_barrier().await.is_err());
     assert!(
         cluster
@@ -24,7 +24,7 @@ async fn the_majority_goes_on_without_an_isolated_leader() {
             .is_err()
     );
     assert_eq!(read(cluster.member(old), "k").unwrap(), b"1");
-    cluster.isolate(old, WHOLE);
+    cluster.isolate(old, CONNECTED);
     wait_for("the old leader to catch up", || async {
         (read(cluster.member(old), "k")? == b"2").then_some(())
     })
@@ -38,7 +38,7 @@ async fn an_isolated_member_does_not_raise_the_term() {
     let leader = cluster.leader().await;
     let term = cluster.member(leader).term();
     let follower = (leader + 1) % 3;
-    // All that a follower calls others for by the raft connection is their votes.
+    // A follower uses the Raft connection only to request votes.
     let unanswered = || {
         let peers = cluster.member(follower).stats().peers;
         assert_eq!(peers.len(), 2);
@@ -49,11 +49,11 @@ async fn an_isolated_member_does_not_raise_the_term() {
     for n in 0..200 {
         write(cluster.member(leader), &format!("k{n}"), "v").await;
     }
-    wait_for("several elections that nobody answers", || async {
+    wait_for("several failed elections", || async {
         (unanswered() >= before + 3).then_some(())
     })
     .await;
-    cluster.isolate(follower, WHOLE);
+    cluster.isolate(follower, CONNECTED);
     wait_for("the member to catch up", || async {
         read(cluster.member(follower), "k199")
     })
@@ -63,10 +63,10 @@ async fn an_isolated_member_does_not_raise_the_term() {
     cluster.shutdown().await;
 }
 
-/// What the leader says arrives nowhere; what the others say reaches it, and so does what they answer.
+/// The leader's requests are dropped, but it still receives the messages of the other members.
 #[tokio::test]
-async fn a_leader_that_is_not_heard_is_replaced() {
-    let cluster = Cluster::start_impatient(3).await;
+async fn a_leader_that_cannot_send_is_replaced() {
+    let cluster = Cluster::start_with_short_timeouts(3).await;
     let old = cluster.leader().await;
     write(cluster.member(old), "k", "1").await;
     let mute = Cut {
@@ -82,7 +82,7 @@ async fn a_leader_that_is_not_heard_is_replaced() {
     })
     .await;
     write(cluster.member(new), "k", "2").await;
-    cluster.cut_from(old, WHOLE);
+    cluster.cut_from(old, CONNECTED);
     let member = cluster.member(old);
     member.read_barrier().await.unwrap();
     assert_eq!(read(member, "k").unwrap(), b"2");

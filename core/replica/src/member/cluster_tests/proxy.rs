@@ -1,4 +1,4 @@
-//! A network between members that a test can cut, stretch and narrow.
+//! A TCP proxy with which tests cut, delay and throttle the links between members.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -10,31 +10,31 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-/// What a cut link still lets pass.
+/// The directions in which a link drops data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cut {
-    /// Nothing reaches the member behind the proxy.
+    /// Drops data to the member behind the proxy.
     pub inward: bool,
-    /// Nothing of what that member answers comes back.
+    /// Drops data from that member.
     pub outward: bool,
 }
 
-/// What a link is like that is neither short nor wide.
+/// Latency and bandwidth of a slow link.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
-    /// How long a byte is on its way, in either direction.
+pub struct LinkSpeed {
+    /// One-way latency.
     pub delay: Duration,
-    /// Of each connection, in either direction.
+    /// Bandwidth of each connection in each direction.
     pub bytes_per_sec: f64,
 }
 
-/// Forwards connections to one member, on behalf of one other. Cut, it swallows bytes in silence, as a network does that
-/// drops packets: no connection is reset, so whoever depends on a reset hangs.
+/// Forwards the connections from one member to another. A cut link drops data silently and resets no
+/// connection, like a network that loses packets.
 pub struct Proxy {
     pub address: SocketAddr,
     target: Arc<Mutex<Option<SocketAddr>>>,
     cut: watch::Sender<Cut>,
-    pace: Arc<Mutex<Option<Pace>>>,
+    speed: Arc<Mutex<Option<LinkSpeed>>>,
     resets: watch::Sender<u64>,
     task: JoinHandle<()>,
 }
@@ -45,27 +45,27 @@ impl Proxy {
         let address = listener.local_addr().unwrap();
         let target = Arc::new(Mutex::new(None));
         let cut = watch::Sender::new(Cut::default());
-        let pace = Arc::default();
+        let speed = Arc::default();
         let resets = watch::Sender::new(0);
         let task = tokio::spawn(accept(
             listener,
             target.clone(),
             cut.clone(),
-            Arc::clone(&pace),
+            Arc::clone(&speed),
             resets.clone(),
         ));
         Proxy {
             address,
             target,
             cut,
-            pace,
+            speed,
             resets,
             task,
         }
     }
 
-    /// Where connections lead from now on; `None`: nowhere, they are refused as by a member that has ended.
-    pub fn lead_to(&self, target: Option<SocketAddr>) {
+    /// Sets the target of new connections. With `None` they are closed, as if the member had stopped.
+    pub fn set_target(&self, target: Option<SocketAddr>) {
         *self.target.lock().unwrap() = target;
     }
 
@@ -73,12 +73,12 @@ impl Proxy {
         self.cut.send_replace(cut);
     }
 
-    /// What connections made from now on are like; they can't be cut.
-    pub fn slow_down(&self, pace: Pace) {
-        *self.pace.lock().unwrap() = Some(pace);
+    /// Slows down new connections. Slow connections cannot be cut.
+    pub fn slow_down(&self, speed: LinkSpeed) {
+        *self.speed.lock().unwrap() = Some(speed);
     }
 
-    /// Breaks the connections there are.
+    /// Resets all open connections.
     pub fn reset(&self) {
         self.resets.send_modify(|resets| *resets += 1);
     }
@@ -94,7 +94,7 @@ async fn accept(
     listener: TcpListener,
     target: Arc<Mutex<Option<SocketAddr>>>,
     cut: watch::Sender<Cut>,
-    pace: Arc<Mutex<Option<Pace>>>,
+    speed: Arc<Mutex<Option<LinkSpeed>>>,
     resets: watch::Sender<u64>,
 ) {
     // The connections end with this task.
@@ -103,7 +103,7 @@ async fn accept(
         let (client, _) = listener.accept().await.unwrap();
         let target = *target.lock().unwrap();
         let cut = cut.subscribe();
-        let pace = *pace.lock().unwrap();
+        let speed = *speed.lock().unwrap();
         let mut resets = resets.subscribe();
         connections.spawn(async move {
             let Some(target) = target else { return };
@@ -112,10 +112,10 @@ async fn accept(
             };
             let (client_read, client_write) = client.into_split();
             let (server_read, server_write) = server.into_split();
-            if let Some(pace) = pace {
+            if let Some(speed) = speed {
                 tokio::select! {
-                    () = slow_pump(client_read, server_write, pace) => {}
-                    () = slow_pump(server_read, client_write, pace) => {}
+                    () = slow_pump(client_read, server_write, speed) => {}
+                    () = slow_pump(server_read, client_write, speed) => {}
                 }
                 return;
             }
@@ -129,18 +129,18 @@ async fn accept(
     }
 }
 
-async fn slow_pump(mut from: tcp::OwnedReadHalf, mut to: tcp::OwnedWriteHalf, pace: Pace) {
+async fn slow_pump(mut from: tcp::OwnedReadHalf, mut to: tcp::OwnedWriteHalf, speed: LinkSpeed) {
     let (sent, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(4096);
     let send = async move {
         let mut buffer = vec![0; 16 << 10];
         let mut free = Instant::now();
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
             // The sender's socket fills while the link is busy.
-            let takes = Duration::from_secs_f64(length as f64 / pace.bytes_per_sec);
+            let takes = Duration::from_secs_f64(length as f64 / speed.bytes_per_sec);
             free = free.max(Instant::now()) + takes;
             sleep_until(free).await;
             if sent
-                .send((free + pace.delay, buffer[..length].to_vec()))
+                .send((free + speed.delay, buffer[..length].to_vec()))
                 .await
                 .is_err()
             {
@@ -175,7 +175,7 @@ async fn pump(
         };
         swallowed |= is_cut(&cut.borrow_and_update());
         if swallowed {
-            // Bytes are missing: the connection can't go on after the cut either, and nobody is told before.
+            // Data was dropped, so the connection is unusable. It is closed only when the cut ends.
             if cut.wait_for(|cut| !is_cut(cut)).await.is_err() {
                 return;
             }

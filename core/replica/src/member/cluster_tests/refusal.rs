@@ -1,4 +1,4 @@
-//! Members that don't belong together.
+//! Members of different clusters.
 
 use crate::Bootstrap;
 
@@ -15,7 +15,7 @@ async fn a_member_of_another_cluster_is_kept_out() {
     };
     *token = "another".to_owned();
     cluster.open_with(2, config).await;
-    let leader = cluster.leader_but(Some(2)).await;
+    let leader = cluster.leader_except(Some(2)).await;
     for n in 0..50 {
         write(cluster.member(leader), &format!("k{n}"), "v").await;
     }

@@ -1,10 +1,10 @@
-//! Clusters that are restored from a backup, and what is forgotten then.
+//! Clusters in which members were restored from different backups, or not all members were restored.
 
 use cfgstore_store::{Ancestor, Caller, Store};
 
 use super::support::{Cluster, put, read, wait_for, write};
 
-/// The store of a backup that was taken of this one.
+/// Returns a store restored from a backup of this cluster.
 fn backup(cluster_id: u64) -> Store {
     let mut store = Store::new();
     for n in 0..50 {
@@ -22,16 +22,16 @@ fn backup(cluster_id: u64) -> Store {
 
 #[tokio::test]
 async fn a_member_that_was_not_restored_is_sent_the_data() {
-    // The ids of members depend on the token, and with them which one would win an election.
+    // The token determines the member ids, which influence who wins an election.
     for round in 0..3 {
         let mut cluster = Cluster::prepare(3).await;
         cluster.token = format!("restored-{round}");
-        let forgotten = round;
-        for member in (0..3).filter(|member| *member != forgotten) {
+        let unrestored = round;
+        for member in (0..3).filter(|member| *member != unrestored) {
             crate::restore(&cluster.config(member), &backup(7)).unwrap();
         }
-        // It is the first to be started.
-        for member in [forgotten, (forgotten + 1) % 3, (forgotten + 2) % 3] {
+        // The member that was not restored starts first.
+        for member in [unrestored, (unrestored + 1) % 3, (unrestored + 2) % 3] {
             cluster.open(member).await;
         }
         let leader = cluster.leader().await;
@@ -54,9 +54,9 @@ async fn a_member_that_was_not_restored_is_sent_the_data() {
     }
 }
 
-/// Two of three were forgotten, so that a majority begins without data.
+/// Only one member of three is restored, so a majority starts without data.
 #[tokio::test]
-async fn a_restored_member_does_not_give_up_its_data_for_an_empty_cluster() {
+async fn a_restored_member_keeps_its_data_when_the_cluster_is_empty() {
     let mut cluster = Cluster::prepare(3).await;
     crate::restore(&cluster.config(0), &backup(7)).unwrap();
     cluster.open(1).await;
@@ -87,7 +87,7 @@ async fn members_of_two_backups_do_not_mix() {
         crate::restore(&cluster.config(member), &backup(cluster_id)).unwrap();
         cluster.open(member).await;
     }
-    let leader = cluster.leader_but(Some(2)).await;
+    let leader = cluster.leader_except(Some(2)).await;
     for n in 0..20 {
         write(cluster.member(leader), &format!("n{n}"), "v").await;
     }

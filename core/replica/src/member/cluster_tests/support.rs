@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_store::{Caller, Command, Put};
 
-use super::proxy::{Cut, Pace, Proxy};
+use super::proxy::{Cut, LinkSpeed, Proxy};
 use crate::disk::sim::SimDisk;
 use crate::disk::{Disk, RealDisk};
 use crate::{Bootstrap, InitialMember, Member, MemberConfig};
@@ -16,7 +16,7 @@ pub(super) const CUT: Cut = Cut {
     inward: true,
     outward: true,
 };
-pub(super) const WHOLE: Cut = Cut {
+pub(super) const CONNECTED: Cut = Cut {
     inward: false,
     outward: false,
 };
@@ -26,7 +26,6 @@ pub(super) struct Cluster {
     /// `links[from][to]`.
     links: Vec<Vec<Proxy>>,
     members: Vec<Option<Member>>,
-    /// What each member's files are on.
     disks: Vec<Arc<dyn Disk>>,
     pub(super) token: String,
     /// How long writes and reads wait; short where a test waits for them to fail.
@@ -42,8 +41,8 @@ impl Cluster {
         Cluster::prepare(size).await.opened().await
     }
 
-    /// One in which writes and reads that can't succeed fail soon.
-    pub(super) async fn start_impatient(size: usize) -> Cluster {
+    /// Starts a cluster with short read and write timeouts.
+    pub(super) async fn start_with_short_timeouts(size: usize) -> Cluster {
         let mut cluster = Cluster::prepare(size).await;
         cluster.timeout_ms = 3_000;
         cluster.opened().await
@@ -58,7 +57,7 @@ impl Cluster {
         cluster
     }
 
-    /// Three members that take only small requests, on disks that can be filled.
+    /// Starts three members with a small request limit on simulated disks.
     pub(super) async fn on_disks(change: impl Fn(&mut MemberConfig)) -> (Cluster, Vec<SimDisk>) {
         let mut cluster = Cluster::prepare(3).await;
         let disks: Vec<SimDisk> = (0..3).map(|_| SimDisk::default()).collect();
@@ -124,7 +123,7 @@ impl Cluster {
         self.try_open(member, config).await.unwrap();
     }
 
-    /// Gives a member that has ended an empty folder.
+    /// Gives a stopped member an empty directory.
     pub(super) fn wipe(&mut self, member: usize) {
         assert!(self.members[member].is_none());
         self.dirs[member] = tempfile::tempdir().unwrap();
@@ -138,10 +137,10 @@ impl Cluster {
     ) -> Result<(), crate::OpenError> {
         let (sender, mut bound) = tokio::sync::mpsc::unbounded_channel();
         config.bound = Some(sender);
-        // One that joins must be reached before it is open.
+        // A joining member must be reachable before `open` returns.
         let reachable = async {
             if let Some(addresses) = bound.recv().await {
-                self.lead_to(member, addresses.first().copied());
+                self.set_target(member, addresses.first().copied());
             }
         };
         let (opened, ()) = tokio::join!(Member::open_on(self.disks[member].clone(), config), reachable);
@@ -149,17 +148,17 @@ impl Cluster {
         Ok(())
     }
 
-    fn lead_to(&self, member: usize, address: Option<std::net::SocketAddr>) {
-        self.links.iter().for_each(|row| row[member].lead_to(address));
+    fn set_target(&self, member: usize, address: Option<std::net::SocketAddr>) {
+        self.links.iter().for_each(|row| row[member].set_target(address));
     }
 
-    /// Ends a member in good order; the others learn nothing of it but that it does not answer.
+    /// Makes a member unreachable and shuts it down.
     pub(super) async fn end(&mut self, member: usize) {
-        self.lead_to(member, None);
+        self.set_target(member, None);
         self.members[member].take().unwrap().shutdown().await.unwrap();
     }
 
-    /// Cuts, or mends, everything between a member and the others.
+    /// Cuts or restores all links of a member.
     pub(super) fn isolate(&self, member: usize, cut: Cut) {
         for other in 0..self.links.len() {
             self.links[member][other].cut(cut);
@@ -167,17 +166,17 @@ impl Cluster {
         }
     }
 
-    /// Cuts, or mends, the connections that a member makes to the others.
+    /// Cuts or restores the outgoing connections of a member.
     pub(super) fn cut_from(&self, member: usize, cut: Cut) {
         self.links[member].iter().for_each(|link| link.cut(cut));
     }
 
-    /// What all connections made from now on are like.
-    pub(super) fn slow_down(&self, pace: Pace) {
-        self.links.iter().flatten().for_each(|link| link.slow_down(pace));
+    /// Slows down all new connections.
+    pub(super) fn slow_down(&self, speed: LinkSpeed) {
+        self.links.iter().flatten().for_each(|link| link.slow_down(speed));
     }
 
-    /// Breaks the connections of one member to another; new ones are taken.
+    /// Resets the connections from one member to another. New connections are accepted.
     pub(super) fn reset(&self, from: usize, to: usize) {
         self.links[from][to].reset();
     }
@@ -192,28 +191,31 @@ impl Cluster {
     }
 
     /// Waits until all running members but `except` follow one leader among them.
-    pub(super) async fn leader_but(&self, except: Option<usize>) -> usize {
+    pub(super) async fn leader_except(&self, except: Option<usize>) -> usize {
         wait_for("a leader", || async {
-            let asked: Vec<_> = self
+            let members: Vec<_> = self
                 .running()
                 .filter(|(number, _)| Some(*number) != except)
                 .collect();
-            let leader = asked.iter().find(|(_, member)| member.status().is_leader)?;
+            let leader = members.iter().find(|(_, member)| member.status().is_leader)?;
             let status = leader.1.status();
             let follow = |member: &Member| {
                 let seen = member.status();
                 (seen.leader_id, seen.term) == (Some(status.member_id), status.term)
             };
-            asked.iter().all(|(_, member)| follow(member)).then_some(leader.0)
+            members
+                .iter()
+                .all(|(_, member)| follow(member))
+                .then_some(leader.0)
         })
         .await
     }
 
     pub(super) async fn leader(&self) -> usize {
-        self.leader_but(None).await
+        self.leader_except(None).await
     }
 
-    /// Waits until all running members have applied the same.
+    /// Waits until all running members have the same applied index.
     pub(super) async fn agree(&self) {
         wait_for("members to agree", || async {
             let mut applied = self.running().map(|(_, member)| member.status().applied_index);
@@ -235,16 +237,19 @@ impl Cluster {
     }
 }
 
-/// Waits, for as long as a loaded machine may take.
-pub(super) async fn wait_for<T, F: Future<Output = Option<T>>>(what: &str, mut look: impl FnMut() -> F) -> T {
+/// Polls until the check returns a value. The timeout allows for a busy machine.
+pub(super) async fn wait_for<T, F: Future<Output = Option<T>>>(
+    what: &str,
+    mut check: impl FnMut() -> F,
+) -> T {
     let started = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = check().await {
             return found;
         }
         assert!(
             started.elapsed() < Duration::from_secs(60),
-            "waited in vain for {what}"
+            "timed out waiting for {what}"
         );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -265,7 +270,7 @@ pub(super) async fn write(member: &Member, key: &str, value: &str) -> i64 {
     applied.revision
 }
 
-/// The value of a key in a member's own state.
+/// Returns the value of a key in a member's own state.
 pub(super) fn read(member: &Member, key: &str) -> Option<Vec<u8>> {
     let state = member.state();
     state.get(key.as_bytes()).map(|record| record.value().to_vec())

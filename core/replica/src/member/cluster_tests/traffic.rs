@@ -1,4 +1,4 @@
-//! What members count of their connections.
+//! Metrics of peer connections.
 
 use super::support::{Cluster, wait_for, write};
 use crate::PeerStats;
@@ -10,7 +10,7 @@ async fn bytes_are_counted_at_both_ends_and_round_trips_too() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    // To the leader, and back in an entry.
+    // The value travels to the leader and returns in a log entry.
     write(cluster.member(follower), "k", &"v".repeat(VALUE_BYTES)).await;
     for (member, other) in [(leader, follower), (follower, leader)] {
         let id = cluster.member(other).status().member_id;

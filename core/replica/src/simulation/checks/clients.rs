@@ -1,4 +1,4 @@
-//! What clients read, write and watch.
+//! Checks the clients' reads, writes and watches.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -7,39 +7,39 @@ use cfgstore_store::{Record, State};
 
 use super::{Checks, text, with};
 
-/// Changes that are remembered, at least.
+/// Minimum number of changes that are retained.
 const REMEMBERED: usize = 20_000;
 
 #[derive(Default)]
-pub(super) struct Known {
-    /// The newest revision that a client was told.
-    told: i64,
-    /// All changes made, in order, and the revision up to which they are here.
+pub(super) struct History {
+    /// The newest revision that any client has seen.
+    newest_seen: i64,
+    /// The retained changes in order, up to `revision`.
     records: Vec<Record>,
     revision: i64,
     /// The revision with which the cluster began.
     first_revision: i64,
-    /// Where each watch goes on.
+    /// The next revision of each watch.
     watches: BTreeMap<usize, i64>,
     written: HashSet<Bytes>,
     refused: HashSet<Bytes>,
-    /// Values made.
+    /// Number of values generated.
     values: u64,
 }
 
-impl Known {
-    /// What is known when a cluster begins with this revision.
-    pub(super) fn begin(self, revision: i64) -> Known {
-        Known {
-            told: revision,
+impl History {
+    /// Resets the history for a cluster that starts at this revision.
+    pub(super) fn begin(self, revision: i64) -> History {
+        History {
+            newest_seen: revision,
             revision,
             first_revision: revision,
             values: self.values,
-            ..Known::default()
+            ..History::default()
         }
     }
 
-    /// The changes from this revision on.
+    /// Returns the changes from this revision on.
     fn records_from(&self, revision: i64) -> &[Record] {
         let at = self
             .records
@@ -58,19 +58,19 @@ pub(in crate::simulation) fn new_value(len: usize) -> Bytes {
     })
 }
 
-/// A question is asked now; the answer may not be older than what this returns.
-pub(in crate::simulation) fn asked() -> i64 {
-    with(|checks| checks.clients.told)
+/// Marks the start of a request. Returns the oldest revision that its response may have.
+pub(in crate::simulation) fn min_revision() -> i64 {
+    with(|checks| checks.clients.newest_seen)
 }
 
 /// A write was acknowledged.
-pub(in crate::simulation) fn wrote(asked: i64, revision: i64, key: &[u8], value: &[u8]) {
+pub(in crate::simulation) fn wrote(min_revision: i64, revision: i64, key: &[u8], value: &[u8]) {
     with(|checks| {
         checks.counts.writes += 1;
         checks.note((revision, key));
-        if revision <= asked {
+        if revision <= min_revision {
             checks.violated(format!(
-                "a write made revision {revision}, though {asked} had been told before it was asked for"
+                "a write made revision {revision}, though {min_revision} was seen before the request"
             ));
         }
         let mut made = checks.clients.records_from(revision).iter();
@@ -82,11 +82,11 @@ pub(in crate::simulation) fn wrote(asked: i64, revision: i64, key: &[u8], value:
                 "the write of {value} was acknowledged at revision {revision}, which does not hold it"
             ));
         }
-        checks.clients.told = checks.clients.told.max(revision);
+        checks.clients.newest_seen = checks.clients.newest_seen.max(revision);
     });
 }
 
-/// A client was told that its write will never be applied.
+/// Records that a write was refused, so it must never be applied.
 pub(in crate::simulation) fn refused(value: Bytes) {
     with(|checks| {
         if checks.clients.written.contains(&value) {
@@ -97,30 +97,30 @@ pub(in crate::simulation) fn refused(value: Bytes) {
     });
 }
 
-/// A linearizable read was answered from this state.
-pub(in crate::simulation) fn read(asked: i64, state: &State) {
+/// Checks a linearizable read that was served from this state.
+pub(in crate::simulation) fn read(min_revision: i64, state: &State) {
     with(|checks| {
         checks.counts.reads += 1;
         let revision = state.revision();
         checks.note(revision);
-        if revision < asked {
+        if revision < min_revision {
             checks.violated(format!(
-                "a read was answered from revision {revision}, though {asked} had been told before it was asked for"
+                "a read was answered from revision {revision}, though {min_revision} was seen before the request"
             ));
         }
-        checks.clients.told = checks.clients.told.max(revision);
+        checks.clients.newest_seen = checks.clients.newest_seen.max(revision);
     });
 }
 
-/// A watch reads on: all changes that this state has and the watch has not told.
+/// Advances a watch to this state and checks the changes that it reports.
 pub(in crate::simulation) fn watched(watch: usize, state: &State) {
     with(|checks| {
         let first = checks.clients.first_revision + 1;
         let next = checks.clients.watches.entry(watch).or_insert(first);
-        // What was compacted is lost to a watch, which says so.
+        // A real watch reports a compaction and skips the compacted changes.
         let from = (*next).max(state.compact_revision());
         let upto = state.revision();
-        // A member that starts anew is behind for a while.
+        // A restarted member lags for a while.
         if upto < from {
             return;
         }
@@ -138,7 +138,8 @@ pub(in crate::simulation) fn watched(watch: usize, state: &State) {
         if let Some(wrong) = wrong {
             let revision = wrong.mod_revision();
             checks.violated(format!(
-                "a watch from revision {from} on tells a change of revision {revision} that is not the next one"
+                "a watch from revision {from} on reports a change of revision {revision} that is not the \
+                 next one"
             ));
         } else if let Some(revision) = missing {
             checks.violated(format!(
@@ -149,7 +150,7 @@ pub(in crate::simulation) fn watched(watch: usize, state: &State) {
 }
 
 impl Checks {
-    /// Takes the changes that no member had before.
+    /// Records the changes that this state is the first to contain.
     pub(super) fn follow_changes(&mut self, state: &State) {
         let known = self.clients.revision;
         if state.revision() <= known {

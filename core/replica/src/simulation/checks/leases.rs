@@ -1,4 +1,4 @@
-//! Leases, and the locks that hang on them. Times are the world's; the clocks of machines run a little faster or slower.
+//! Checks leases and locks. All times are world time, from which the machines' clocks drift slightly.
 
 use std::collections::BTreeMap;
 
@@ -8,31 +8,31 @@ use cfgstore_store::State;
 use super::super::clock;
 use super::{Checks, text, with};
 
-/// How much two clocks may differ, in percent, and what the length of a turn adds to that.
+/// Tolerances for clock drift and for the length of a turn.
 const CLOCKS_DIFFER_PERCENT: u64 = 3;
 const TURN_ADDS_MS: u64 = 20;
 
 #[derive(Default)]
-pub(super) struct Known {
-    /// Until when the holder of a lease may count on it.
+pub(super) struct History {
+    /// Time until which each lease is guaranteed.
     promised: BTreeMap<i64, u64>,
-    /// The same for a lock, and the lease of its holder.
+    /// The lease of each lock's holder, and the time until which the lock is guaranteed.
     locks: BTreeMap<Bytes, (i64, u64)>,
 }
 
-/// Until when the holder of a lease may count on it that asked for it, or for its renewal, then.
-fn until(asked_ms: u64, ttl_secs: i64) -> u64 {
+/// Returns until when a lease is guaranteed if its grant or renewal was requested at `requested_ms`.
+fn until(requested_ms: u64, ttl_secs: i64) -> u64 {
     let ttl_ms = ttl_secs as u64 * 1_000;
-    (asked_ms + ttl_ms - ttl_ms * CLOCKS_DIFFER_PERCENT / 100).saturating_sub(TURN_ADDS_MS)
+    (requested_ms + ttl_ms - ttl_ms * CLOCKS_DIFFER_PERCENT / 100).saturating_sub(TURN_ADDS_MS)
 }
 
-/// A client was granted a lease that it asked for then, or had it renewed.
-pub(in crate::simulation) fn promised(lease: i64, asked_ms: u64, ttl_secs: i64, is_new: bool) {
+/// Records a grant or renewal that was requested at `requested_ms`.
+pub(in crate::simulation) fn promised(lease: i64, requested_ms: u64, ttl_secs: i64, is_new: bool) {
     with(|checks| {
         checks.counts.leases += 1;
-        let until_ms = until(asked_ms, ttl_secs);
+        let until_ms = until(requested_ms, ttl_secs);
         checks.note((lease, until_ms));
-        // Its holder sees that the answer has come too late.
+        // The response arrived too late, which the holder can detect.
         if until_ms <= clock::world_ms() {
             return;
         }
@@ -46,18 +46,18 @@ pub(in crate::simulation) fn promised(lease: i64, asked_ms: u64, ttl_secs: i64, 
     });
 }
 
-/// The holder gives the lease back.
+/// Records that the holder is revoking the lease.
 pub(in crate::simulation) fn returned(lease: i64) {
     with(|checks| {
         checks.leases.promised.remove(&lease);
     });
 }
 
-/// A client holds a lock with a lease that it asked for, or renewed, then.
-pub(in crate::simulation) fn locked(lock: &Bytes, lease: i64, asked_ms: u64, ttl_secs: i64) {
+/// Records that a client holds a lock with a lease that it requested or renewed at `requested_ms`.
+pub(in crate::simulation) fn locked(lock: &Bytes, lease: i64, requested_ms: u64, ttl_secs: i64) {
     with(|checks| {
         checks.counts.locks += 1;
-        let until_ms = until(asked_ms, ttl_secs);
+        let until_ms = until(requested_ms, ttl_secs);
         let now_ms = clock::world_ms();
         if until_ms <= now_ms {
             return;
@@ -76,7 +76,7 @@ pub(in crate::simulation) fn locked(lock: &Bytes, lease: i64, asked_ms: u64, ttl
     });
 }
 
-/// The holder gives the lock back.
+/// Records that the holder is releasing the lock.
 pub(in crate::simulation) fn unlocked(lock: &Bytes) {
     with(|checks| {
         checks.leases.locks.remove(lock);
@@ -84,7 +84,7 @@ pub(in crate::simulation) fn unlocked(lock: &Bytes) {
 }
 
 impl Checks {
-    /// Looks whether the newest state has the leases that somebody counts on.
+    /// Checks that the newest state contains all guaranteed leases.
     pub(super) fn follow_leases(&mut self, state: &State) {
         let now_ms = clock::world_ms();
         self.leases.promised.retain(|_, until_ms| *until_ms > now_ms);
@@ -97,7 +97,7 @@ impl Checks {
         }
     }
 
-    /// Only the end of its lease, or its holder, takes a lock away.
+    /// Checks that a deleted lock had expired or been released.
     pub(super) fn lock_deleted(&mut self, lock: &[u8]) {
         let now_ms = clock::world_ms();
         if let Some((_, until_ms)) = self.leases.locks.get(lock)

@@ -1,4 +1,4 @@
-//! Leaders, logs, and what members apply.
+//! Checks leaders, logs and applied states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,20 +9,20 @@ use super::{hash, with};
 use crate::position::{Position, put_membership};
 use crate::wal::format::{LogId, RawEntry};
 
-/// Entries that are remembered.
+/// Number of entries that are retained.
 const REMEMBERED: usize = 20_000;
 
 #[derive(Default)]
-pub(super) struct Known {
-    /// By term.
+pub(super) struct History {
+    /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
-    /// What any log has had at an index in a term: a hash of the entry and of what was before it.
+    /// For each index and term, a hash of the entry and its predecessor's id.
     logged: BTreeMap<(u64, u64), u64>,
-    /// What any member has applied at an index, and a hash of the state after it.
+    /// For each index, the applied entry and a hash of the resulting state.
     applied: BTreeMap<u64, (LogId, u64)>,
     /// Index of the newest entry applied anywhere, and the ids and URLs of the members there.
     members: (u64, Vec<(u64, String)>),
-    /// How many of them vote; while that changes, of the smaller group.
+    /// Number of voters. For a joint membership, the size of the smaller set.
     voters: usize,
 }
 
@@ -43,7 +43,7 @@ pub(in crate::simulation) fn leads(term: u64, member: u64) {
 
 /// A member appends an entry to its log, whose end was `last`.
 pub(in crate::simulation) fn logged(last: Option<LogId>, entry: &RawEntry) {
-    // Each first member of a cluster writes the first entry for itself, and knows no life but its own.
+    // Each initial member writes its own first entry, so these entries may differ.
     if entry.log_id.term == 0 {
         return;
     }
@@ -55,7 +55,7 @@ pub(in crate::simulation) fn logged(last: Option<LogId>, entry: &RawEntry) {
         let known = *checks.log.logged.entry((index, term)).or_insert(print);
         if known != print {
             checks.violated(format!(
-                "two logs have entry {index} of term {term}, but not the same there and before"
+                "two logs have entry {index} of term {term}, but its contents or predecessor differ"
             ));
         }
         if checks.log.logged.len() > REMEMBERED {
@@ -99,35 +99,35 @@ pub(in crate::simulation) fn published(position: &Position) {
     });
 }
 
-/// Ids and URLs of the members, by the newest membership that is in force anywhere.
+/// Returns the ids and URLs in the newest membership that any member has applied.
 pub(in crate::simulation) fn members() -> Vec<(u64, String)> {
     with(|checks| checks.log.members.1.clone())
 }
 
-/// How many members vote there.
+/// Returns the number of voters in the newest applied membership.
 pub(in crate::simulation) fn voters() -> usize {
     with(|checks| checks.log.voters)
 }
 
-/// The member with this URL takes itself for removed.
+/// Checks that a member that reports its removal was really removed.
 pub(in crate::simulation) fn removed(url: &str) {
     with(|checks| {
         let (index, members) = &checks.log.members;
         if members.iter().any(|(_, known)| known == url) {
             checks.violated(format!(
-                "{url} takes itself for removed, but the membership at entry {index} names it"
+                "{url} reports its removal, but the membership at entry {index} lists it"
             ));
         }
     });
 }
 
-/// Of the members and of everything that a client could see.
+/// Hashes the membership and the state that clients can see.
 fn fingerprint(position: &Position) -> u64 {
     let Position {
         membership, state, ..
     } = position;
     let mut members = BytesMut::new();
-    // The first entry says something else to each first member: see `logged`.
+    // The first entry may differ between initial members. See `logged`.
     if membership
         .log_id()
         .is_some_and(|log_id| log_id.leader_id.term > 0)
@@ -141,7 +141,7 @@ fn fingerprint(position: &Position) -> u64 {
         state.next_seq(),
         state.size_bytes(),
     );
-    // The numbers tell most differences; the whole content now and then tells the rest.
+    // The counters reveal most differences, so the full contents are hashed only at every 16th entry.
     if !position.index().is_multiple_of(16) {
         return hash(numbers);
     }

@@ -1,4 +1,4 @@
-//! A check that can't fail proves nothing: here each of them finds what it is for.
+//! Tests that each check detects the violation it is meant for.
 
 use bytes::Bytes;
 use cfgstore_store::{Caller, Command, LeaseGrant, LeaseRevoke, Put, Store, Txn, TxnOp};
@@ -8,7 +8,7 @@ use super::*;
 use crate::position::Position;
 use crate::wal::format::{LogId, RawEntry};
 
-/// What is violated by a history. It is checked on a thread of its own, as what is known belongs to the thread.
+/// Returns the violation in a history. It runs on a new thread, because the checks use thread-local state.
 fn violation(history: impl FnOnce() + Send + 'static) -> String {
     let check = || {
         at(0);
@@ -18,7 +18,7 @@ fn violation(history: impl FnOnce() + Send + 'static) -> String {
     std::thread::spawn(check).join().unwrap()
 }
 
-/// The world's time is this.
+/// Sets the world time.
 fn at(now_ms: u64) {
     clock::take_world_turn(now_ms);
 }
@@ -44,7 +44,7 @@ fn put(key: &'static str, value: &'static str) -> Command {
     })
 }
 
-/// The state that these commands make, the first of which makes revision 2.
+/// Returns the state after these commands. The first command creates revision 2.
 fn state(commands: &[Command]) -> State {
     let mut store = Store::new();
     for command in commands {
@@ -75,7 +75,7 @@ fn logs_that_do_not_match_are_found() {
         logged(None, &entry(1, 1, "a"));
         logged(None, &entry(1, 1, "a"));
         logged(Some(log_id(1, 1)), &entry(2, 1, "b"));
-        // Not committed, so another leader may put something else there.
+        // The entry is not committed, so another leader may replace it.
         logged(Some(log_id(1, 1)), &entry(2, 2, "c"));
     };
     assert_eq!(violation(good), "");
@@ -105,7 +105,7 @@ fn a_committed_entry_that_changes_is_found() {
 
 #[test]
 fn states_that_differ_are_found() {
-    // The first is told by its size, the second by its content alone, which is compared now and then.
+    // The first state differs in size. The second differs only in contents, which are compared at index 16.
     for (index, other) in [(7, "other"), (16, "b")] {
         let found = violation(move || {
             apply(index, 2, &state(&[put("k", "a")]));
@@ -218,15 +218,15 @@ fn a_watch_that_misses_or_mixes_up_changes_is_found() {
 }
 
 #[test]
-fn answers_that_are_too_old_are_found() {
+fn stale_responses_are_found() {
     let both = [put("a", "v1"), put("b", "v2")];
     let new = state(&both);
     let old = state(&both[..1]);
     let found = violation(move || {
         apply(2, 1, &new);
-        read(asked(), &old);
-        read(asked(), &new);
-        read(asked(), &old);
+        read(min_revision(), &old);
+        read(min_revision(), &new);
+        read(min_revision(), &old);
     });
     assert!(
         found.starts_with("a read was answered from revision 2, though 3"),
@@ -234,26 +234,26 @@ fn answers_that_are_too_old_are_found() {
     );
     let found = violation(move || {
         apply(2, 1, &state(&both));
-        wrote(asked(), 3, b"b", b"v2");
-        wrote(asked(), 2, b"a", b"v1");
+        wrote(min_revision(), 3, b"b", b"v2");
+        wrote(min_revision(), 2, b"a", b"v1");
     });
     assert!(found.starts_with("a write made revision 2, though 3"), "{found}");
 }
 
 #[test]
-fn writes_whose_fate_is_not_what_was_told_are_found() {
-    let lost = violation(|| wrote(asked(), 2, b"a", b"v1"));
+fn lost_repeated_and_wrongly_refused_writes_are_found() {
+    let lost = violation(|| wrote(min_revision(), 2, b"a", b"v1"));
     assert!(lost.contains("revision 2, which does not hold it"), "{lost}");
     let twice = violation(|| apply(3, 1, &state(&[put("a", "v1"), put("a", "v1")])));
     assert_eq!(twice, "the write of v1 is applied twice");
     for refused_first in [true, false] {
         let refused = violation(move || {
-            let told = || refused("v1".into());
+            let refuse = || refused("v1".into());
             if refused_first {
-                told();
+                refuse();
             }
             apply(3, 1, &state(&[put("a", "v1")]));
-            told();
+            refuse();
         });
         assert_eq!(refused, "the write of v1 was refused, but is applied");
     }
