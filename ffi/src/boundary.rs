@@ -49,11 +49,14 @@ fn words_of(panic: &(dyn Any + Send)) -> &str {
         .unwrap_or("no words")
 }
 
+#[inline]
 fn finish(error: *mut cfgstore_error_t, result: Result<()>) -> cfgstore_status_t {
     match result {
         Ok(()) => cfgstore_status_t::CFGSTORE_OK,
         Err(failure) => {
-            set(error, cfgstore_error_t::of(&failure));
+            if !error.is_null() {
+                set(error, cfgstore_error_t::of(&failure));
+            }
             cfgstore_status_t::of(&failure)
         }
     }
@@ -72,6 +75,7 @@ pub(crate) fn invalid(message: impl Into<String>) -> Error {
 }
 
 /// The `length` bytes at `pointer`; NULL is fine for none. `limit` is checked before anything is touched.
+#[inline]
 pub(crate) fn bytes<'a>(pointer: *const c_void, length: usize, limit: usize, name: &str) -> Result<&'a [u8]> {
     if length == 0 {
         return Ok(&[]);

@@ -31,17 +31,7 @@ pub struct cfgstore_error_t {
 
 impl cfgstore_error_t {
     pub(crate) fn of(error: &Error) -> cfgstore_error_t {
-        // C would take a NUL inside for the end.
-        let text = error.message.replace('\0', "\u{fffd}");
-        let room = text.len().min(CFGSTORE_MESSAGE_BYTES - 1);
-        let length = (0..=room)
-            .rev()
-            .find(|&length| text.is_char_boundary(length))
-            .unwrap_or(0);
-        let mut message = [0; CFGSTORE_MESSAGE_BYTES];
-        for (to, from) in message.iter_mut().zip(&text.as_bytes()[..length]) {
-            *to = from.cast_signed() as c_char;
-        }
+        let (message, length) = c_message(&error.message);
         cfgstore_error_t {
             status: cfgstore_status_t::of(error),
             message_length: length as u32,
@@ -50,6 +40,22 @@ impl cfgstore_error_t {
             message,
         }
     }
+}
+
+/// Returns `text` as a NUL-terminated string, truncated if necessary, and its length.
+pub(crate) fn c_message(text: &str) -> ([c_char; CFGSTORE_MESSAGE_BYTES], usize) {
+    // C would take a NUL inside for the end.
+    let text = text.replace('\0', "\u{fffd}");
+    let limit = text.len().min(CFGSTORE_MESSAGE_BYTES - 1);
+    let length = (0..=limit)
+        .rev()
+        .find(|&length| text.is_char_boundary(length))
+        .unwrap_or(0);
+    let mut message = [0; CFGSTORE_MESSAGE_BYTES];
+    for (to, from) in message.iter_mut().zip(&text.as_bytes()[..length]) {
+        *to = from.cast_signed() as c_char;
+    }
+    (message, length)
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ pub unsafe extern "C" fn cfgstore_server_info(
     reading(error, || {
         let info = out(info, "info")?;
         let store = handle(store, "store")?;
-        info.give(cfgstore_info_t::of(store.client().status()?));
+        info.give(cfgstore_info_t::of(store.store.client().status()?));
         Ok(())
     })
 }

@@ -11,6 +11,7 @@
 
 mod boundary;
 mod error;
+mod freshness;
 mod info;
 mod lock;
 mod options;
@@ -22,6 +23,7 @@ mod version;
 mod watch;
 
 pub use error::*;
+pub use freshness::*;
 pub use info::*;
 pub use lock::*;
 pub use options::*;

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use cfgstore_client::blocking::Lock;
 use cfgstore_client::{LockOptions, MAX_KEY_BYTES};
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
+use cfgstore_local::Store;
 
 use crate::boundary::{bytes, handle, invalid, optional, out, reading, take, unfailing};
 use crate::error::cfgstore_error_t;
@@ -46,7 +46,7 @@ pub unsafe extern "C" fn cfgstore_lock_acquire(
         let name = bytes(name.cast(), name_length, MAX_KEY_BYTES, "name")?;
         let ttl = milliseconds(ttl_ms).ok_or_else(|| invalid(format!("ttl_ms is {ttl_ms}, below 0")))?;
         let wait = milliseconds(wait_ms).ok_or_else(|| invalid(format!("wait_ms is {wait_ms}, below 0")))?;
-        let taken = store.client().lock(name, &LockOptions { ttl, wait })?;
+        let taken = store.store.lock(name, &LockOptions { ttl, wait })?;
         lock.give(cfgstore_lock_t {
             token: taken.token(),
             lock: Mutex::new(taken),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cfgstore_client::seal::Source;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result};
+use cfgstore_local::ReadOptions;
 
 use crate::boundary::{bytes, invalid, text};
 
@@ -87,10 +88,20 @@ pub struct cfgstore_options_t {
     pub keyring: *const c_char,
     /// Its length in bytes.
     pub keyring_length: usize,
+    /// Path of a seed for an agent that this program starts. The agent serves it until a member responds.
+    /// Default: $CFGSTORE_SEED, if it is set.
+    pub seed: *const c_char,
+    /// Its length in bytes.
+    pub seed_length: usize,
+    /// Reads fail with CFGSTORE_UNAVAILABLE once the mirror has not been known to be current for this long. The
+    /// agent confirms it every second, so use at least 3000. Default: no limit.
+    pub max_staleness_ms: i64,
+    /// 1 sends every read to the server, which makes it linearizable. Default: 0, which reads from the mirror.
+    pub linearizable: i64,
 }
 
 /// Size of the struct in its first version.
-pub(crate) const FIRST_SIZE: usize = 120;
+pub(crate) const FIRST_SIZE: usize = 168;
 
 /// Longest path, name or address.
 const MAX_TEXT_BYTES: usize = 16 * 1024;
@@ -99,13 +110,18 @@ const MAX_TEXT_BYTES: usize = 16 * 1024;
 pub(crate) struct Opening<'a> {
     pub address: &'a str,
     pub options: Options,
+    pub reads: ReadOptions,
 }
 
 impl Opening<'_> {
     pub fn of(given: Option<&cfgstore_options_t>) -> Result<Opening<'_>> {
         let mut options = Options::default();
         let Some(given) = given else {
-            return Ok(Opening { address: "", options });
+            return Ok(Opening {
+                address: "",
+                options,
+                reads: ReadOptions::default(),
+            });
         };
         let address = text(
             given.address,
@@ -129,6 +145,7 @@ impl Opening<'_> {
             "options->client_name",
         )?;
         options.client_name = name.to_owned();
+        options.seed = path(given.seed, given.seed_length, "options->seed")?;
         options.keyring = keyring(given)?;
         set_duration(
             &mut options.call_timeout,
@@ -160,8 +177,30 @@ impl Opening<'_> {
                 given.reserved
             )));
         }
-        Ok(Opening { address, options })
+        Ok(Opening {
+            address,
+            options,
+            reads: read_options(given)?,
+        })
     }
+}
+
+fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
+    let mut limit = Duration::ZERO;
+    set_duration(&mut limit, given.max_staleness_ms, "options->max_staleness_ms")?;
+    let linearizable = match given.linearizable {
+        0 => false,
+        1 => true,
+        other => {
+            return Err(invalid(format!(
+                "options->linearizable is {other}; it must be 0 or 1"
+            )));
+        }
+    };
+    Ok(ReadOptions {
+        linearizable,
+        max_staleness: (!limit.is_zero()).then_some(limit),
+    })
 }
 
 fn path(pointer: *const c_char, length: usize, name: &str) -> Result<Option<PathBuf>> {
@@ -198,6 +237,9 @@ mod tests {
 
     #[test]
     fn the_first_version_has_its_size() {
-        assert_eq!(std::mem::offset_of!(cfgstore_options_t, keyring), FIRST_SIZE);
+        assert_eq!(
+            std::mem::offset_of!(cfgstore_options_t, linearizable) + size_of::<i64>(),
+            FIRST_SIZE
+        );
     }
 }

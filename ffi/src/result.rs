@@ -3,6 +3,7 @@
 use std::ffi::c_char;
 
 use cfgstore_client::{KeyValue, RangeResult};
+use cfgstore_local::{Entry, ReadGuard};
 
 use crate::boundary::{optional, take, unfailing};
 
@@ -47,14 +48,58 @@ pub struct cfgstore_item_t {
 /// What a read or a watch found: items, all read at one revision. Never changes. Free it with
 /// cfgstore_result_free().
 pub struct cfgstore_result_t {
-    items: Vec<cfgstore_item_t>,
+    items: Items,
     revision: i64,
     more: bool,
-    /// What the items point into.
-    _owned: Vec<KeyValue>,
+}
+
+/// The items of a result, and the owner of the memory that they point into.
+enum Items {
+    Mapped {
+        item: cfgstore_item_t,
+        _guard: ReadGuard,
+    },
+    Copied {
+        items: Vec<cfgstore_item_t>,
+        _kvs: Vec<KeyValue>,
+    },
+}
+
+impl cfgstore_item_t {
+    pub(crate) fn of_entry(entry: &Entry<'_>) -> cfgstore_item_t {
+        cfgstore_item_t {
+            key: entry.key.as_ptr().cast(),
+            key_length: entry.key.len(),
+            value: entry.value.as_ptr().cast(),
+            value_length: entry.value.len(),
+            create_revision: entry.create_revision,
+            mod_revision: entry.mod_revision,
+            version: entry.version,
+            lease: 0,
+            kind: cfgstore_item_kind_t::CFGSTORE_ITEM_PUT,
+            unopened: std::ptr::null(),
+            unopened_length: 0,
+        }
+    }
 }
 
 impl cfgstore_result_t {
+    /// `item` must point into the snapshot of `guard`.
+    pub(crate) fn mapped(item: cfgstore_item_t, guard: ReadGuard) -> cfgstore_result_t {
+        cfgstore_result_t {
+            revision: item.mod_revision,
+            more: false,
+            items: Items::Mapped { item, _guard: guard },
+        }
+    }
+
+    fn items(&self) -> &[cfgstore_item_t] {
+        match &self.items {
+            Items::Mapped { item, .. } => std::slice::from_ref(item),
+            Items::Copied { items, .. } => items,
+        }
+    }
+
     pub(crate) fn of_one(kv: KeyValue) -> cfgstore_result_t {
         let revision = kv.mod_revision;
         cfgstore_result_t::new(
@@ -81,10 +126,9 @@ impl cfgstore_result_t {
         // `Bytes` do not move their content when they are moved, so the pointers hold.
         let (items, owned) = kvs.into_iter().map(|(kind, kv)| (item(kind, &kv), kv)).unzip();
         cfgstore_result_t {
-            items,
+            items: Items::Copied { items, _kvs: owned },
             revision,
             more,
-            _owned: owned,
         }
     }
 }
@@ -110,7 +154,7 @@ fn item(kind: cfgstore_item_kind_t, kv: &KeyValue) -> cfgstore_item_t {
 /// Number of items; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_result_count(result: *const cfgstore_result_t) -> usize {
-    unfailing(0, || optional(result).map_or(0, |result| result.items.len()))
+    unfailing(0, || optional(result).map_or(0, |result| result.items().len()))
 }
 
 /// The item at an index from 0, in ascending order of keys, or of a watch in the order of the changes. NULL if there
@@ -121,7 +165,7 @@ pub unsafe extern "C" fn cfgstore_result_item(
     index: usize,
 ) -> *const cfgstore_item_t {
     unfailing(std::ptr::null(), || {
-        let found = optional(result).and_then(|result| result.items.get(index));
+        let found = optional(result).and_then(|result| result.items().get(index));
         found.map_or(std::ptr::null(), |item| item)
     })
 }

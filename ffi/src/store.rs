@@ -3,14 +3,14 @@
 use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
-use cfgstore_client::blocking::Client;
-use cfgstore_client::{DeleteOptions, Error, ErrorKind, MAX_KEY_BYTES, PutOptions, Range, Result};
-use cfgstore_server::embedded::Store;
+use cfgstore_client::{DeleteOptions, Error, ErrorKind, MAX_KEY_BYTES, PutOptions, Result};
+use cfgstore_local::Store;
+use cfgstore_server::embedded;
 
 use crate::boundary::{bytes, handle, out, reading, set, sized_struct, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
 use crate::options::{Opening, cfgstore_options_t};
-use crate::result::cfgstore_result_t;
+use crate::result::{cfgstore_item_t, cfgstore_result_t};
 use crate::status::cfgstore_status_t;
 
 /// For `if_revision`: whatever is there.
@@ -32,17 +32,6 @@ pub struct cfgstore_t {
     pub(crate) store: Store,
 }
 
-impl cfgstore_t {
-    pub(crate) fn client(&self) -> &Client {
-        self.store.client()
-    }
-
-    pub(crate) fn revision(&self) -> Result<i64> {
-        // Reading any key tells it; one that is never there costs the least.
-        Ok(self.client().range(&Range::key(b"\0").keys_only())?.revision)
-    }
-}
-
 /// Opens a store. `options` may be NULL: the embedded store of this host, with every default.
 ///
 /// Connects to nothing, so it does not wait, and does not fail because a server is away; the first call on the store
@@ -61,9 +50,14 @@ pub unsafe extern "C" fn cfgstore_open(
     reading(error, || {
         let store = out(store, "store")?;
         let options = sized_struct(options, "options")?;
-        let Opening { address, options } = Opening::of(options.as_ref())?;
+        let Opening {
+            address,
+            options,
+            reads,
+        } = Opening::of(options.as_ref())?;
+        let opened = embedded::Store::open(address, options)?;
         store.give(cfgstore_t {
-            store: Store::open(address, options)?,
+            store: Store::new(opened.client().clone(), reads, opened)?,
         });
         Ok(())
     })
@@ -92,9 +86,19 @@ pub unsafe extern "C" fn cfgstore_get(
         let result = out(result, "result")?;
         let store = handle(store, "store")?;
         let key = key_argument(key, key_length)?;
-        match store.client().get(key)? {
-            Some(kv) => result.give(cfgstore_result_t::of_one(kv)),
-            None => return Err(not_found(key)),
+        let guard = store.store.read()?;
+        match store.store.try_get(&guard, key) {
+            Some(Some(entry)) => result.give(cfgstore_result_t::mapped(
+                cfgstore_item_t::of_entry(&entry),
+                guard,
+            )),
+            // Formatting a message costs more than the lookup.
+            Some(None) if error.is_null() => return Err(Error::new(ErrorKind::NotFound, String::new())),
+            Some(None) => return Err(not_found(key)),
+            None => {
+                let kv = store.store.get(&guard, key)?.ok_or_else(|| not_found(key))?;
+                result.give(cfgstore_result_t::of_one(kv));
+            }
         }
         Ok(())
     })
@@ -121,8 +125,9 @@ pub unsafe extern "C" fn cfgstore_range(
         let result = out(result, "result")?;
         let store = handle(store, "store")?;
         let prefix = bytes(prefix.cast(), prefix_length, MAX_KEY_BYTES, "prefix")?;
-        let range = Range::prefix(prefix).limit(limit).revision(revision);
-        result.give(cfgstore_result_t::of_range(store.client().range(&range)?));
+        result.give(cfgstore_result_t::of_range(
+            store.store.range(prefix, limit, revision)?,
+        ));
         Ok(())
     })
 }
@@ -154,7 +159,7 @@ pub unsafe extern "C" fn cfgstore_put(
             if_revision: condition(if_revision),
             ..PutOptions::default()
         };
-        set(revision, store.client().put(key, value, &options)?);
+        set(revision, store.store.put(key, value, &options)?);
         Ok(())
     })
 }
@@ -180,23 +185,9 @@ pub unsafe extern "C" fn cfgstore_delete(
             if_revision: condition(if_revision),
             ..DeleteOptions::default()
         };
-        let done = store.client().delete(key, &options)?;
+        let done = store.store.delete(key, &options)?;
         set(revision, done.revision);
         set(deleted, done.deleted);
-        Ok(())
-    })
-}
-
-/// The revision of the store now. A later change has a greater one.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn cfgstore_revision(
-    store: *const cfgstore_t,
-    revision: *mut i64,
-    error: *mut cfgstore_error_t,
-) -> cfgstore_status_t {
-    reading(error, || {
-        let store = handle(store, "store")?;
-        set(revision, store.revision()?);
         Ok(())
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use cfgstore_client::{Result, Txn};
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
+use cfgstore_local::Store;
 
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
@@ -111,7 +111,7 @@ pub unsafe extern "C" fn cfgstore_txn_commit(
     writing(error, || {
         let txn = handle(txn, "txn")?;
         let committed = txn.txn.lock().ignore_poison().clone();
-        set(revision, txn.store.client().txn(committed)?.revision);
+        set(revision, txn.store.txn(committed)?.revision);
         Ok(())
     })
 }

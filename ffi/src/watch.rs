@@ -4,10 +4,9 @@ use std::ffi::{c_char, c_int};
 use std::os::fd::AsRawFd;
 use std::sync::{Mutex, MutexGuard};
 
-use cfgstore_client::blocking::Watch;
 use cfgstore_client::{ChangeBatch, ChangeKind, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, WatchOptions};
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
+use cfgstore_local::Watch;
 
 use crate::boundary::{bytes, handle, invalid, out, reading, set, take, unfailing};
 use crate::error::cfgstore_error_t;
@@ -31,8 +30,6 @@ pub enum cfgstore_watch_scope_t {
 /// cfgstore_watch_close().
 pub struct cfgstore_watch_t {
     watch: Mutex<Watch>,
-    /// Dropped last: a member in this process lives as long as what uses it.
-    _store: Store,
 }
 
 /// Begins to watch.
@@ -61,14 +58,11 @@ pub unsafe extern "C" fn cfgstore_watch_open(
             2 => WatchOptions::prefix(key),
             other => return Err(invalid(format!("scope is {other}, no cfgstore_watch_scope_t"))),
         };
-        let from_revision = match from_revision {
-            0 => store.revision()? + 1,
-            given => given,
-        };
-        let opened = store.client().watch(options.from_revision(from_revision))?;
+        let opened = store
+            .store
+            .watch(options, (from_revision != 0).then_some(from_revision))?;
         watch.give(cfgstore_watch_t {
             watch: Mutex::new(opened),
-            _store: store.store.clone(),
         });
         Ok(())
     })

@@ -7,13 +7,14 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// What the header is made of, in its order.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     "version.rs",
     "status.rs",
     "error.rs",
     "options.rs",
     "store.rs",
     "result.rs",
+    "freshness.rs",
     "txn.rs",
     "watch.rs",
     "lock.rs",

@@ -1,5 +1,6 @@
 //! Arguments as Python passes them.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use pyo3::exceptions::PyTypeError;
@@ -33,6 +34,17 @@ impl<'py> FromPyObject<'_, 'py> for Key {
             ))),
         }
     }
+}
+
+/// Converts like [`Key`], but does not copy an ordinary str.
+#[inline]
+pub(crate) fn borrow_key<'a>(key: &'a Bound<'_, PyAny>) -> PyResult<Cow<'a, [u8]>> {
+    if let Ok(text) = key.cast_exact::<PyString>()
+        && let Ok(Cow::Borrowed(text)) = text.to_cow()
+    {
+        return Ok(Cow::Borrowed(text.as_bytes()));
+    }
+    Ok(Cow::Owned(key.extract::<Key>()?.0))
 }
 
 /// As good as for ever, and far from any overflow.

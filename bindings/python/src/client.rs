@@ -1,21 +1,20 @@
 //! A client, and what reads hand out.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
-use cfgstore_client::{
-    DeleteOptions, Error, ErrorKind, KeyValue, LockOptions, PutOptions, Range, WatchOptions,
-};
+use cfgstore_client::{DeleteOptions, Error, ErrorKind, KeyValue, LockOptions, PutOptions, WatchOptions};
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
+use cfgstore_local::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
-use crate::argument::{Fallback, Key, Seconds};
+use crate::argument::{Fallback, Key, Seconds, borrow_key};
+use crate::cache::Cache;
+use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid, raised};
-use crate::held::Held;
 use crate::lock::Lock;
-use crate::status::Status;
+use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
 use crate::wait::waiting;
@@ -25,17 +24,20 @@ use crate::watch::Watch;
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Client {
     /// Never locked while Python runs, which could let a thread in that waits for it.
-    store: Mutex<Option<Held<Store>>>,
+    store: Mutex<Option<DetachOnDrop<Store>>>,
+    /// Shared with the clients that `pinned` returns.
+    cache: Arc<Cache>,
 }
 
 impl Client {
-    pub fn new(store: Store) -> Client {
+    pub fn new(store: Store, cache: Arc<Cache>) -> Client {
         Client {
-            store: Mutex::new(Some(Held::new(store))),
+            store: Mutex::new(Some(DetachOnDrop::new(store))),
+            cache,
         }
     }
 
-    fn taken(&self) -> Option<Held<Store>> {
+    fn taken(&self) -> Option<DetachOnDrop<Store>> {
         self.store.lock().ignore_poison().take()
     }
 
@@ -51,72 +53,111 @@ impl Client {
     fn call<T: Send>(
         &self,
         py: Python<'_>,
-        call: impl FnOnce(&cfgstore_client::blocking::Client) -> cfgstore_client::Result<T> + Send,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
     ) -> PyResult<T> {
         let store = self.store(py)?;
         // Dropped in there too: it may be the last one by now.
-        waiting(py, move || call(store.client()))?.into_python(py)
+        waiting(py, move || call(&store))?.into_python(py)
     }
 
-    fn find(&self, py: Python<'_>, key: &Key) -> PyResult<Option<KeyValue>> {
-        self.call(py, |client| client.get(&key.0))
-    }
-
-    fn found<'py>(
+    /// Passes the value of `key` to `convert`, with the id of its snapshot if the value may be cached. Values
+    /// from the server and opened secrets are not cached. The GIL is released only if the read has to block.
+    #[inline]
+    fn read<T>(
         &self,
-        py: Python<'py>,
-        key: &Key,
-        fallback: Fallback,
-        convert: impl FnOnce(&KeyValue) -> PyResult<Bound<'py, PyAny>>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        match (self.find(py, key)?, fallback) {
-            (Some(kv), _) => convert(&kv),
-            (None, Fallback::Value(value)) => Ok(value.into_bound(py)),
-            (None, Fallback::Raise) => Err(not_found(py, key)?),
+        py: Python<'_>,
+        key: &[u8],
+        convert: impl FnOnce(&[u8], Option<(u64, u64)>) -> PyResult<T>,
+    ) -> PyResult<Option<T>> {
+        let mut store = self.store.lock().ignore_poison();
+        let guard = match store.as_ref().and_then(|store| store.try_read()) {
+            Some(guard) => guard,
+            None => {
+                drop(store);
+                let guard = self.call(py, Store::read)?;
+                store = self.store.lock().ignore_poison();
+                guard
+            }
+        };
+        let mapped = store.as_ref().and_then(|store| store.try_get(&guard, key));
+        drop(store);
+        match mapped {
+            Some(entry) => entry
+                .map(|entry| convert(entry.value, guard.snapshot_id()))
+                .transpose(),
+            None => {
+                let copied = self.call(py, |store| store.get(&guard, key))?;
+                copied.map(|kv| convert(&kv.value, None)).transpose()
+            }
         }
+    }
+}
+
+fn missing<'py>(py: Python<'py>, key: &[u8], fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
+    match fallback {
+        Fallback::Value(value) => Ok(value.into_bound(py)),
+        Fallback::Raise => Err(not_found(py, key)?),
     }
 }
 
 #[pymethods]
 impl Client {
-    /// The decoded value of a key, as of now; of one that does not exist, default. Without a default, that is NotFound.
-    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
-    fn get<'py>(&self, py: Python<'py>, key: Key, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.found(py, &key, default, |kv| value::decode(py, &kv.value))
+    /// Returns the decoded value of a key. If the key does not exist, returns default, or raises NotFound if no
+    /// default is given.
+    ///
+    /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
+    /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
+    #[pyo3(
+        signature = (key, default=Fallback::Raise, *, frozen=false),
+        text_signature = "($self, key, default=..., *, frozen=False)"
+    )]
+    fn get<'py>(
+        &self,
+        key: &Bound<'py, PyAny>,
+        default: Fallback,
+        frozen: bool,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let (py, key) = (key.py(), borrow_key(key)?);
+        let found = self.read(py, &key, |value, snapshot_id| {
+            self.cache.decode(py, &key, value, snapshot_id, frozen)
+        })?;
+        found.map_or_else(|| missing(py, &key, default), Ok)
     }
 
-    /// The value of a key as bytes; otherwise like get().
+    /// Like get(), but returns the value as bytes without decoding it.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
-    fn get_bytes<'py>(&self, py: Python<'py>, key: Key, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.found(py, &key, default, |kv| Ok(PyBytes::new(py, &kv.value).into_any()))
+    fn get_bytes<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        let (py, key) = (key.py(), borrow_key(key)?);
+        let found = self.read(py, &key, |value, _| Ok(PyBytes::new(py, value).into_any()))?;
+        found.map_or_else(|| missing(py, &key, default), Ok)
     }
 
-    /// The key with its value and revisions, as an Entry. NotFound if it does not exist.
+    /// Returns an Entry with the key's value and revisions. Raises NotFound if the key does not exist.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        match self.find(py, &key)? {
+        match self.call(py, |store| store.get(&store.read()?, &key.0))? {
             Some(kv) => Ok(Entry { kv }),
-            None => Err(not_found(py, &key)?),
+            None => Err(not_found(py, &key.0)?),
         }
     }
 
-    /// Whether the key exists.
-    fn has(&self, py: Python<'_>, key: Key) -> PyResult<bool> {
-        Ok(self.find(py, &key)?.is_some())
+    /// Returns whether the key exists.
+    fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+        Ok(self.read(key.py(), &borrow_key(key)?, |_, _| Ok(()))?.is_some())
     }
 
-    fn __contains__(&self, py: Python<'_>, key: Key) -> PyResult<bool> {
-        self.has(py, key)
+    fn __contains__(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+        self.has(key)
     }
 
-    fn __getitem__<'py>(&self, py: Python<'py>, key: Key) -> PyResult<Bound<'py, PyAny>> {
-        self.get(py, key, Fallback::Raise)
+    fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        self.get(key, Fallback::Raise, false)
     }
 
     /// Every key that begins with prefix, with its decoded value, as a dict in ascending order; all read at one
     /// revision. Sealed if one of them can't be opened.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
-        let found = self.call(py, |client| client.range(&Range::prefix(&prefix.0)))?;
+        let found = self.call(py, |store| store.range(&prefix.0, 0, 0))?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
             if let Some(error) = &kv.unopened {
@@ -144,7 +185,7 @@ impl Client {
             if_revision,
             ..PutOptions::default()
         };
-        self.call(py, |client| client.put(&key.0, encoded, &options))
+        self.call(py, |store| store.put(&key.0, encoded, &options))
     }
 
     /// Writes bytes as they are; otherwise like put().
@@ -160,8 +201,8 @@ impl Client {
             if_revision,
             ..PutOptions::default()
         };
-        self.call(py, |client| {
-            client.put(&key.0, bytes::Bytes::copy_from_slice(&value), &options)
+        self.call(py, |store| {
+            store.put(&key.0, bytes::Bytes::copy_from_slice(&value), &options)
         })
     }
 
@@ -172,7 +213,7 @@ impl Client {
             if_revision,
             ..DeleteOptions::default()
         };
-        Ok(self.call(py, |client| client.delete(&key.0, &options))?.deleted)
+        Ok(self.call(py, |store| store.delete(&key.0, &options))?.deleted)
     }
 
     /// A transaction to fill and commit: all of its writes happen in one revision, or none does.
@@ -195,17 +236,9 @@ impl Client {
         from_revision: Option<i64>,
         timeout: Option<Seconds>,
     ) -> PyResult<Watch> {
-        let from_revision = match from_revision {
-            Some(given) => given,
-            None => self.revision(py)? + 1,
-        };
-        let options = WatchOptions::prefix(&prefix.0).from_revision(from_revision);
-        let watch = self.call(py, |client| client.watch(options))?;
-        Ok(Watch::new(
-            self.store(py)?,
-            watch,
-            timeout.map(|timeout| timeout.0),
-        ))
+        let options = WatchOptions::prefix(&prefix.0);
+        let watch = self.call(py, |store| store.watch(options, from_revision))?;
+        Ok(Watch::new(watch, timeout.map(|timeout| timeout.0)))
     }
 
     /// Takes the lock name and returns it held; a with statement releases it.
@@ -228,17 +261,51 @@ impl Client {
         )
     }
 
-    /// The revision of the store now. A later change has a greater one.
+    /// Returns the revision that reads see.
     fn revision(&self, py: Python<'_>) -> PyResult<i64> {
-        // Reading any key tells it; one that is never there costs the least.
-        Ok(self
-            .call(py, |client| client.range(&Range::key(b"\0").keys_only()))?
-            .revision)
+        self.call(py, Store::revision)
+    }
+
+    /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
+    fn refresh(&self, py: Python<'_>) -> PyResult<i64> {
+        self.call(py, Store::refresh)
+    }
+
+    /// Like refresh(), but later reads include every write that completed on any host before this call. It
+    /// costs one request, and fails if the cluster is unavailable.
+    fn sync(&self, py: Python<'_>) -> PyResult<i64> {
+        self.call(py, Store::sync)
+    }
+
+    /// Keeps reads at the revision that they see now until unpin(), and returns that revision. The pin applies
+    /// to all threads that use this client; see pinned() for a private one.
+    ///
+    /// A write, a Conflict or a lock through this client moves the pin forward, as do refresh() and sync().
+    fn pin(&self, py: Python<'_>) -> PyResult<i64> {
+        self.call(py, Store::pin)
+    }
+
+    /// Lets reads see the newest revision again.
+    fn unpin(&self, py: Python<'_>) -> PyResult<()> {
+        self.store(py)?.unpin();
+        Ok(())
+    }
+
+    /// Returns a client that shares this client's connection and cache and has its own pin, at the newest
+    /// revision. Use it in a with statement for the reads of one request or task.
+    fn pinned(&self, py: Python<'_>) -> PyResult<Client> {
+        Ok(Client::new(self.call(py, Store::pinned)?, self.cache.clone()))
+    }
+
+    /// Returns the state of this host's mirror. This starts nothing and contacts only the host's agent, for at
+    /// most half a second.
+    fn mirror_status(&self, py: Python<'_>) -> PyResult<MirrorStatus> {
+        self.call(py, |store| Ok(MirrorStatus::new(store.mirror_status())))
     }
 
     /// What the server says of itself, as a Status.
     fn status(&self, py: Python<'_>) -> PyResult<Status> {
-        Ok(Status::new(self.call(py, |client| client.status())?))
+        Ok(Status::new(self.call(py, |store| store.client().status())?))
     }
 
     /// Closes the client; closing it twice is fine. Its watches and locks go on, and keep a member in this process
@@ -256,8 +323,8 @@ impl Client {
     }
 }
 
-fn not_found(py: Python<'_>, key: &Key) -> PyResult<PyErr> {
-    let shown = value::key(py, &key.0)?.repr()?;
+fn not_found(py: Python<'_>, key: &[u8]) -> PyResult<PyErr> {
+    let shown = value::key(py, key)?.repr()?;
     Ok(raised(
         py,
         &Error::new(

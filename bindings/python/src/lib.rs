@@ -4,11 +4,13 @@
 //! Every call that waits lets other Python threads run meanwhile.
 
 mod argument;
+mod cache;
 mod client;
+mod detach;
 mod errors;
-mod held;
 mod lock;
 mod status;
+mod template;
 mod transaction;
 mod value;
 mod wait;
@@ -19,7 +21,8 @@ use std::time::Duration;
 
 use cfgstore_client::seal::Source;
 use cfgstore_client::{LiveKeyring, Options};
-use cfgstore_server::embedded::{self, Store};
+use cfgstore_local::{ReadOptions, Store};
+use cfgstore_server::embedded;
 use pyo3::prelude::*;
 
 use crate::argument::{Key, Seconds};
@@ -44,9 +47,11 @@ use crate::errors::{IntoPython, invalid};
 #[pyo3(signature = (
     address="", *, prefix=Key::default(), data_dir=None, cfgstored=None, autostart=true, client_name="",
     call_timeout=Seconds(Duration::from_secs(5)), connect_timeout=Seconds(Duration::from_secs(1)),
-    start_timeout=Seconds(Duration::from_secs(10)), keyring=None,
+    start_timeout=Seconds(Duration::from_secs(10)), keyring=None, seed=None, linearizable=false,
+    max_staleness=None,
 ), text_signature = "(address='', *, prefix='', data_dir=None, cfgstored=None, autostart=True, client_name='', \
-    call_timeout=5.0, connect_timeout=1.0, start_timeout=10.0, keyring=None)")]
+    call_timeout=5.0, connect_timeout=1.0, start_timeout=10.0, keyring=None, seed=None, linearizable=False, \
+    max_staleness=None)")]
 #[allow(clippy::too_many_arguments, reason = "keyword arguments of Python")]
 fn open(
     py: Python<'_>,
@@ -60,6 +65,9 @@ fn open(
     connect_timeout: Seconds,
     start_timeout: Seconds,
     keyring: Option<std::path::PathBuf>,
+    seed: Option<std::path::PathBuf>,
+    linearizable: bool,
+    max_staleness: Option<Seconds>,
 ) -> PyResult<Client> {
     let keyring = keyring.map(|place| Source::parse(place.as_os_str())).transpose();
     let keyring = keyring.map_err(|error| invalid(py, error))?;
@@ -68,6 +76,7 @@ fn open(
         data_dir,
         cfgstored,
         autostart,
+        seed,
         client_name: client_name.to_owned(),
         call_timeout: call_timeout.0,
         connect_timeout: connect_timeout.0,
@@ -75,8 +84,15 @@ fn open(
         keyring: keyring.map(|source| Arc::new(LiveKeyring::new(source))),
         ..Options::default()
     };
-    let store = py.detach(|| Store::open(address, options)).into_python(py)?;
-    Ok(Client::new(store))
+    let reads = ReadOptions {
+        linearizable,
+        max_staleness: max_staleness.map(|limit| limit.0),
+    };
+    let store = py.detach(|| {
+        let opened = embedded::Store::open(address, options)?;
+        Store::new(opened.client().clone(), reads, opened)
+    });
+    Ok(Client::new(store.into_python(py)?, Arc::default()))
 }
 
 /// Ends the members that run in this process, as atexit calls it: a store nobody closed ends in order too.
@@ -112,6 +128,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Client>()?;
     module.add_class::<Entry>()?;
     module.add_class::<status::Status>()?;
+    module.add_class::<status::MirrorStatus>()?;
     module.add_class::<watch::Watch>()?;
     module.add_class::<watch::Change>()?;
     module.add_class::<lock::Lock>()?;

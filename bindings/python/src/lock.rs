@@ -4,11 +4,11 @@ use std::sync::Mutex;
 
 use cfgstore_client::{Error, ErrorKind, LockOptions, blocking};
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
+use cfgstore_local::Store;
 use pyo3::prelude::*;
 
+use crate::detach::DetachOnDrop;
 use crate::errors::{self, IntoPython};
-use crate::held::Held;
 use crate::wait::waiting;
 
 /// A lock that is held; Client.lock() takes one. A with statement releases it. Kept alive by itself until it is
@@ -17,7 +17,7 @@ use crate::wait::waiting;
 pub(crate) struct Lock {
     token: i64,
     /// Never locked while Python runs, which could let a thread in that waits for it.
-    held: Mutex<Option<Held<Taken>>>,
+    held: Mutex<Option<DetachOnDrop<Taken>>>,
 }
 
 struct Taken {
@@ -29,14 +29,13 @@ impl Lock {
     pub fn acquire(py: Python<'_>, store: Store, name: Vec<u8>, options: LockOptions) -> PyResult<Lock> {
         let taken = waiting(py, move || {
             store
-                .client()
-                .lock(name, &options)
+                .lock(&name, &options)
                 .map(|lock| Taken { lock, _store: store })
         })?;
         let taken = taken.into_python(py)?;
         Ok(Lock {
             token: taken.lock.token(),
-            held: Mutex::new(Some(Held::new(taken))),
+            held: Mutex::new(Some(DetachOnDrop::new(taken))),
         })
     }
 }

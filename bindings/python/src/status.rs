@@ -101,3 +101,53 @@ impl Status {
         )
     }
 }
+
+/// The state of this host's mirror, as returned by Client.mirror_status().
+#[pyclass(frozen, get_all, module = "cfgstore")]
+#[derive(Debug)]
+pub(crate) struct MirrorStatus {
+    /// Whether there is a snapshot that reads use. If not, they go to the server.
+    synced: bool,
+    /// Revision of the snapshot that reads saw last, or 0.
+    revision: i64,
+    /// Generation of that snapshot, or 0.
+    generation: u64,
+    /// Number of keys in that snapshot, under all prefixes.
+    keys: u64,
+    /// Whether the snapshot is a seed or the last copy from disk that no member has confirmed yet.
+    restored: bool,
+    /// Whether the agent sent a heartbeat in the last three seconds.
+    agent_alive: bool,
+    /// The process id that the agent reports, or 0.
+    agent_pid: u32,
+    /// Time since the agent's last heartbeat, or None.
+    silent_seconds: Option<f64>,
+    /// Time since the mirror was last known to be current, or None if it never was.
+    stale_seconds: Option<f64>,
+    /// Why the mirror is not current or not used, or None.
+    last_error: Option<String>,
+}
+
+impl MirrorStatus {
+    pub fn new(status: cfgstore_local::MirrorStatus) -> MirrorStatus {
+        MirrorStatus {
+            synced: status.synced,
+            revision: status.revision,
+            generation: status.generation,
+            keys: status.keys,
+            restored: status.restored,
+            agent_alive: status.agent_alive,
+            agent_pid: status.agent_pid,
+            last_error: status.last_error,
+            silent_seconds: status.silence.map(|age| age.as_secs_f64()),
+            stale_seconds: status.staleness.map(|age| age.as_secs_f64()),
+        }
+    }
+}
+
+#[pymethods]
+impl MirrorStatus {
+    fn __repr__(&self) -> String {
+        format!("<cfgstore.{self:?}>")
+    }
+}

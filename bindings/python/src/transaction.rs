@@ -5,13 +5,13 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use cfgstore_client::Txn;
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
+use cfgstore_local::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
 use crate::argument::Key;
+use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
-use crate::held::Held;
 use crate::value;
 use crate::wait::waiting;
 
@@ -19,14 +19,14 @@ use crate::wait::waiting;
 /// returns the transaction, so that steps can be chained. Nothing is sent before commit().
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Transaction {
-    store: Held<Store>,
+    store: DetachOnDrop<Store>,
     txn: Mutex<Txn>,
 }
 
 impl Transaction {
     pub fn new(store: Store) -> Transaction {
         Transaction {
-            store: Held::new(store),
+            store: DetachOnDrop::new(store),
             txn: Mutex::default(),
         }
     }
@@ -76,7 +76,7 @@ impl Transaction {
     /// Commits, and returns the revision of the writes. Conflict if a condition does not hold: nothing was written then.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
-        let outcome = waiting(py, || self.store.client().txn(txn))?;
+        let outcome = waiting(py, || self.store.txn(txn))?;
         Ok(outcome.into_python(py)?.revision)
     }
 }

@@ -5,15 +5,14 @@ use std::os::fd::AsRawFd;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{Change as ClientChange, ChangeKind, blocking};
+use cfgstore_client::{Change as ClientChange, ChangeKind};
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::embedded::Store;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
 
 use crate::argument::Seconds;
+use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid, raised};
-use crate::held::Held;
 use crate::value;
 
 /// Longest wait between two looks, so that a timeout fits into poll(2).
@@ -25,14 +24,13 @@ const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Watch {
     /// How long an iteration waits for a change.
     timeout: Option<Duration>,
-    open: Mutex<Option<Held<Open>>>,
+    open: Mutex<Option<DetachOnDrop<Open>>>,
 }
 
 struct Open {
-    watch: blocking::Watch,
+    watch: cfgstore_local::Watch,
     /// Changes of a revision of which some have been handed out.
     rest: VecDeque<ClientChange>,
-    _store: Store,
 }
 
 impl Open {
@@ -52,15 +50,14 @@ impl Open {
 }
 
 impl Watch {
-    pub fn new(store: Store, watch: blocking::Watch, timeout: Option<Duration>) -> Watch {
+    pub fn new(watch: cfgstore_local::Watch, timeout: Option<Duration>) -> Watch {
         let open = Open {
             watch,
             rest: VecDeque::new(),
-            _store: store,
         };
         Watch {
             timeout,
-            open: Mutex::new(Some(Held::new(open))),
+            open: Mutex::new(Some(DetachOnDrop::new(open))),
         }
     }
 

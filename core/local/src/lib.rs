@@ -3,11 +3,18 @@
 //! `cfgstore-mirror` reads one mirror, and `cfgstore-client` talks to one server. [`Source`] combines them. It
 //! finds the mirror, starts the agent if necessary, follows the mirror across restarts, reports how stale it
 //! is, and waits until it shows the caller's own writes ([`MinRevision`]).
+//!
+//! The PHP extension has one `Source` per thread. The C library and the Python module use [`Store`], which
+//! shares a `Source` between threads. `docs/c-and-python.md` describes its guarantees.
 
 mod error;
 mod min_revision;
 mod source;
+mod store;
+mod sys;
 
+pub use cfgstore_mirror::Entry;
 pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Heartbeat, SILENT_MS, Settings, Source, View, path_setting};
+pub use store::{MirrorStatus, ReadGuard, ReadOptions, Store, Watch};

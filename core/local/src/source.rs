@@ -19,7 +19,7 @@ use crate::error::from_mirror;
 /// An agent counts as dead after this many milliseconds without a heartbeat. It sends one every second.
 pub const SILENT_MS: u64 = 3_000;
 /// Interval between staleness checks. It equals the interval between an agent's heartbeats.
-const CHECK_EVERY_MS: u64 = 1_000;
+pub(crate) const CHECK_EVERY_MS: u64 = 1_000;
 /// Timeout for a status request to an agent that this process cannot start or does not depend on.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of cached connections, one for each timeout.
@@ -46,10 +46,12 @@ pub struct Settings {
 }
 
 /// Follows the mirror of one store on behalf of one thread at a time. It starts no thread.
+#[derive(Clone)]
 pub struct Source {
     /// One client for each call timeout. The most recently used one is last.
     clients: Vec<Client>,
     options: Options,
+    mode: Mode,
     /// The mirror's directory, or a link to it.
     mirror_path: PathBuf,
     reader: Option<Reader>,
@@ -115,7 +117,7 @@ impl Source {
         let options = Options {
             address,
             data_dir: settings.data_dir,
-            mirror_dir: settings.mirror_dir.clone(),
+            mirror_dir: settings.mirror_dir,
             autostart: settings.autostart,
             cfgstored: settings.cfgstored,
             seed: settings.seed,
@@ -123,21 +125,28 @@ impl Source {
             client_name: settings.client_name,
             ..Options::default()
         };
+        Source::with_options(options, Mode::NoThread)
+    }
+
+    /// `mode` applies to the connections to the agent.
+    pub(crate) fn with_options(options: Options, mode: Mode) -> Result<Source, Error> {
         let socket = match &options.address {
             Address::Unix(socket) => socket.clone(),
             Address::Embedded | Address::Agent(_) | Address::Members(_) => options.host_paths().socket(),
         };
         // An agent's socket and the link to its mirror are in the same directory.
-        let mirror_path = settings
+        let mirror_path = options
             .mirror_dir
+            .clone()
             .unwrap_or_else(|| socket.with_file_name("mirror"));
         // Report invalid options now, not on first use.
-        Client::new(options.clone(), Mode::NoThread)?;
+        Client::new(options.clone(), mode)?;
         Ok(Source {
             socket,
             data_dir: options.host_paths().data_dir().to_path_buf(),
             clients: Vec::new(),
             options,
+            mode,
             mirror_path,
             reader: None,
             snapshot: None,
@@ -164,7 +173,7 @@ impl Source {
                     call_timeout: timeout,
                     ..self.options.clone()
                 };
-                Client::new(options, Mode::NoThread)?
+                Client::new(options, self.mode)?
             }
         };
         if self.clients.len() == MAX_CLIENTS {
@@ -268,6 +277,26 @@ impl Source {
     /// Returns the cluster id in the response to the last write, or 0 if it is unknown.
     pub fn last_write_cluster_id(&self) -> u64 {
         self.clients.last().map_or(0, Client::cluster_id)
+    }
+
+    pub(crate) fn disconnect(&mut self) {
+        self.clients.clear();
+    }
+
+    pub(crate) fn without_autostart(&self) -> Source {
+        let mut source = self.clone();
+        source.disconnect();
+        source.options.autostart = false;
+        source
+    }
+
+    #[inline]
+    pub(crate) fn generation_word(&self) -> Option<u64> {
+        self.reader.as_ref().map(Reader::generation_word)
+    }
+
+    pub(crate) fn staleness(&self) -> Option<Duration> {
+        self.reader.as_ref()?.heartbeat_age()
     }
 
     fn revision(&self) -> i64 {

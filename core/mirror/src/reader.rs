@@ -18,10 +18,10 @@ const MAX_ATTEMPTS: u32 = 100;
 ///
 /// It starts no threads, takes no locks and keeps no descriptors open, so a forked child can keep using it.
 /// Each process follows new generations independently. Use one reader per thread.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader {
     directory: Directory,
-    control: Control,
+    control: Arc<Control>,
     copies: CopyReader,
     held: Option<Arc<Snapshot>>,
 }
@@ -40,7 +40,7 @@ impl Reader {
         let control = Control::map(&file, &metadata, false, &control_path)?;
         Ok(Reader {
             directory,
-            control,
+            control: Arc::new(control),
             copies: CopyReader::default(),
             held: None,
         })
@@ -58,6 +58,7 @@ impl Reader {
     }
 
     /// Loads the word at [`Reader::generation_ptr`] with acquire ordering.
+    #[inline]
     pub fn generation_word(&self) -> u64 {
         self.control.word()
     }

@@ -175,7 +175,7 @@ fn create_arena(
 }
 
 /// A reader's mapping of the latest arena.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct CopyReader {
     number: u64,
     /// `None` if mapping failed. The same arena is not tried again.

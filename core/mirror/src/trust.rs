@@ -22,7 +22,7 @@ fn untrusted(path: &Path, why: &'static str) -> ReadError {
 }
 
 /// A mirror's directory, with links resolved.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Directory {
     pub path: PathBuf,
     /// All files inside must belong to this user.

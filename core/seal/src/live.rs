@@ -161,6 +161,11 @@ impl LiveKeyring {
         ring.open(key, value).map(Some)
     }
 
+    /// Returns the keyring that [`LiveKeyring::open`] checks plaintext values against, if one could be read.
+    pub fn for_reading(&self) -> Option<Arc<Keyring>> {
+        self.last_known(Need::Check).ok()
+    }
+
     fn check_plain(&self, key: &[u8]) -> Result<(), SealError> {
         match self.last_known(Need::Check) {
             Ok(ring) if ring.requires_sealed() && ring.covers(key) => {

@@ -77,6 +77,14 @@ impl Client {
         self.driver.client().map_or(0, |client| client.cluster_id())
     }
 
+    /// Returns the keyring that this process uses. With a background thread, a forked child has its own.
+    pub fn keyring(&self) -> Result<Option<Arc<crate::LiveKeyring>>> {
+        if self.options().keyring.is_none() {
+            return Ok(None);
+        }
+        Ok(self.driver.client()?.options().keyring.clone())
+    }
+
     /// See [`crate::Client::get`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>> {
         self.driver.run(async |client| client.get(key).await)

@@ -74,6 +74,11 @@ impl Watch {
             .map_or(self.options.from_revision, Inner::position)
     }
 
+    /// Returns the store that [`Watch::position`] belongs to, or 0 if it is not known yet.
+    pub fn cluster_id(&self) -> u64 {
+        self.inner.as_ref().map_or(0, Inner::position_cluster_id)
+    }
+
     /// Returns the inner watch, recreating it after a fork.
     fn inner(&mut self) -> Result<&mut Inner> {
         let current = Identity::current();

@@ -5,15 +5,15 @@ use std::ops::{Deref, DerefMut};
 use pyo3::Python;
 
 /// Something whose end may wait for a thread or a server. Other Python threads run meanwhile.
-pub(crate) struct Held<T: Send>(Option<T>);
+pub(crate) struct DetachOnDrop<T: Send>(Option<T>);
 
-impl<T: Send> Held<T> {
-    pub fn new(value: T) -> Held<T> {
-        Held(Some(value))
+impl<T: Send> DetachOnDrop<T> {
+    pub fn new(value: T) -> DetachOnDrop<T> {
+        DetachOnDrop(Some(value))
     }
 }
 
-impl<T: Send> Deref for Held<T> {
+impl<T: Send> Deref for DetachOnDrop<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -24,7 +24,7 @@ impl<T: Send> Deref for Held<T> {
     }
 }
 
-impl<T: Send> DerefMut for Held<T> {
+impl<T: Send> DerefMut for DetachOnDrop<T> {
     fn deref_mut(&mut self) -> &mut T {
         match &mut self.0 {
             Some(value) => value,
@@ -33,7 +33,7 @@ impl<T: Send> DerefMut for Held<T> {
     }
 }
 
-impl<T: Send> Drop for Held<T> {
+impl<T: Send> Drop for DetachOnDrop<T> {
     fn drop(&mut self) {
         let mut value = self.0.take();
         // Where there is no interpreter any more, nobody waits for it.

@@ -1,0 +1,189 @@
+//! A client that reads from the mirror and can be shared by threads.
+//!
+//! Following the mirror takes no lock. All progress is in an immutable `State` behind an atomic pointer. A
+//! thread that finds the state outdated copies it, advances the copy, and installs it with compare-and-swap.
+//! Threads may duplicate that work, but no thread waits for another. So a forked child cannot inherit a held
+//! lock, and a Python signal handler may read while its own thread is waiting in a read.
+//!
+//! No cache has a time to live. Every read compares the mirror's generation word, and a missing key is as
+//! final as a found one.
+
+mod read;
+mod state;
+mod status;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, Guard};
+use cfgstore_client::Result;
+use cfgstore_client::blocking::Client;
+
+use state::{Shared, State};
+pub use status::MirrorStatus;
+pub use write::Watch;
+
+/// Settings for the reads of a [`Store`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadOptions {
+    /// Sends every read to the server. An address that names members implies this, because it has no mirror.
+    pub linearizable: bool,
+    /// Reads fail once the mirror has not been known to be current for this long. If `None`, they continue to
+    /// return the last known configuration.
+    pub max_staleness: Option<Duration>,
+}
+
+/// A client that reads from shared memory and sees its own writes.
+///
+/// Threads may share it, and a forked child may continue to use it. Clones share everything, including the pin.
+#[derive(Clone)]
+pub struct Store {
+    shared: Arc<Shared>,
+    pin: Arc<Pin>,
+}
+
+#[derive(Default)]
+struct Pin {
+    is_set: AtomicBool,
+    /// If its `pinned_at` is `None`, the next read chooses the revision.
+    state: ArcSwap<State>,
+}
+
+/// The data that one read sees. It keeps its snapshot mapped, may move to another thread, and may outlive
+/// the [`Store`].
+pub struct ReadGuard(Guard<Arc<State>>);
+
+impl ReadGuard {
+    /// Returns a value that differs between any two snapshots, or `None` if reads go to the server.
+    #[inline]
+    pub fn snapshot_id(&self) -> Option<(u64, u64)> {
+        let snapshot = self.0.snapshot.as_ref()?;
+        Some((snapshot.mirror_id(), snapshot.generation()))
+    }
+}
+
+impl Store {
+    /// Wraps `client` without opening or connecting anything.
+    ///
+    /// `keep_alive` is dropped after the last user of the client. The bindings pass their in-process member.
+    pub fn new(
+        client: Client,
+        options: ReadOptions,
+        keep_alive: impl Send + Sync + 'static,
+    ) -> Result<Store> {
+        Ok(Store {
+            shared: Arc::new(Shared::new(client, options, Box::new(keep_alive))?),
+            pin: Arc::default(),
+        })
+    }
+
+    /// Returns the underlying client. Reads do not wait for writes that are made directly through it.
+    pub fn client(&self) -> &Client {
+        &self.shared.client
+    }
+
+    /// Begins a read if that needs no system call. Otherwise the caller must use [`Store::read`].
+    #[inline]
+    pub fn try_read(&self) -> Option<ReadGuard> {
+        if self.is_pinned() {
+            let state = self.pin.state.load();
+            state.pinned_at.is_some().then_some(ReadGuard(state))
+        } else {
+            let state = self.shared.state.load();
+            state.is_newest().then_some(ReadGuard(state))
+        }
+    }
+
+    /// Begins a read at the pinned or the newest revision. This may start the agent or wait for the mirror.
+    #[inline]
+    pub fn read(&self) -> Result<ReadGuard> {
+        match self.try_read() {
+            Some(guard) => Ok(guard),
+            None => Ok(ReadGuard(Guard::from_inner(self.advance()?))),
+        }
+    }
+
+    #[cold]
+    fn advance(&self) -> Result<Arc<State>> {
+        while self.is_pinned() {
+            let old = self.pin.state.load_full();
+            if old.pinned_at.is_some() {
+                return Ok(old);
+            }
+            let newest = self.shared.newest()?;
+            let mut pinned = State::clone(&newest);
+            pinned.pinned_at = Some(self.shared.position(&newest)?);
+            // This fails if a write has moved the pin meanwhile. `newest` may lack that write.
+            self.pin.state.compare_and_swap(&old, Arc::new(pinned));
+        }
+        self.shared.newest()
+    }
+
+    /// Returns the revision that reads see.
+    pub fn revision(&self) -> Result<i64> {
+        Ok(self.shared.position(&self.read()?.0)?.revision)
+    }
+
+    /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
+    pub fn refresh(&self) -> Result<i64> {
+        self.move_pin();
+        self.revision()
+    }
+
+    /// Like [`Store::refresh`], but later reads include every write that completed on any host before this
+    /// call. It costs one linearizable request.
+    pub fn sync(&self) -> Result<i64> {
+        self.catch_up()?;
+        self.revision()
+    }
+
+    /// Keeps reads at the revision that they see now, and returns it.
+    ///
+    /// A write, a conflict, a lock, [`Store::refresh`] and [`Store::sync`] move the pin forward.
+    pub fn pin(&self) -> Result<i64> {
+        if self.is_pinned() {
+            return self.revision();
+        }
+        self.move_pin();
+        self.pin.is_set.store(true, Ordering::SeqCst);
+        self.revision().inspect_err(|_| self.unpin())
+    }
+
+    /// Lets reads see the newest revision again.
+    pub fn unpin(&self) {
+        self.pin.is_set.store(false, Ordering::SeqCst);
+        self.move_pin();
+    }
+
+    /// Returns a store that shares this store's connection and has its own pin, at the newest revision.
+    pub fn pinned(&self) -> Result<Store> {
+        let store = Store {
+            shared: self.shared.clone(),
+            pin: Arc::default(),
+        };
+        store.pin()?;
+        Ok(store)
+    }
+
+    #[inline]
+    fn is_pinned(&self) -> bool {
+        self.pin.is_set.load(Ordering::SeqCst)
+    }
+
+    fn move_pin(&self) {
+        self.pin.state.store(Arc::default());
+    }
+
+    /// Ensures that later reads see at least the server's current revision.
+    fn catch_up(&self) -> Result<()> {
+        if self.shared.state.load().source.is_some() {
+            self.shared.require(self.shared.server_position()?);
+        }
+        self.move_pin();
+        Ok(())
+    }
+}

@@ -1,0 +1,227 @@
+//! The state that all users of a store share, and how it advances.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use cfgstore_client::blocking::Client;
+use cfgstore_client::seal::Keyring;
+use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result};
+use cfgstore_mirror::Snapshot;
+
+use super::ReadOptions;
+use crate::source::CHECK_EVERY_MS;
+use crate::sys::coarse_now_ms;
+use crate::{MinRevision, Source};
+
+/// How long a read waits for the mirror to show a required revision before it uses the server.
+const LAG_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a read that could use the server waits to find out whether the mirror is usable again.
+const RETRY_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// A revision and the store that it belongs to. A `cluster_id` of 0 means that the store is unknown.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Position {
+    pub cluster_id: u64,
+    pub revision: i64,
+}
+
+impl Position {
+    fn of(snapshot: &Snapshot) -> Position {
+        Position {
+            cluster_id: snapshot.cluster_id(),
+            revision: snapshot.revision(),
+        }
+    }
+
+    fn includes(self, other: Position) -> bool {
+        self.cluster_id == other.cluster_id && self.revision >= other.revision
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct State {
+    /// `None` if the store never uses a mirror. It holds no connection, because a guard may outlive the store.
+    pub source: Option<Arc<Source>>,
+    /// `None` while reads go to the server.
+    pub snapshot: Option<Arc<Snapshot>>,
+    /// Why reads go to the server although the address has a mirror.
+    pub fallback_reason: Option<String>,
+    /// The keyring as last read. With it, reads of plaintext values avoid the lock of the live keyring.
+    pub keyring: Option<Arc<Keyring>>,
+    /// Set only in the copy that a pin holds.
+    pub pinned_at: Option<Position>,
+    generation_word: u64,
+    check_at_ms: u64,
+    /// The revision that the next snapshot must include.
+    required: Option<Position>,
+}
+
+impl State {
+    #[inline]
+    pub fn is_newest(&self) -> bool {
+        self.source.as_ref().is_none_or(|source| {
+            coarse_now_ms() < self.check_at_ms
+                && (self.snapshot.is_none() || source.generation_word() == Some(self.generation_word))
+        })
+    }
+}
+
+pub(super) struct Shared {
+    pub client: Client,
+    /// This and `has_keyring` are copied from the client's options, because every read needs them.
+    pub prefix: Vec<u8>,
+    pub has_keyring: bool,
+    pub state: ArcSwap<State>,
+    /// The newest revision that the program can have learned from this store.
+    pub last_seen: ArcSwap<Position>,
+    max_staleness: Option<Duration>,
+    /// Declared last, so that the connection closes before an in-process member stops.
+    _keep_alive: Box<dyn Send + Sync>,
+}
+
+impl Shared {
+    pub fn new(client: Client, reads: ReadOptions, keep_alive: Box<dyn Send + Sync>) -> Result<Shared> {
+        let mut state = State::default();
+        if !reads.linearizable && !matches!(client.options().address, Address::Members(_)) {
+            let options = Options {
+                keyring: None,
+                ..client.options().clone()
+            };
+            state.source = Some(Arc::new(Source::with_options(options, client.mode())?));
+        }
+        Ok(Shared {
+            prefix: client.options().prefix.clone(),
+            has_keyring: client.options().keyring.is_some(),
+            client,
+            state: ArcSwap::from_pointee(state),
+            last_seen: ArcSwap::default(),
+            max_staleness: reads.max_staleness,
+            _keep_alive: keep_alive,
+        })
+    }
+
+    /// Returns a state that was the newest at some moment during this call.
+    pub fn newest(&self) -> Result<Arc<State>> {
+        let old = self.state.load_full();
+        let mut source = match &old.source {
+            Some(source) if !old.is_newest() => Source::clone(source),
+            _ => return Ok(old),
+        };
+        let call_timeout = self.client.options().call_timeout;
+        let shown = source.snapshot().map(|snapshot| snapshot.cluster_id());
+        let timeout = match (&old.fallback_reason, shown) {
+            (Some(_), _) => call_timeout.min(RETRY_TIMEOUT),
+            (None, Some(_)) => call_timeout.min(LAG_TIMEOUT),
+            (None, None) => call_timeout,
+        };
+        let required = old.required.unwrap_or_default();
+        let at_least = MinRevision {
+            revision: required.revision,
+            cluster_id: required.cluster_id,
+            replaced_cluster_id: shown.filter(|&id| id != required.cluster_id).unwrap_or(0),
+        };
+
+        let began = Instant::now();
+        let mut new = State::default();
+        let mut freshness = Ok(());
+        match source.advance(coarse_now_ms(), at_least, timeout) {
+            Ok(view) => {
+                freshness = self.check_staleness(view.stale_ms);
+                new.check_at_ms = if freshness.is_ok() { view.check_at_ms } else { 0 };
+                new.generation_word = view.seen;
+                new.snapshot = source.snapshot().cloned();
+                new.keyring = self.client.keyring()?.and_then(|keyring| keyring.for_reading());
+                self.record_seen(Position {
+                    cluster_id: view.cluster_id,
+                    revision: view.revision,
+                });
+            }
+            Err(error) if error.kind == ErrorKind::Canceled => return Err(error),
+            Err(error) if source.snapshot().is_none() && began.elapsed() >= call_timeout => {
+                return Err(error);
+            }
+            Err(error) => {
+                // If the store was restored from a backup, the required revision may never come. The server's
+                // revision includes every write that still exists.
+                new.required = old.required.map(|_| self.server_position()).transpose()?;
+                new.fallback_reason = Some(error.message);
+                new.check_at_ms = coarse_now_ms() + CHECK_EVERY_MS;
+            }
+        }
+        source.disconnect();
+        new.source = Some(Arc::new(source));
+        let new = Arc::new(new);
+        // If another thread was faster, its state stays. Ours is still valid for this read, and the next read
+        // checks the other one against the generation word.
+        self.state.compare_and_swap(&old, new.clone());
+        freshness.map(|()| new)
+    }
+
+    fn check_staleness(&self, stale_ms: u64) -> Result<()> {
+        let age = Duration::from_millis(stale_ms);
+        let Some(limit) = self.max_staleness.filter(|&limit| age > limit) else {
+            return Ok(());
+        };
+        let age = match stale_ms {
+            u64::MAX => "was never known to be current".to_owned(),
+            _ => format!("was last known to be current {age:.1?} ago"),
+        };
+        let message = format!(
+            "this host's copy of the configuration {age}, and the maximum staleness is {limit:.1?}; check the \
+             agent, or remove the limit to read the last known configuration"
+        );
+        Err(Error::new(ErrorKind::Unavailable, message))
+    }
+
+    /// Ensures that later reads include `position`. This does not block; the next read waits if necessary.
+    pub fn require(&self, position: Position) {
+        self.record_seen(position);
+        self.state.rcu(|old| {
+            let promised = old.required.or(old.snapshot.as_deref().map(Position::of));
+            if old.source.is_none() || promised.is_some_and(|promised| promised.includes(position)) {
+                return old.clone();
+            }
+            Arc::new(State {
+                required: Some(position),
+                check_at_ms: if old.snapshot.is_some() {
+                    0
+                } else {
+                    old.check_at_ms
+                },
+                ..State::clone(old)
+            })
+        });
+    }
+
+    fn record_seen(&self, position: Position) {
+        self.last_seen
+            .rcu(|old| if old.includes(position) { **old } else { position });
+    }
+
+    /// Returns the revision that reads of `state` see.
+    pub fn position(&self, state: &State) -> Result<Position> {
+        let known = state.pinned_at.or(state.snapshot.as_deref().map(Position::of));
+        known.map_or_else(|| self.server_position(), Ok)
+    }
+
+    pub fn server_position(&self) -> Result<Position> {
+        // Every response carries the revision, and a key that does not exist is the cheapest to read.
+        let RangeResult {
+            cluster_id, revision, ..
+        } = self.client.range(&Range::key(b"\0").keys_only())?;
+        let position = Position { cluster_id, revision };
+        self.record_seen(position);
+        Ok(position)
+    }
+
+    pub fn server_range(&self, range: &Range) -> Result<RangeResult> {
+        let found = self.client.range(range)?;
+        // Reads must not move backwards when they return from the server to the mirror.
+        self.require(Position {
+            cluster_id: found.cluster_id,
+            revision: found.revision,
+        });
+        Ok(found)
+    }
+}

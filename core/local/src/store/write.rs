@@ -1,0 +1,113 @@
+//! Writes, locks and watches. Each of them reveals a revision that later reads must include.
+
+use std::os::fd::BorrowedFd;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_client::blocking::{self, Lock};
+use cfgstore_client::{
+    ChangeBatch, DeleteOptions, Deleted, ErrorKind, LockOptions, PutOptions, Result, Txn, TxnOutcome,
+    WatchOptions,
+};
+
+use super::Store;
+use super::state::Position;
+
+impl Store {
+    /// Writes a value and returns the new revision.
+    pub fn put(&self, key: &[u8], value: Bytes, options: &PutOptions) -> Result<i64> {
+        self.after_write(self.client().put(key, value, options), |&revision| revision)
+    }
+
+    /// Deletes a key.
+    pub fn delete(&self, key: &[u8], options: &DeleteOptions) -> Result<Deleted> {
+        self.after_write(self.client().delete(key, options), |deleted| deleted.revision)
+    }
+
+    /// Commits a transaction.
+    pub fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
+        self.after_write(self.client().txn(txn), |outcome| outcome.revision)
+    }
+
+    fn after_write<T>(&self, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
+        match &result {
+            Ok(outcome) => {
+                self.shared.require(Position {
+                    cluster_id: self.client().cluster_id(),
+                    revision: revision(outcome),
+                });
+                self.move_pin();
+            }
+            // The caller will read and retry, so it should see the write that won. If catching up fails, the
+            // retry merely conflicts again.
+            Err(error) if error.kind == ErrorKind::Conflict => drop(self.catch_up()),
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Takes a lock. Later reads include everything that its earlier holders wrote.
+    pub fn lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
+        let lock = self.client().lock(name, options)?;
+        // The fencing token is not a sufficient bound. It dates from when this client joined the queue, and the
+        // previous holder may have written since.
+        self.catch_up()?;
+        Ok(lock)
+    }
+
+    /// Starts a watch at `from_revision`. If that is `None`, the watch starts after the server's current
+    /// revision, and later unpinned reads include that revision, so that no change is missed by both.
+    ///
+    /// A revision that this client has reached belongs to the store that it last saw. If that store has been
+    /// replaced, the watch fails with [`ErrorKind::Compacted`].
+    pub fn watch(&self, options: WatchOptions, from_revision: Option<i64>) -> Result<Watch> {
+        let seen = if from_revision.is_some() {
+            let pinned_at = self.pin.state.load().pinned_at.filter(|_| self.is_pinned());
+            pinned_at.unwrap_or(**self.shared.last_seen.load())
+        } else {
+            let now = self.shared.server_position()?;
+            self.shared.require(now);
+            now
+        };
+        let from_revision = from_revision.unwrap_or(seen.revision + 1);
+        let mut options = options.from_revision(from_revision);
+        // Naming the store also claims that it has reached the revision, which is false for a future one.
+        if (1..=seen.revision + 1).contains(&from_revision) {
+            options = options.of_cluster(seen.cluster_id);
+        }
+        Ok(Watch {
+            watch: self.client().watch(options)?,
+            store: self.clone(),
+        })
+    }
+}
+
+/// A watch that keeps its [`Store`] alive. Once it has returned a change, unpinned reads include that change.
+pub struct Watch {
+    watch: blocking::Watch,
+    store: Store,
+}
+
+impl Watch {
+    /// See [`blocking::Watch::next`].
+    pub fn next(&mut self, timeout: Option<Duration>) -> Result<Option<ChangeBatch>> {
+        let batch = self.watch.next(timeout)?;
+        if let Some(batch) = &batch {
+            let shared = &self.store.shared;
+            let cluster_id = match self.watch.cluster_id() {
+                0 => shared.last_seen.load().cluster_id,
+                known => known,
+            };
+            shared.require(Position {
+                cluster_id,
+                revision: batch.revision,
+            });
+        }
+        Ok(batch)
+    }
+
+    /// See [`blocking::Watch::fd`].
+    pub fn fd(&mut self) -> Result<BorrowedFd<'_>> {
+        self.watch.fd()
+    }
+}
