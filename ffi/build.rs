@@ -1,9 +1,9 @@
-//! How the shared library is linked.
+//! Linker options for the shared library.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    // The name programs remember, whatever path they were linked with.
+    // Programs record this name, not the path that they were linked with.
     println!("cargo::rustc-cdylib-link-arg=-Wl,-soname,libcfgstore.so");
-    // Background threads run this code: a dlclose must not take it from under them.
+    // Background threads run this code, so `dlclose` must not unmap it.
     println!("cargo::rustc-cdylib-link-arg=-Wl,-z,nodelete");
 }

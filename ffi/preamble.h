@@ -1,19 +1,18 @@
 /*
  * cfgstore.h: the C interface of cfgstore @VERSION@.
  *
- * This file is the specification: what is not here is no part of the interface. It is generated from the crate
- * cfgstore-ffi, so change it there.
+ * This file specifies the whole interface. It is generated from the crate cfgstore-ffi, so change it there.
  *
  * CONCEPT
  *
- * cfgstore keeps the configuration of applications consistent across machines. It maps keys to values; both are
- * bytes, values by convention JSON. Every change, of whatever key, takes the next revision, one number that counts
- * the changes of the whole store: a key is at the revision of its last change, and a reader who knows a revision can
- * watch every later change, in order, without a gap.
+ * cfgstore keeps the configuration of applications consistent across machines. It maps keys to values. Both
+ * are bytes, and values are JSON by convention. Every change increments the revision, a counter for the whole
+ * store. Each key records the revision of its last change. A reader that knows a revision can watch all later
+ * changes, in order and without a gap.
  *
- * A program opens a store (cfgstore_t), which is one client: of the embedded store of this host, of a cluster, or of
- * a member that runs inside the program itself (see cfgstore_options_t.address). With it, it reads and writes keys,
- * watches them (cfgstore_watch_t), and takes locks (cfgstore_lock_t).
+ * A program opens a store (cfgstore_t), which is a client of the embedded store of this host, of a cluster,
+ * or of a member inside the program (see cfgstore_options_t.address). It uses the store to read and write
+ * keys, watch them (cfgstore_watch_t), and take locks (cfgstore_lock_t).
  *
  *     cfgstore_error_t error;
  *     cfgstore_t *store;
@@ -27,45 +26,50 @@
  *     }
  *     cfgstore_close(store);
  *
- * RULES, which hold for every function unless it says otherwise
+ * RULES, which apply to every function unless it states otherwise
  *
- * Status.    A function that can fail returns a cfgstore_status_t; CFGSTORE_OK, which is 0, means that all was done.
- *            A function that returns something else, or nothing, cannot fail.
- * Message.   The last parameter of a function that can fail is a cfgstore_error_t of the caller's, or NULL. It is
- *            written only on failure, with a message that says what happened, to what, and what to do next.
- * Writes.    A write is never sent twice behind the caller's back. When its fate is unknown (the connection broke
- *            under it), the status says so: cfgstore_status_maybe_committed(). Read, then decide.
- * Strings.   Every string is a pointer and a length in bytes; no NUL is needed, none is added, and any byte is
- *            allowed, except where UTF-8 is asked for. NULL is allowed with length 0. What is passed in is copied
- *            before the function returns. CFGSTORE_TEXT("literal") writes both arguments for a literal.
- * Ownership. What a function hands out through a `T **` belongs to the caller, until it is given to the function
- *            that frees it, which its type names. On failure the pointer is set to NULL. Functions that free accept
- *            NULL and do nothing. A handle that was freed must not be used again; that is not detected.
- * Nesting.   Watches, locks and transactions may outlive the store they were made from; it lives on inside them.
- *            Results need neither.
- * Threads.   Any thread may use any handle. A store, a lock, a result and a server's information may be used by
- *            many threads at once. A watch and a transaction may be too, but calls on one of them take turns. Freeing
- *            a handle while another call on it runs is not allowed.
- * Time.      In milliseconds, as int64_t. A call is bounded by call_timeout_ms, a wait by its own bound.
- * Signals.   A call is not ended by a signal; signal handlers must not call these functions. The background threads
- *            block every signal. SIGPIPE is never raised.
- * Fork.      After fork(), the child may go on using a store: it makes its own connection, and the parent's is not
- *            touched. A watch goes on in both, each from where it was. Locks stay with the parent: in the child they
- *            are not held (CFGSTORE_LOCK_LOST), and releasing one there only frees the handle. A member inside the
- *            process (embedded:/dir) stays with the parent too: the child reaches it, as any other process may,
- *            while the parent lives, and cannot run one of its own (CFGSTORE_UNSUPPORTED). Do not fork while another
- *            thread is inside a function of this library; before exec(), nothing needs to be done, since every
- *            descriptor is close-on-exec.
- * Restarts.  A store outlives its server: the next call connects anew, and starts the embedded store again if it may. A
- *            call that was under way fails with CFGSTORE_UNAVAILABLE, a write that may have happened with that plus 100.
- *            A watch goes on by itself where it was, without a gap, or says that what it missed is no longer known
- *            (CFGSTORE_COMPACTED), as when another store has taken its place. A lock is lost with the agent or embedded
- *            store of this host that keeps it alive (CFGSTORE_LOCK_LOST); the restart of a member elsewhere it outlives,
- *            within its ttl.
- * Panics.    None crosses this interface: a fault inside becomes CFGSTORE_INTERNAL.
- * Versions.  Structs of options begin with their size, so that a program and a library of different versions
- *            understand each other: start from the _INIT macro. Structs that the library hands out may get more
- *            fields at their end. Values of enums are never changed.
+ * Status.    A function that can fail returns a cfgstore_status_t, where CFGSTORE_OK (0) means success. A
+ *            function with another return type cannot fail.
+ * Message.   The last parameter of a function that can fail points to a cfgstore_error_t, or is NULL. It is
+ *            written only on failure.
+ * Reads.     Reads use the mirror, this host's copy of the store in shared memory. They see its newest
+ *            revision unless the store is pinned. They include the earlier writes of the same store, from any
+ *            thread. Writes from other hosts appear after a short delay; cfgstore_sync() waits for them.
+ *            Reads go to the server, and are linearizable unless pinned, if the address names members, if
+ *            options.linearizable is set, or while the mirror is unusable.
+ * Writes.    A write is never applied twice by an automatic retry. If its outcome is unknown,
+ *            cfgstore_status_maybe_committed() is true. Then call cfgstore_sync() and read before you retry.
+ * Strings.   Every string is a pointer and a length in bytes. No NUL is needed or added, and any byte is
+ *            allowed unless UTF-8 is required. NULL is allowed with length 0. The library does not keep
+ *            pointers to arguments. CFGSTORE_TEXT("literal") expands to both arguments for a literal.
+ * Ownership. The caller owns an object that is returned through a `T **`, and frees it with the function that
+ *            its type names. On failure the pointer is set to NULL. Freeing NULL does nothing. Use after free
+ *            is not detected.
+ * Nesting.   Watches, locks, transactions and pinned stores may outlive the store that they came from, and
+ *            keep its connection open. Results are independent of all other handles.
+ * Threads.   Many threads may use any handle at once. Calls on one watch or one transaction are serialized. A
+ *            handle must not be freed while another call is using it.
+ * Time.      Times are milliseconds, as int64_t. Each request to a server is bounded by call_timeout_ms, and
+ *            so is a wait for the mirror. Other waits have their own parameter.
+ * Signals.   A signal does not interrupt a call. Signal handlers must not call these functions. The
+ *            background threads block all signals. SIGPIPE is never raised.
+ * Fork.      After fork(), the child may continue to use stores and results. It opens its own connection and
+ *            does not affect the parent's. A watch continues independently in both processes. Locks stay with
+ *            the parent: the child gets CFGSTORE_LOCK_LOST, and releasing there only frees the handle. An
+ *            in-process member (embedded:/dir) stays with the parent too. The child can reach it while the
+ *            parent lives, but cannot start its own (CFGSTORE_UNSUPPORTED). During fork(), other threads may
+ *            be reading from the mirror, but must not be in any other call of this library. All descriptors
+ *            are close-on-exec.
+ * Restarts.  A store survives a restart of its server. Meanwhile, reads from the mirror return the last known
+ *            configuration. The next request reconnects, and restarts the embedded store if autostart is on.
+ *            A request in flight fails with CFGSTORE_UNAVAILABLE, plus 100 for a write that may have
+ *            happened. A watch resumes without a gap, or fails with CFGSTORE_COMPACTED if it cannot, for
+ *            example because the store was replaced. A lock is lost if the agent or embedded store that
+ *            renews it stops. It survives the restart of a remote member within its time to live.
+ * Panics.    No Rust panic crosses this interface. An internal error becomes CFGSTORE_INTERNAL.
+ * Versions.  Options structs begin with their size, so that programs and libraries of different versions are
+ *            compatible. Initialize them with the _INIT macro. Structs that the library allocates may gain
+ *            fields at their end. Enum values never change.
  *
  * LINKING
  *

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs the module's tests. $CFGSTORE_PYTHON_MODULE is the built module and $CFGSTORED the built server; what is not given
-# is built in the dev profile. The last line is "N passed, N failed".
+# Runs the module's tests. $CFGSTORE_PYTHON_MODULE is the built module and $CFGSTORED the built server; if unset, they
+# are built in the dev profile. The last line is "N passed, N failed".
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}/debug
-folder=$(mktemp -d)
-trap 'rm -rf "$folder"' EXIT
+directory=$(mktemp -d)
+trap 'rm -rf "$directory"' EXIT
 
 module=${CFGSTORE_PYTHON_MODULE:-}
 if [ -z "$module" ]; then
@@ -19,13 +19,13 @@ if [ -z "$server" ]; then
     server=$target/cfgstored
 fi
 
-mkdir "$folder/module"
-cp "$module" "$folder/module/cfgstore.abi3.so"
-export PYTHONPATH=$folder/module PYTHONDONTWRITEBYTECODE=1
+mkdir "$directory/module"
+cp "$module" "$directory/module/cfgstore.abi3.so"
+export PYTHONPATH=$directory/module PYTHONDONTWRITEBYTECODE=1
 CFGSTORE_CFGSTORED=$(realpath "$server")
 export CFGSTORE_CFGSTORED
-# No test may meet the store of this host.
-export CFGSTORE_DATA_DIR=$folder/default
+# No test may use the store of this host.
+export CFGSTORE_DATA_DIR=$directory/default
 cd "$here/tests"
 runner='
 import sys, unittest

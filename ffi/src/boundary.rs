@@ -1,8 +1,8 @@
-//! Where C's pointers become Rust's values and back: the only unsafe code of this crate.
+//! Conversions between C pointers and Rust values. This is the only unsafe code in the crate.
 //!
-//! The rule behind every block here: these functions are called only with arguments of an extern function,
-//! unchanged, and the header obliges its caller to pass pointers that are NULL or valid for what the header says,
-//! for as long as the call lasts. The extern functions are `unsafe` for that reason.
+//! Every unsafe block relies on one rule: these functions receive only unchanged arguments of an extern
+//! function, and the header requires each pointer to be NULL or valid for the duration of the call. That is
+//! why the extern functions are `unsafe`.
 
 use std::any::Any;
 use std::ffi::{c_char, c_void};
@@ -14,26 +14,28 @@ use cfgstore_client::{Error, ErrorKind, Result};
 use crate::error::cfgstore_error_t;
 use crate::status::cfgstore_status_t;
 
-/// Runs the body of a function that changes nothing in the store: no panic gets out, and a failure gets its status
-/// and message.
+/// Runs the body of a function that does not write. Converts errors and panics to a status and a message.
 pub(crate) fn reading(error: *mut cfgstore_error_t, body: impl FnOnce() -> Result<()>) -> cfgstore_status_t {
     finish(error, caught(body, false))
 }
 
-/// The same for a write: if it panics, nobody knows how far it came.
+/// Like [`reading`], but a panic is reported as a write that may have been committed.
 pub(crate) fn writing(error: *mut cfgstore_error_t, body: impl FnOnce() -> Result<()>) -> cfgstore_status_t {
     finish(error, caught(body, true))
 }
 
-/// Runs the body of a function that cannot fail; after a panic, its value is `otherwise`.
+/// Runs the body of a function that cannot fail. Returns `otherwise` after a panic.
 pub(crate) fn unfailing<T>(otherwise: T, body: impl FnOnce() -> T) -> T {
-    // What a panic leaves behind is never looked at: the handle's own state is guarded by the client.
+    // The closure's state is discarded after a panic, and the client protects the state of the handle.
     catch_unwind(AssertUnwindSafe(body)).unwrap_or(otherwise)
 }
 
 fn caught(body: impl FnOnce() -> Result<()>, is_write: bool) -> Result<()> {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|panic| {
-        let message = format!("a fault in cfgstore, please report it: {}", words_of(&*panic));
+        let message = format!(
+            "internal error in cfgstore, please report it: {}",
+            panic_message(&*panic)
+        );
         Err(Error {
             maybe_committed: is_write,
             ..Error::new(ErrorKind::Internal, message)
@@ -41,12 +43,12 @@ fn caught(body: impl FnOnce() -> Result<()>, is_write: bool) -> Result<()> {
     })
 }
 
-fn words_of(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<&str>()
         .copied()
         .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("no words")
+        .unwrap_or("no message")
 }
 
 #[inline]
@@ -74,7 +76,7 @@ pub(crate) fn invalid(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }
 
-/// The `length` bytes at `pointer`; NULL is fine for none. `limit` is checked before anything is touched.
+/// Borrows `length` bytes at `pointer`, which may be NULL if `length` is 0. Checks `limit` first.
 #[inline]
 pub(crate) fn bytes<'a>(pointer: *const c_void, length: usize, limit: usize, name: &str) -> Result<&'a [u8]> {
     if length == 0 {
@@ -92,19 +94,20 @@ pub(crate) fn bytes<'a>(pointer: *const c_void, length: usize, limit: usize, nam
     Ok(unsafe { std::slice::from_raw_parts(pointer.cast(), length) })
 }
 
-/// As [`bytes`], for what must be text.
+/// Like [`bytes()`], but requires UTF-8.
 pub(crate) fn text<'a>(pointer: *const c_char, length: usize, limit: usize, name: &str) -> Result<&'a str> {
     std::str::from_utf8(bytes(pointer.cast(), length, limit, name)?)
         .map_err(|error| invalid(format!("{name} is not UTF-8: {error}")))
 }
 
-/// What a handle points to.
+/// Borrows the object behind a handle that must not be NULL.
 pub(crate) fn handle<'a, T>(pointer: *const T, name: &str) -> Result<&'a T> {
-    // SAFETY: by the rule above NULL or a handle made by `Out::give` that is not freed while the call lasts.
+    // SAFETY: by the rule above, the pointer is NULL or came from `Out::give`, and is not freed during the
+    // call.
     unsafe { pointer.as_ref() }.ok_or_else(|| invalid(format!("{name} is NULL")))
 }
 
-/// What a pointer that may be NULL points to.
+/// Borrows the object behind a handle that may be NULL.
 pub(crate) fn optional<'a, T>(pointer: *const T) -> Option<&'a T> {
     // SAFETY: as in `handle`.
     unsafe { pointer.as_ref() }
@@ -112,19 +115,21 @@ pub(crate) fn optional<'a, T>(pointer: *const T) -> Option<&'a T> {
 
 /// Takes a handle back from the caller, to be dropped.
 pub(crate) fn take<T>(pointer: *mut T) -> Option<Box<T>> {
-    // SAFETY: by the rule above NULL or made by `Out::give`, and given up by the caller with this call.
+    // SAFETY: by the rule above, the pointer came from `Out::give`, and the caller transfers its ownership.
     (!pointer.is_null()).then(|| unsafe { Box::from_raw(pointer) })
 }
 
-/// Where a function hands out a new object.
+/// An out-parameter that receives a new object.
 pub(crate) struct Out<T>(NonNull<*mut T>);
 
-/// The out-parameter at `to`. It is NULL from now on until something is given, so make it before anything fails.
+/// Sets the out-parameter to NULL and returns it. Call this before anything else can fail.
 pub(crate) fn out<T>(to: *mut *mut T, name: &str) -> Result<Out<T>> {
     set(to, std::ptr::null_mut());
-    NonNull::new(to)
-        .map(Out)
-        .ok_or_else(|| invalid(format!("{name} is NULL; it is where the result goes")))
+    NonNull::new(to).map(Out).ok_or_else(|| {
+        invalid(format!(
+            "{name} is NULL; pass the address of a pointer to receive the result"
+        ))
+    })
 }
 
 impl<T> Out<T> {
@@ -134,7 +139,7 @@ impl<T> Out<T> {
     }
 }
 
-/// A copy of a struct of options whose first field is its size in bytes, as the caller was compiled with it.
+/// Copies an options struct whose first field is its size in the caller's version of the header.
 ///
 /// Fields that a caller of an older version does not have are zero. Fields that this version does not know must be
 /// zero. `T` must be made of integers and pointers only, so that zeros are a value of it.
@@ -146,10 +151,10 @@ pub(crate) fn sized_struct<T: PlainOptions>(pointer: *const T, name: &str) -> Re
     let size = unsafe { pointer.cast::<usize>().read() };
     if size < T::FIRST_SIZE || size > LARGEST_OPTIONS || size % align_of::<T>() != 0 {
         return Err(invalid(format!(
-            "{name}->size is {size}, which no version of the struct has; set it to sizeof, best with the _INIT macro"
+            "{name}->size is {size}, which no version of the struct has; initialize the struct with its _INIT macro"
         )));
     }
-    // SAFETY: the caller's struct is `size` bytes long by its own word, and at most LARGEST_OPTIONS.
+    // SAFETY: the caller states that its struct has `size` bytes, which is at most LARGEST_OPTIONS.
     let given = unsafe { std::slice::from_raw_parts(pointer.cast::<u8>(), size) };
     let known = size.min(size_of::<T>());
     if given[known..].iter().any(|&byte| byte != 0) {
@@ -158,8 +163,7 @@ pub(crate) fn sized_struct<T: PlainOptions>(pointer: *const T, name: &str) -> Re
         return Err(Error::new(ErrorKind::Unsupported, message));
     }
     let mut copy = std::mem::MaybeUninit::<T>::zeroed();
-    // SAFETY: both are valid for `known` bytes and apart; zeros and then the caller's integers and pointers are a
-    // value of a `PlainOptions`.
+    // SAFETY: both are valid for `known` bytes and do not overlap. Any bytes are a valid `PlainOptions`.
     Ok(Some(unsafe {
         std::ptr::copy_nonoverlapping(given.as_ptr(), copy.as_mut_ptr().cast(), known);
         copy.assume_init()
@@ -180,7 +184,7 @@ unsafe impl PlainOptions for crate::options::cfgstore_options_t {
     const FIRST_SIZE: usize = crate::options::FIRST_SIZE;
 }
 
-/// More than any version will have; a size above it was never set.
+/// No version will exceed this size, so a larger one means that the field was not initialized.
 const LARGEST_OPTIONS: usize = 4096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The message beside a status.
+//! Error details.
 
 use std::ffi::c_char;
 
@@ -6,26 +6,26 @@ use cfgstore_client::Error;
 
 use crate::status::cfgstore_status_t;
 
-/// Room for a message and the NUL after it.
+/// Capacity of a message, including its terminating NUL.
 pub const CFGSTORE_MESSAGE_BYTES: usize = 992;
 
-/// What a failed function says beside its status. It belongs to the caller, on the stack as a rule: declare one,
-/// pass its address, read it when the function did not return CFGSTORE_OK. It need not be set up, is written only
-/// by a function that fails, and holds nothing to free. Its size never changes.
+/// The details of a failure. The caller allocates it, usually on the stack, and reads it if a function does
+/// not return CFGSTORE_OK. It needs no initialization, is written only on failure, and holds nothing to free.
+/// Its size never changes.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct cfgstore_error_t {
-    /// What the function returned.
+    /// The status that the function returned.
     pub status: cfgstore_status_t,
     /// Length of the message in bytes, without the NUL after it.
     pub message_length: u32,
-    /// For CFGSTORE_CONFLICT: the revision of the last change of the key that conflicted; 0: it does not exist.
-    /// Of a transaction: of the first such key. Otherwise 0.
+    /// For CFGSTORE_CONFLICT, the revision of the last change of the first conflicting key, or 0 if that key
+    /// does not exist. Otherwise 0.
     pub current_revision: i64,
     /// Zero.
     pub reserved: [i64; 2],
-    /// What happened, to what, and what to do next: English, UTF-8, complete, for a log or a screen, with a NUL
-    /// after it. Never holds a value. A message that does not fit is cut between two characters.
+    /// An English description of the failure and its remedy, as NUL-terminated UTF-8. It never contains a
+    /// stored value. A long message is truncated at a character boundary.
     pub message: [c_char; CFGSTORE_MESSAGE_BYTES],
 }
 
@@ -44,7 +44,7 @@ impl cfgstore_error_t {
 
 /// Returns `text` as a NUL-terminated string, truncated if necessary, and its length.
 pub(crate) fn c_message(text: &str) -> ([c_char; CFGSTORE_MESSAGE_BYTES], usize) {
-    // C would take a NUL inside for the end.
+    // C would treat an embedded NUL as the end of the string.
     let text = text.replace('\0', "\u{fffd}");
     let limit = text.len().min(CFGSTORE_MESSAGE_BYTES - 1);
     let length = (0..=limit)

@@ -1,4 +1,4 @@
-//! What a server says of itself.
+//! Server status.
 
 use std::ffi::c_char;
 use std::os::unix::ffi::OsStringExt;
@@ -10,11 +10,11 @@ use crate::error::cfgstore_error_t;
 use crate::status::cfgstore_status_t;
 use crate::store::cfgstore_t;
 
-/// What the server behind a store says of itself. Its strings are never NULL, not NUL-terminated, and live as long
-/// as it does. Free it with cfgstore_info_free().
+/// The status that a server reports. Its strings are never NULL and not NUL-terminated. They are valid until
+/// the struct is freed with cfgstore_info_free().
 #[repr(C)]
 pub struct cfgstore_info_t {
-    /// Where it was reached.
+    /// The address at which the server was reached.
     pub endpoint: *const c_char,
     /// Its length in bytes.
     pub endpoint_length: usize,
@@ -24,7 +24,7 @@ pub struct cfgstore_info_t {
     pub version_length: usize,
     /// Its member id.
     pub member_id: u64,
-    /// The leader's member id; 0: none is known.
+    /// The leader's member id, or 0 if no leader is known.
     pub leader_id: u64,
     /// Revision of its store.
     pub revision: i64,
@@ -32,7 +32,7 @@ pub struct cfgstore_info_t {
     pub term: u64,
     /// Size of its stored data.
     pub db_size_bytes: i64,
-    /// Whether it is the agent of this host; what follows is empty or 0 if not.
+    /// Whether the server is the agent of this host. If not, the following fields are empty or 0.
     pub is_agent: bool,
     /// The agent's process id.
     pub agent_pid: u32,
@@ -40,21 +40,21 @@ pub struct cfgstore_info_t {
     pub agent_version: *const c_char,
     /// Its length in bytes.
     pub agent_version_length: usize,
-    /// The agent's data folder.
+    /// The agent's data directory.
     pub data_dir: *const c_char,
     /// Its length in bytes.
     pub data_dir_length: usize,
-    /// Folder of the shared-memory mirror.
+    /// Directory of the shared-memory mirror.
     pub mirror_dir: *const c_char,
     /// Its length in bytes.
     pub mirror_dir_length: usize,
-    /// Revision that the mirror holds; 0: none yet.
+    /// Revision of the mirror, or 0 if nothing has been published.
     pub mirror_revision: i64,
-    /// What the strings point into; not for the caller.
+    /// Private. It owns the strings.
     owned: Option<Box<cfgstore_info_strings_t>>,
 }
 
-/// Not for the caller.
+/// Private.
 pub struct cfgstore_info_strings_t {
     _strings: [Vec<u8>; 5],
 }
@@ -70,7 +70,7 @@ impl cfgstore_info_t {
             agent.data_dir.into_os_string().into_vec(),
             agent.mirror_dir.into_os_string().into_vec(),
         ];
-        // A `Vec` does not move its content when it is moved, so the pointers hold.
+        // Moving a `Vec` does not move its content, so the pointers stay valid.
         let [endpoint, version, agent_version, data_dir, mirror_dir] = strings
             .each_ref()
             .map(|string| (string.as_ptr().cast(), string.len()));
@@ -98,7 +98,7 @@ impl cfgstore_info_t {
     }
 }
 
-/// Asks the server behind a store what it is, and whether it answers.
+/// Requests the server's status.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_server_info(
     store: *const cfgstore_t,
@@ -113,7 +113,7 @@ pub unsafe extern "C" fn cfgstore_server_info(
     })
 }
 
-/// Frees what cfgstore_server_info() handed out. NULL is allowed.
+/// Frees the result of cfgstore_server_info(). NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_info_free(info: *mut cfgstore_info_t) {
     unfailing((), || drop(take(info)));

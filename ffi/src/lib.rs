@@ -1,10 +1,11 @@
-//! The C ABI of cfgstore. `include/cfgstore.h`, generated from this crate, is its specification; what the functions
-//! here are documented to do is written for its readers.
+//! The C ABI of cfgstore. Its specification, `include/cfgstore.h`, is generated from this crate, so the
+//! documentation here is written for C programmers.
 //!
-//! - `boundary` is where pointers become values, panics become statuses, and the only place with unsafe code;
-//! - the other modules hold one handle each, with the functions on it.
+//! - `boundary` converts pointers to values and panics to statuses. It holds all unsafe code. No panic may
+//!   unwind into C, so the extern functions run their bodies through it.
+//! - The other modules define the handles and their functions.
 //!
-//! Names are those of C. Values that come in as enums are integers here, since C may pass any.
+//! Names follow C conventions. Enum arguments are integers here, because C may pass any value.
 
 // The header's rules are the safety contract of every function.
 #![allow(non_camel_case_types, clippy::missing_safety_doc)]

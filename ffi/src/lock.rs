@@ -14,22 +14,24 @@ use crate::options::milliseconds;
 use crate::status::cfgstore_status_t;
 use crate::store::cfgstore_t;
 
-/// A lock that was taken: a name that one holder has at a time. The background thread of the store keeps it
-/// alive. It ends with cfgstore_lock_release(), which frees this handle, and with the process: at once where an agent of
-/// the host holds it (the embedded store, a unix socket), after its time to live elsewhere.
+/// An acquired lock, which has one holder at a time and is renewed automatically. cfgstore_lock_release()
+/// releases it and frees this handle. If the process exits, a lock taken over a unix socket is released
+/// immediately, and any other lock after its time to live.
 pub struct cfgstore_lock_t {
     token: i64,
     lock: Mutex<Lock>,
-    /// Dropped last: a member in this process lives as long as what uses it.
+    /// Keeps an in-process member running. It must be dropped after the lock.
     _store: Store,
 }
 
-/// Takes the lock `name`. Names are below the store's prefix, and apart from keys.
+/// Acquires the lock `name`. Lock names use the store's prefix but are separate from keys. Later reads
+/// include everything that earlier holders wrote.
 ///
-/// `ttl_ms`: how long the lock outlives a holder that dies without a word, more than 0; servers round up to whole
-/// seconds and to a minimum of their own. `wait_ms`: how long to wait while another has it; 0: not at all.
+/// `ttl_ms` is how long the lock outlives a holder that crashes, and must be positive. Servers round it up to
+/// whole seconds and to their own minimum. `wait_ms` is how long to wait for another holder, and may be 0.
 ///
-/// Fails with CFGSTORE_TIMEOUT if another has it when the wait ends. A failure takes no lock.
+/// Fails with CFGSTORE_TIMEOUT if another client still holds the lock after the wait. After any failure, the
+/// caller does not hold the lock.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_acquire(
     store: *const cfgstore_t,
@@ -44,8 +46,10 @@ pub unsafe extern "C" fn cfgstore_lock_acquire(
         let lock = out(lock, "lock")?;
         let store = handle(store, "store")?;
         let name = bytes(name.cast(), name_length, MAX_KEY_BYTES, "name")?;
-        let ttl = milliseconds(ttl_ms).ok_or_else(|| invalid(format!("ttl_ms is {ttl_ms}, below 0")))?;
-        let wait = milliseconds(wait_ms).ok_or_else(|| invalid(format!("wait_ms is {wait_ms}, below 0")))?;
+        let ttl = milliseconds(ttl_ms)
+            .ok_or_else(|| invalid(format!("ttl_ms is {ttl_ms}; it must not be negative")))?;
+        let wait = milliseconds(wait_ms)
+            .ok_or_else(|| invalid(format!("wait_ms is {wait_ms}; it must not be negative")))?;
         let taken = store.store.lock(name, &LockOptions { ttl, wait })?;
         lock.give(cfgstore_lock_t {
             token: taken.token(),
@@ -56,15 +60,15 @@ pub unsafe extern "C" fn cfgstore_lock_acquire(
     })
 }
 
-/// The fencing token, greater than that of every earlier holder: pass it to what the lock protects, which refuses
-/// smaller ones. 0 for NULL.
+/// Returns the fencing token, or 0 for NULL. It is greater than the token of every earlier holder. Pass it to
+/// the protected resource, which should reject smaller tokens.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_token(lock: *const cfgstore_lock_t) -> i64 {
     unfailing(0, || optional(lock).map_or(0, |lock| lock.token))
 }
 
-/// CFGSTORE_OK if the lock is still held, as far as this side can know without asking the server;
-/// CFGSTORE_LOCK_LOST, with the reason, if it is not: stop what it protects. Does not wait.
+/// Returns CFGSTORE_OK if the lock is still held, as far as the client knows without a request. Otherwise it
+/// returns CFGSTORE_LOCK_LOST with the reason, and the caller must stop the protected work. Does not wait.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_is_held(
     lock: *const cfgstore_lock_t,
@@ -76,10 +80,10 @@ pub unsafe extern "C" fn cfgstore_lock_is_held(
     })
 }
 
-/// Gives the lock up and frees the handle, whatever it returns. NULL is allowed. Waits until the lock is free.
+/// Releases the lock and waits until it is free. The handle is freed even on failure. NULL is allowed.
 ///
-/// Fails with CFGSTORE_LOCK_LOST if it was lost before, so that another may have had it meanwhile; with another
-/// status if the server could not be asked, in which case the lock ends with its time to live.
+/// Fails with CFGSTORE_LOCK_LOST if the lock was already lost, so that another client may have held it. Any
+/// other failure means that the server could not be reached, and the lock expires after its time to live.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_release(
     lock: *mut cfgstore_lock_t,

@@ -1,4 +1,4 @@
-//! How a store is opened.
+//! Options for opening a store.
 
 use std::ffi::{OsStr, c_char};
 use std::os::unix::ffi::OsStrExt;
@@ -12,79 +12,81 @@ use cfgstore_local::ReadOptions;
 
 use crate::boundary::{bytes, invalid, text};
 
-/// Whether to start cfgstored when the address is the embedded store, or an agent, and nothing answers.
+/// Whether to start cfgstored if the address is the embedded store or an agent, and it is not running.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum cfgstore_autostart_t {
     /// As CFGSTORE_AUTOSTART_ON.
     CFGSTORE_AUTOSTART_DEFAULT = 0,
-    /// Start it, once, however many processes race for it; it outlives them.
+    /// Start it. Only one instance starts even if processes race, and it keeps running after they exit.
     CFGSTORE_AUTOSTART_ON = 1,
     /// Fail with CFGSTORE_UNAVAILABLE.
     CFGSTORE_AUTOSTART_OFF = 2,
 }
 
-/// Settings of cfgstore_open(). Begin with CFGSTORE_OPTIONS_INIT and set what differs; a field that is zero asks for
-/// its default. Strings are copied by cfgstore_open().
+/// Settings for cfgstore_open(), which copies the strings. Initialize the struct with CFGSTORE_OPTIONS_INIT.
+/// A field that is zero selects its default.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct cfgstore_options_t {
     /// sizeof(cfgstore_options_t).
     pub size: usize,
-    /// Whom to talk to, UTF-8:
-    /// - empty, the default: the embedded store of this host, reached by its socket in the data folder, and started
-    ///   there when nothing answers;
+    /// The address of the store, in UTF-8:
+    /// - empty (the default): the embedded store of this host. Its socket is in the data directory, and it is
+    ///   started if it is not running;
     /// - "unix:///run/cfgstore/cfgstore.sock": the agent or member behind that socket;
-    /// - "http://a:2379,http://b:2379": those members of a cluster, of cfgstore or of etcd. The scheme and the port
-    ///   2379 may be left out. A call that one of them does not answer is made to another, where that is safe. This
-    ///   process keeps its locks alive itself, so one that it leaves behind when it is killed is held until its time to
-    ///   live is over;
-    /// - "agent:http://a:2379,http://b:2379": the same members, through one agent for all processes of this host, which
-    ///   is cfgstored, in a folder of its own below the data folder. It is started there when nothing answers, as the
-    ///   embedded store is. It keeps locks alive, and frees one at once when the process that took it ends;
-    /// - "embedded:/dir": a member that runs inside this process, on threads of its own, with its files in that
-    ///   folder (an absolute path), which is created if need be. The stores that a process opens on one folder
-    ///   share one member, which ends when the last of them, with their watches and locks, is closed. Meanwhile other
-    ///   processes may reach it at "unix:///dir/cfgstore.sock". It ends the process (abort) if its log can no longer be
-    ///   written, since nobody knows then what is on disk. To delete such a store, delete the folder and, in shared memory,
-    ///   what its link "mirror" leads to.
+    /// - "http://a:2379,http://b:2379": members of a cfgstore or etcd cluster. The scheme and port 2379 are
+    ///   optional. Every read is a request. A failed request is retried on another member if that is safe.
+    ///   This process renews its own locks, so if it is killed, they stay held until their time to live
+    ///   expires;
+    /// - "agent:http://a:2379,http://b:2379": the same members, through one agent for all processes of this
+    ///   host. The agent is a cfgstored with its own directory inside the data directory, and is started if
+    ///   it is not running. It publishes the mirror, renews locks, and releases a lock as soon as its process
+    ///   exits;
+    /// - "embedded:/dir": a member that runs on its own threads inside this process. The directory must be an
+    ///   absolute path and is created if necessary. All stores that a process opens on one directory share
+    ///   the member, which stops when the last store, watch and lock is closed. Other processes can reach it
+    ///   at "unix:///dir/cfgstore.sock". It aborts the process if it cannot write its log, because the state
+    ///   on disk is then unknown. To delete such a store, delete the directory and the target of its "mirror"
+    ///   link.
     pub address: *const c_char,
     /// Its length in bytes.
     pub address_length: usize,
-    /// Put before every key, taken off the keys in results; for example "/shop/prod/". Default: empty.
+    /// A prefix that is added to every key and removed in results, such as "/shop/prod/". Default: empty.
     pub prefix: *const c_char,
     /// Its length in bytes.
     pub prefix_length: usize,
-    /// Data folder of the embedded store, and of agents that this program starts. Default: $CFGSTORE_DATA_DIR; else
+    /// Data directory of the embedded store, and of agents that this program starts. Default: $CFGSTORE_DATA_DIR; else
     /// /var/lib/cfgstore if it exists or the user is root; else $XDG_DATA_HOME/cfgstore; else $HOME/.local/share/cfgstore.
     pub data_dir: *const c_char,
     /// Its length in bytes.
     pub data_dir_length: usize,
     /// The cfgstored binary to start. Default: $CFGSTORE_CFGSTORED; else the one beside this library or this
-    /// program, or in the folder above it, or in bin there; else the one in $PATH.
+    /// program, or in the directory above it, or in bin there; else the one in $PATH.
     pub cfgstored: *const c_char,
     /// Its length in bytes.
     pub cfgstored_length: usize,
-    /// Name that this program states to servers, unverified, for logs and history: at most 128 bytes of visible
-    /// ASCII; anything else is replaced. UTF-8. Default: empty.
+    /// The name of this program in the server's logs and history, in UTF-8. The server does not verify it. It
+    /// is limited to 128 bytes of visible ASCII, and other characters are relocationd. Default: empty.
     pub client_name: *const c_char,
     /// Its length in bytes.
     pub client_name_length: usize,
-    /// Bound of one whole call, connecting and retries included. Default: 5000.
+    /// Timeout for a whole call, including connecting and retries. Default: 5000.
     pub call_timeout_ms: i64,
-    /// Bound of one attempt to connect to one address. Default: 1000.
+    /// Timeout for one attempt to connect to one address. Default: 1000.
     pub connect_timeout_ms: i64,
-    /// Bound of waiting for a cfgstored that is being started; call_timeout_ms also holds. Default: 10000.
+    /// Timeout for the start of cfgstored. call_timeout_ms applies too. Default: 10000.
     pub start_timeout_ms: i64,
     /// A cfgstore_autostart_t.
     pub autostart: i32,
     /// Zero.
     pub reserved: i32,
-    /// Seals values under its patterns before they leave this process, and opens sealed ones: a file's path, "env:NAME" of an
-    /// environment variable that holds the keyring, or "command:PROGRAM ARGUMENT…" of a program that prints it, run without a
-    /// shell. A file must give no right to other users. It is read when it is first needed, and again when it has changed; while
-    /// it cannot be read, writes and reads of sealed values fail with CFGSTORE_SEALED. Default: none, which sees sealed values
-    /// as they are stored.
+    /// The keyring, which seals values that match its patterns before they leave this process, and opens
+    /// sealed values. It is a file path, "env:NAME" for an environment variable, or "command:PROGRAM
+    /// ARGUMENT…" for a program that prints it and is run without a shell. A file must not be accessible to
+    /// other users. The keyring is read on first use and again after it changes. While it cannot be read,
+    /// writes and reads of sealed values fail with CFGSTORE_SEALED. Default: no keyring, so sealed values are
+    /// returned as they are stored.
     pub keyring: *const c_char,
     /// Its length in bytes.
     pub keyring_length: usize,
@@ -106,18 +108,18 @@ pub(crate) const FIRST_SIZE: usize = 168;
 /// Longest path, name or address.
 const MAX_TEXT_BYTES: usize = 16 * 1024;
 
-/// What was asked for: the address, and the rest in the client's words.
-pub(crate) struct Opening<'a> {
+/// The C options, validated and converted.
+pub(crate) struct ParsedOptions<'a> {
     pub address: &'a str,
     pub options: Options,
     pub reads: ReadOptions,
 }
 
-impl Opening<'_> {
-    pub fn of(given: Option<&cfgstore_options_t>) -> Result<Opening<'_>> {
+impl ParsedOptions<'_> {
+    pub fn of(given: Option<&cfgstore_options_t>) -> Result<ParsedOptions<'_>> {
         let mut options = Options::default();
         let Some(given) = given else {
-            return Ok(Opening {
+            return Ok(ParsedOptions {
                 address: "",
                 options,
                 reads: ReadOptions::default(),
@@ -167,7 +169,7 @@ impl Opening<'_> {
             2 => false,
             other => {
                 return Err(invalid(format!(
-                    "options->autostart is {other}, no cfgstore_autostart_t"
+                    "options->autostart is {other}, which is not a cfgstore_autostart_t"
                 )));
             }
         };
@@ -177,7 +179,7 @@ impl Opening<'_> {
                 given.reserved
             )));
         }
-        Ok(Opening {
+        Ok(ParsedOptions {
             address,
             options,
             reads: read_options(given)?,
@@ -206,22 +208,23 @@ fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
 fn path(pointer: *const c_char, length: usize, name: &str) -> Result<Option<PathBuf>> {
     let bytes = bytes(pointer.cast(), length, MAX_TEXT_BYTES, name)?;
     if bytes.contains(&0) {
-        return Err(invalid(format!("{name} has a NUL inside")));
+        return Err(invalid(format!("{name} contains a NUL byte")));
     }
     Ok((!bytes.is_empty()).then(|| OsStr::from_bytes(bytes).into()))
 }
 
 fn keyring(given: &cfgstore_options_t) -> Result<Option<Arc<LiveKeyring>>> {
-    let Some(place) = path(given.keyring, given.keyring_length, "options->keyring")? else {
+    let Some(location) = path(given.keyring, given.keyring_length, "options->keyring")? else {
         return Ok(None);
     };
-    let source = Source::parse(place.as_os_str()).map_err(|error| invalid(error.to_string()))?;
+    let source = Source::parse(location.as_os_str()).map_err(|error| invalid(error.to_string()))?;
     Ok(Some(Arc::new(LiveKeyring::new(source))))
 }
 
 fn set_duration(duration: &mut Duration, millis: i64, name: &str) -> Result<()> {
     if millis != 0 {
-        *duration = milliseconds(millis).ok_or_else(|| invalid(format!("{name} is {millis}, below 0")))?;
+        *duration = milliseconds(millis)
+            .ok_or_else(|| invalid(format!("{name} is {millis}; it must not be negative")))?;
     }
     Ok(())
 }

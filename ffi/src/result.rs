@@ -1,4 +1,4 @@
-//! What reads and watches hand out.
+//! Results of reads and watches.
 
 use std::ffi::c_char;
 
@@ -7,17 +7,17 @@ use cfgstore_local::{Entry, ReadGuard};
 
 use crate::boundary::{optional, take, unfailing};
 
-/// What happened to a key.
+/// The kind of an item.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum cfgstore_item_kind_t {
-    /// The key has this value; in a watch: was given it.
+    /// The key has this value. In a watch, the value was written.
     CFGSTORE_ITEM_PUT = 1,
     /// Only in a watch: the key was deleted. It has no value; mod_revision is that of the deletion.
     CFGSTORE_ITEM_DELETE = 2,
 }
 
-/// A key with its value, or a change of one. Belongs to the result it is from.
+/// A key with its value, or a change of a key. It is valid until its result is freed.
 #[repr(C)]
 pub struct cfgstore_item_t {
     /// The key, below the store's prefix. Never NULL, not NUL-terminated.
@@ -30,22 +30,24 @@ pub struct cfgstore_item_t {
     pub value_length: usize,
     /// Revision in which the key was created; 0 for a deletion.
     pub create_revision: i64,
-    /// Revision of its last change, and in a watch of this one.
+    /// Revision of the key's last change. In a watch, it is the revision of this change.
     pub mod_revision: i64,
     /// Number of changes since it was created, 1 for a new key; 0 for a deletion.
     pub version: i64,
-    /// The etcd lease it dies with; 0: none.
+    /// The etcd lease that the key is attached to, or 0. The mirror does not record leases, so this is set
+    /// only by watches and by reads from the server.
     pub lease: i64,
-    /// What happened.
+    /// Whether the item is a value or a deletion.
     pub kind: cfgstore_item_kind_t,
-    /// Why the value, which is sealed, could not be opened, UTF-8, not NUL-terminated; then value is what is stored. NULL: nothing is
-    /// wrong. Only in results of cfgstore_range() and cfgstore_watch_next(): cfgstore_get() fails instead.
+    /// NULL, or the reason why a sealed value could not be opened (UTF-8, not NUL-terminated). In that case
+    /// `value` holds the stored bytes. Only cfgstore_range() and cfgstore_watch_next() set this;
+    /// cfgstore_get() fails instead.
     pub unopened: *const c_char,
     /// Its length in bytes.
     pub unopened_length: usize,
 }
 
-/// What a read or a watch found: items, all read at one revision. Never changes. Free it with
+/// The immutable items that a read or a watch returned, all from one revision. Free it with
 /// cfgstore_result_free().
 pub struct cfgstore_result_t {
     items: Items,
@@ -123,7 +125,7 @@ impl cfgstore_result_t {
         revision: i64,
         more: bool,
     ) -> cfgstore_result_t {
-        // `Bytes` do not move their content when they are moved, so the pointers hold.
+        // Moving `Bytes` does not move their content, so the pointers stay valid.
         let (items, owned) = kvs.into_iter().map(|(kind, kv)| (item(kind, &kv), kv)).unzip();
         cfgstore_result_t {
             items: Items::Copied { items, _kvs: owned },
@@ -134,7 +136,7 @@ impl cfgstore_result_t {
 }
 
 fn item(kind: cfgstore_item_kind_t, kv: &KeyValue) -> cfgstore_item_t {
-    // In a box, so it stays where it is when the pair that owns it moves.
+    // The message is on the heap, so the pointer stays valid when `kv` moves.
     let unopened = kv.unopened.as_ref().map(|error| error.message.as_bytes());
     cfgstore_item_t {
         key: kv.key.as_ptr().cast(),
@@ -151,14 +153,14 @@ fn item(kind: cfgstore_item_kind_t, kv: &KeyValue) -> cfgstore_item_t {
     }
 }
 
-/// Number of items; 0 for NULL.
+/// Returns the number of items, or 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_result_count(result: *const cfgstore_result_t) -> usize {
     unfailing(0, || optional(result).map_or(0, |result| result.items().len()))
 }
 
-/// The item at an index from 0, in ascending order of keys, or of a watch in the order of the changes. NULL if there
-/// is none. It lives until the result is freed.
+/// Returns the item at a zero-based index, or NULL if the index is out of range. Items are in ascending key
+/// order, or for a watch in the order of the changes. The item is valid until the result is freed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_result_item(
     result: *const cfgstore_result_t,
@@ -170,14 +172,15 @@ pub unsafe extern "C" fn cfgstore_result_item(
     })
 }
 
-/// Of cfgstore_range(): revision of the store when it was read, so that a watch from the next one misses nothing. Of
-/// cfgstore_get(): revision of the key's last change. Of a watch: revision of the changes. 0 for NULL.
+/// Returns the revision of a result, or 0 for NULL. For cfgstore_range() it is the revision of the store at
+/// the time of the read, so a watch from the next revision misses nothing. For cfgstore_get() it is the
+/// revision of the key's last change. For a watch it is the revision of the changes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_result_revision(result: *const cfgstore_result_t) -> i64 {
     unfailing(0, || optional(result).map_or(0, |result| result.revision))
 }
 
-/// Whether the limit of a cfgstore_range() cut the result short.
+/// Returns whether the limit of cfgstore_range() left out further keys.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_result_more(result: *const cfgstore_result_t) -> bool {
     unfailing(false, || optional(result).is_some_and(|result| result.more))

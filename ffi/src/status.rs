@@ -1,34 +1,34 @@
-//! The statuses and what can be asked of them.
+//! Status codes and their properties.
 
 use std::ffi::{CStr, c_char};
 
 use cfgstore_client::{Error, ErrorKind};
 
-/// What a function came to. Values never change their meaning; later versions may add some, so treat one that
-/// you do not know as a failure.
+/// The outcome of a function. Values never change their meaning. Later versions may add values, so treat an
+/// unknown one as a failure.
 ///
-/// A write whose fate is unknown has a status of its own, whose value is that of the plain status plus 100: the
-/// write may have happened, or may still happen. Read what is there before you send it again.
+/// A write with an unknown outcome returns the plain status plus 100. Such a write may have happened, or may
+/// still happen. Call cfgstore_sync() and read the key before you send the write again.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum cfgstore_status_t {
-    /// It was done.
+    /// The call succeeded.
     CFGSTORE_OK = 0,
     /// The key does not exist.
     CFGSTORE_NOT_FOUND = 1,
     /// A key is not at the revision that was asked for. Read it and decide again.
     CFGSTORE_CONFLICT = 2,
-    /// The call makes no sense; the message says which argument and why. Making it again will not help.
+    /// An argument is invalid, and the message explains why. Retrying does not help.
     CFGSTORE_INVALID_ARGUMENT = 3,
     /// A key, value or request is over a limit.
     CFGSTORE_TOO_LARGE = 4,
     /// No server could be reached, or it cannot serve now.
     CFGSTORE_UNAVAILABLE = 5,
-    /// The time allowed for the call, or the wait that was asked for, passed first.
+    /// The call or the requested wait timed out.
     CFGSTORE_TIMEOUT = 6,
-    /// The caller may not do this.
+    /// The caller lacks permission.
     CFGSTORE_DENIED = 7,
-    /// The history asked for is gone. Read the current state and go on from there.
+    /// The requested history is no longer available. Read the current state and continue from there.
     CFGSTORE_COMPACTED = 8,
     /// The lock is no longer held.
     CFGSTORE_LOCK_LOST = 9,
@@ -38,13 +38,13 @@ pub enum cfgstore_status_t {
     CFGSTORE_CORRUPT = 11,
     /// The host has no copy of the configuration yet.
     CFGSTORE_NOT_SYNCED = 12,
-    /// The other side, or this kind of address, cannot do this.
+    /// The server or this kind of address does not support the operation.
     CFGSTORE_UNSUPPORTED = 13,
-    /// The call was ended from outside before it was done.
+    /// The call was cancelled before it completed.
     CFGSTORE_CANCELED = 14,
-    /// A fault in cfgstore. Please report it with the message.
+    /// An internal error in cfgstore. Please report it with the message.
     CFGSTORE_INTERNAL = 15,
-    /// A sealed value cannot be opened, or one that is to be sealed cannot be; the message says why.
+    /// A value could not be sealed or opened. The message explains why.
     CFGSTORE_SEALED = 16,
     /// A value violates its schema; the message says where and what. Nothing was written.
     CFGSTORE_SCHEMA_VIOLATION = 17,
@@ -62,8 +62,7 @@ pub enum cfgstore_status_t {
 
 use cfgstore_status_t::*;
 
-/// What is known of one status.
-struct Known {
+struct StatusInfo {
     status: cfgstore_status_t,
     name: &'static CStr,
     /// The kind of failure; `None` for success.
@@ -71,8 +70,8 @@ struct Known {
     maybe_committed: bool,
 }
 
-const fn certain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind) -> Known {
-    Known {
+const fn certain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind) -> StatusInfo {
+    StatusInfo {
         status,
         name,
         kind: Some(kind),
@@ -80,8 +79,8 @@ const fn certain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind
     }
 }
 
-const fn uncertain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind) -> Known {
-    Known {
+const fn uncertain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind) -> StatusInfo {
+    StatusInfo {
         status,
         name,
         kind: Some(kind),
@@ -89,8 +88,8 @@ const fn uncertain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKi
     }
 }
 
-const KNOWN: [Known; 23] = [
-    Known {
+const STATUSES: [StatusInfo; 23] = [
+    StatusInfo {
         status: CFGSTORE_OK,
         name: c"CFGSTORE_OK",
         kind: None,
@@ -156,25 +155,26 @@ const KNOWN: [Known; 23] = [
     ),
 ];
 
-fn known(status: i32) -> Option<&'static Known> {
-    KNOWN.iter().find(|known| known.status as i32 == status)
+fn known(status: i32) -> Option<&'static StatusInfo> {
+    STATUSES.iter().find(|known| known.status as i32 == status)
 }
 
 impl cfgstore_status_t {
     pub(crate) fn of(error: &Error) -> cfgstore_status_t {
-        let found = KNOWN
+        let found = STATUSES
             .iter()
             .find(|known| known.kind == Some(error.kind) && known.maybe_committed == error.maybe_committed);
         match found {
             Some(known) => known.status,
-            // A refusal that may have been applied contradicts itself; the unknown fate is what matters.
+            // Other kinds mean that nothing was written. If the error contradicts that, report the unknown
+            // outcome.
             None => CFGSTORE_INTERNAL_MAYBE_COMMITTED,
         }
     }
 }
 
-/// The status as it is written in this file, for example "CFGSTORE_TIMEOUT"; "CFGSTORE_UNKNOWN" for a value that
-/// is none. The text is NUL-terminated and lives as long as the library.
+/// Returns the name of a status, such as "CFGSTORE_TIMEOUT", or "CFGSTORE_UNKNOWN" for an invalid value. The
+/// string is static and NUL-terminated.
 #[unsafe(no_mangle)]
 pub extern "C" fn cfgstore_status_name(status: i32) -> *const c_char {
     known(status)
@@ -182,8 +182,8 @@ pub extern "C" fn cfgstore_status_name(status: i32) -> *const c_char {
         .as_ptr()
 }
 
-/// The status without its _MAYBE_COMMITTED: what went wrong, to be used in a switch. CFGSTORE_INTERNAL for a
-/// value that is no status.
+/// Returns the status without _MAYBE_COMMITTED, for use in a switch. Returns CFGSTORE_INTERNAL for an invalid
+/// value.
 #[unsafe(no_mangle)]
 pub extern "C" fn cfgstore_status_kind(status: i32) -> cfgstore_status_t {
     let plain = if known(status).is_some_and(|known| known.maybe_committed) {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_of_unknown_fate_never_loses_that() {
+    fn an_unknown_outcome_is_always_reported() {
         for kind in ErrorKind::ALL {
             let error = Error {
                 maybe_committed: true,
@@ -241,13 +241,13 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_the_enum_and_values_that_are_none_are_survived() {
-        for known in &KNOWN {
+    fn names_match_the_enum_and_invalid_values_are_handled() {
+        for known in &STATUSES {
             assert_eq!(known.name.to_str().unwrap(), format!("{:?}", known.status));
         }
-        for none in [-1, 18, 101, 116, i32::MAX, i32::MIN] {
-            assert!(!cfgstore_status_retryable(none) && !cfgstore_status_maybe_committed(none));
-            assert_eq!(cfgstore_status_kind(none), CFGSTORE_INTERNAL);
+        for invalid in [-1, 18, 101, 116, i32::MAX, i32::MIN] {
+            assert!(!cfgstore_status_retryable(invalid) && !cfgstore_status_maybe_committed(invalid));
+            assert_eq!(cfgstore_status_kind(invalid), CFGSTORE_INTERNAL);
         }
     }
 }

@@ -9,11 +9,11 @@ use cfgstore_server::embedded;
 
 use crate::boundary::{bytes, handle, out, reading, set, sized_struct, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
-use crate::options::{Opening, cfgstore_options_t};
+use crate::options::{ParsedOptions, cfgstore_options_t};
 use crate::result::{cfgstore_item_t, cfgstore_result_t};
 use crate::status::cfgstore_status_t;
 
-/// For `if_revision`: whatever is there.
+/// For `if_revision`: no condition.
 pub const CFGSTORE_ANY_REVISION: i64 = -2;
 
 /// For `if_revision`: only if the key exists.
@@ -22,8 +22,8 @@ pub const CFGSTORE_PRESENT: i64 = -1;
 /// For `if_revision`: only if the key does not exist.
 pub const CFGSTORE_ABSENT: i64 = 0;
 
-/// Longest value that the library passes on. A server takes less: 1.5 MiB for a whole request, unless its
-/// operator set another limit. Keys, with the prefix, may have 65536 bytes.
+/// Maximum size of a value that the library sends. A server's limit is lower, by default 1.5 MiB for a whole
+/// request. A key may have 65536 bytes, including the prefix.
 pub const CFGSTORE_VALUE_BYTES_MAX: usize = 268435456;
 
 /// An open store: one client, with a background thread that keeps its connection and its locks alive.
@@ -34,13 +34,13 @@ pub struct cfgstore_t {
 
 /// Opens a store. `options` may be NULL: the embedded store of this host, with every default.
 ///
-/// Connects to nothing, so it does not wait, and does not fail because a server is away; the first call on the store
-/// connects. Only with an "embedded:" address does it wait, until the member serves, which is a fraction of a second as
-/// a rule, and longer after an unclean end of a large store.
+/// This does not connect, so it does not wait or fail if the server is down. The exception is an "embedded:"
+/// address, for which it waits until the member is ready. That usually takes a fraction of a second, but
+/// longer after a large store has crashed.
 ///
-/// Fails with CFGSTORE_INVALID_ARGUMENT if the options make no sense, CFGSTORE_UNSUPPORTED if they ask for what
-/// this version cannot do; with an "embedded:" address also with what keeps the member from starting, such as
-/// CFGSTORE_UNAVAILABLE when another process uses the folder.
+/// Fails with CFGSTORE_INVALID_ARGUMENT for invalid options, and with CFGSTORE_UNSUPPORTED for options that
+/// this version does not support. With an "embedded:" address it also fails if the member cannot start, for
+/// example with CFGSTORE_UNAVAILABLE if another process uses the directory.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_open(
     options: *const cfgstore_options_t,
@@ -50,11 +50,11 @@ pub unsafe extern "C" fn cfgstore_open(
     reading(error, || {
         let store = out(store, "store")?;
         let options = sized_struct(options, "options")?;
-        let Opening {
+        let ParsedOptions {
             address,
             options,
             reads,
-        } = Opening::of(options.as_ref())?;
+        } = ParsedOptions::of(options.as_ref())?;
         let opened = embedded::Store::open(address, options)?;
         store.give(cfgstore_t {
             store: Store::new(opened.client().clone(), reads, opened)?,
@@ -63,17 +63,21 @@ pub unsafe extern "C" fn cfgstore_open(
     })
 }
 
-/// Closes a store and frees it. NULL is allowed. Waits for nothing but, if it was the last user of a member in this
-/// process, the end of that member, which writes down what it has to.
+/// Closes and frees a store. NULL is allowed. If it was the last user of an in-process member, this waits
+/// until that member has saved its state and stopped.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_close(store: *mut cfgstore_t) {
     unfailing((), || drop(take(store)));
 }
 
-/// Reads the value of a key as of now: a result of one item.
+/// Reads a key and returns a result with one item. See "Reads" above for the revision that it sees.
 ///
-/// Fails with CFGSTORE_NOT_FOUND if the key does not exist. Sent again, to another member if there is one, as long as
-/// call_timeout_ms allows.
+/// A value from the mirror is not copied. Its bytes stay valid and unchanged until cfgstore_result_free(), in
+/// any thread, even if the key changes or the store is closed. The result keeps its whole snapshot in memory,
+/// so copy a value that you need for a long time.
+///
+/// Fails with CFGSTORE_NOT_FOUND if the key does not exist. That is faster if `error` is NULL. A read from
+/// the server is retried, on another member if possible, until call_timeout_ms has passed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_get(
     store: *const cfgstore_t,
@@ -104,13 +108,14 @@ pub unsafe extern "C" fn cfgstore_get(
     })
 }
 
-/// Reads every key that begins with `prefix`, all at one revision, in ascending order; an empty prefix: every key of
-/// the store. No key at all is a result with no item.
+/// Reads all keys that begin with `prefix`, at one revision and in ascending order. An empty prefix matches
+/// all keys. If no key matches, the result has no items.
 ///
-/// `limit`: at most so many items; 0: no limit. `revision`: as it was then; 0: now.
+/// `limit` is the maximum number of items, or 0 for no limit. If `revision` is 0, this sees the same revision
+/// as cfgstore_get(). Any other revision is read from the server.
 ///
-/// Fails with CFGSTORE_COMPACTED if the history of that revision is gone, with CFGSTORE_INVALID_ARGUMENT if
-/// it is yet to come.
+/// Fails with CFGSTORE_COMPACTED if that revision has been compacted, and with CFGSTORE_INVALID_ARGUMENT if
+/// it is in the future.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_range(
     store: *const cfgstore_t,
@@ -137,9 +142,9 @@ pub unsafe extern "C" fn cfgstore_range(
 /// `if_revision`: write only if the key's last change was in this revision; or CFGSTORE_ANY_REVISION,
 /// CFGSTORE_PRESENT, CFGSTORE_ABSENT. `revision`, which may be NULL, receives the revision of the write.
 ///
-/// Fails with CFGSTORE_CONFLICT if the key is at another revision, which error->current_revision tells; with
-/// CFGSTORE_TOO_LARGE if the server's limit is lower; with a status that is cfgstore_status_maybe_committed() if the
-/// connection broke before the answer. `revision` is written only on success.
+/// Fails with CFGSTORE_CONFLICT if the key is at another revision (see error->current_revision), and with
+/// CFGSTORE_TOO_LARGE above the server's limit. If the connection broke before the response arrived,
+/// cfgstore_status_maybe_committed() is true for the status. `revision` is written only on success.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_put(
     store: *const cfgstore_t,
@@ -164,7 +169,7 @@ pub unsafe extern "C" fn cfgstore_put(
     })
 }
 
-/// Deletes a key. Deleting one that does not exist is no failure.
+/// Deletes a key. It is not an error if the key does not exist.
 ///
 /// `if_revision` is as in cfgstore_put(). `revision` receives the revision of the store afterwards, `deleted`
 /// whether the key existed; both may be NULL, and are written only on success. Fails as cfgstore_put() does.
@@ -200,7 +205,7 @@ pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Byte
     bytes(value, length, CFGSTORE_VALUE_BYTES_MAX, "value").map(Bytes::copy_from_slice)
 }
 
-/// `None` for no condition; what else is below 0 is refused by the client.
+/// Returns `None` for no condition. The client core rejects invalid negative values.
 pub(crate) fn condition(if_revision: i64) -> Option<i64> {
     (if_revision != CFGSTORE_ANY_REVISION).then_some(if_revision)
 }

@@ -12,8 +12,8 @@ use crate::error::cfgstore_error_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{CFGSTORE_ANY_REVISION, cfgstore_t, key_argument, value_argument};
 
-/// A transaction under construction: conditions and writes, all of which happen in one revision, or none does.
-/// Nothing is sent before cfgstore_txn_commit(). Free it with cfgstore_txn_free().
+/// A transaction is a list of conditions and writes. Either all writes happen in one revision, or no write
+/// does. Nothing is sent before cfgstore_txn_commit(). Free it with cfgstore_txn_free().
 pub struct cfgstore_txn_t {
     store: Store,
     txn: Mutex<Txn>,
@@ -26,7 +26,7 @@ impl cfgstore_txn_t {
     }
 }
 
-/// An empty transaction. Does not wait.
+/// Creates an empty transaction. Does not wait.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_txn_new(
     store: *const cfgstore_t,
@@ -44,8 +44,8 @@ pub unsafe extern "C" fn cfgstore_txn_new(
     })
 }
 
-/// Adds a condition: the key's last change was in this revision; or CFGSTORE_PRESENT, CFGSTORE_ABSENT;
-/// CFGSTORE_ANY_REVISION is no condition. Does not wait.
+/// Adds the condition that the key's last change was in `revision`. CFGSTORE_PRESENT and CFGSTORE_ABSENT are
+/// allowed too, and CFGSTORE_ANY_REVISION adds no condition. Does not wait.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_txn_if_revision(
     txn: *const cfgstore_txn_t,
@@ -97,11 +97,11 @@ pub unsafe extern "C" fn cfgstore_txn_delete(
     })
 }
 
-/// Commits a transaction. It stays as it is, so that it can be committed again, and must be freed.
+/// Commits a transaction. The handle is unchanged: it can be committed again, and must still be freed.
 ///
-/// `revision`, which may be NULL, receives that of its writes. Fails with CFGSTORE_CONFLICT if a condition does not
-/// hold: nothing was written then. Fails with CFGSTORE_TOO_LARGE above the server's limit, 128 conditions or writes
-/// unless its operator set another. Otherwise fails as cfgstore_put() does.
+/// `revision` receives the revision of the writes and may be NULL. Fails with CFGSTORE_CONFLICT, and writes
+/// nothing, if a condition is false. Fails with CFGSTORE_TOO_LARGE above the server's limit, which by default
+/// is 128 conditions or writes. Other failures are those of cfgstore_put().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_txn_commit(
     txn: *const cfgstore_txn_t,
@@ -116,7 +116,7 @@ pub unsafe extern "C" fn cfgstore_txn_commit(
     })
 }
 
-/// Frees a transaction. NULL is allowed. One that was not committed does nothing.
+/// Frees a transaction without committing it. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_txn_free(txn: *mut cfgstore_txn_t) {
     unfailing((), || drop(take(txn)));

@@ -7,13 +7,13 @@ const VERSION: &CStr = match CStr::from_bytes_with_nul(concat!(env!("CARGO_PKG_V
     Err(_) => unreachable!(),
 };
 
-/// Version of the library, for example "0.1.0". NUL-terminated; lives as long as the library.
+/// Returns the version of the library, such as "0.1.0". The string is static and NUL-terminated.
 #[unsafe(no_mangle)]
 pub extern "C" fn cfgstore_version() -> *const c_char {
     VERSION.as_ptr()
 }
 
-/// The same as one number: major * 10000 + minor * 100 + patch.
+/// Returns the version as one number: major * 10000 + minor * 100 + patch.
 #[unsafe(no_mangle)]
 pub extern "C" fn cfgstore_version_number() -> i32 {
     const PARTS: [&str; 3] = [

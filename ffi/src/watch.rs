@@ -15,28 +15,29 @@ use crate::result::{cfgstore_item_kind_t, cfgstore_result_t};
 use crate::status::cfgstore_status_t;
 use crate::store::cfgstore_t;
 
-/// What a watch is of.
+/// The keys that a watch covers.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum cfgstore_watch_scope_t {
     /// One key.
     CFGSTORE_WATCH_KEY = 1,
-    /// Every key that begins with what is given; empty: every key of the store.
+    /// All keys that begin with the given prefix, which may be empty.
     CFGSTORE_WATCH_PREFIX = 2,
 }
 
-/// A watch: every change of a key or of a prefix, in order, each once. It reconnects by itself, to another member if
-/// there is one, and goes on where it was. What is not fetched waits at the server. Free it with
-/// cfgstore_watch_close().
+/// A watch delivers every change of a key or prefix once and in order. It reconnects automatically, to
+/// another member if possible, and resumes without a gap. Changes that have not been fetched wait on the
+/// server. Free it with cfgstore_watch_close().
 pub struct cfgstore_watch_t {
     watch: Mutex<Watch>,
 }
 
-/// Begins to watch.
+/// Starts a watch.
 ///
-/// `scope` is a cfgstore_watch_scope_t. `from_revision`: begin with the changes of this revision, even if it is past;
-/// after a cfgstore_range(), one more than cfgstore_result_revision() misses nothing. 0: begin with the first change
-/// after this call, which then asks the server for its revision, and fails if no server answers.
+/// `scope` is a cfgstore_watch_scope_t. The watch starts with the changes of `from_revision`, which may be in
+/// the past. To miss nothing after cfgstore_range(), pass cfgstore_result_revision() + 1. If `from_revision`
+/// is 0, the watch starts with the first change after this call. The call then requests the server's
+/// revision, and fails if no server responds.
 ///
 /// Otherwise nothing is sent before the first cfgstore_watch_next() or cfgstore_watch_fd().
 #[unsafe(no_mangle)]
@@ -56,7 +57,11 @@ pub unsafe extern "C" fn cfgstore_watch_open(
         let options = match scope {
             1 => WatchOptions::key(key),
             2 => WatchOptions::prefix(key),
-            other => return Err(invalid(format!("scope is {other}, no cfgstore_watch_scope_t"))),
+            other => {
+                return Err(invalid(format!(
+                    "scope is {other}, which is not a cfgstore_watch_scope_t"
+                )));
+            }
         };
         let opened = store
             .store
@@ -70,13 +75,14 @@ pub unsafe extern "C" fn cfgstore_watch_open(
 
 /// Fetches the next changes: those of one revision, in the order in which they were made, at least one.
 ///
-/// `timeout_ms`: how long to wait for them; 0: not at all; below 0: for ever. To be able to end a wait from elsewhere,
-/// wait in poll() on cfgstore_watch_fd() and a descriptor of your own.
+/// `timeout_ms` is the maximum wait. 0 does not wait, and a negative value waits forever. For a wait that can
+/// be cancelled, use poll() on cfgstore_watch_fd() and a descriptor of your own.
 ///
-/// Fails with CFGSTORE_TIMEOUT if there are none in time, after which the watch is as good as before; with
-/// CFGSTORE_UNAVAILABLE if no server was ever reached, after which the next call tries again; with CFGSTORE_COMPACTED if
-/// changes were missed because their history is gone: read the current state with cfgstore_range(), and open a
-/// new watch from there. After that and any other failure the watch is over, and further calls say the same.
+/// Fails with CFGSTORE_TIMEOUT if no change arrives in time, and with CFGSTORE_UNAVAILABLE if no server has
+/// been reached yet. The watch remains usable in both cases. Any other failure is final, and later calls
+/// repeat it. CFGSTORE_COMPACTED means that changes were missed, because the history was compacted or the
+/// store was replaced. Then call cfgstore_sync(), read the state with cfgstore_range(), and open a new watch
+/// from there.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_watch_next(
     watch: *const cfgstore_watch_t,
@@ -89,15 +95,16 @@ pub unsafe extern "C" fn cfgstore_watch_next(
         let watch = handle(watch, "watch")?;
         match watch.locked().next(milliseconds(timeout_ms))? {
             Some(batch) => result.give(changes(batch)),
-            None => return Err(nothing_yet(timeout_ms)),
+            None => return Err(timeout_error(timeout_ms)),
         }
         Ok(())
     })
 }
 
-/// A descriptor for poll(), select() or an event loop: when it is readable, call cfgstore_watch_next() with timeout 0
-/// until it returns CFGSTORE_TIMEOUT. It may be readable without a change. It belongs to the watch: do not read, write
-/// or close it, and ask again in a forked child.
+/// Returns a descriptor for poll(), select() or an event loop. When it is readable, call
+/// cfgstore_watch_next() with timeout 0 until that returns CFGSTORE_TIMEOUT. It may be readable without a
+/// change. The watch owns it, so do not read, write or close it. A forked child must call this function
+/// again.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_watch_fd(
     watch: *const cfgstore_watch_t,
@@ -143,6 +150,6 @@ fn changes(batch: ChangeBatch) -> cfgstore_result_t {
     cfgstore_result_t::new(items.collect(), batch.revision, false)
 }
 
-fn nothing_yet(timeout_ms: i64) -> Error {
+fn timeout_error(timeout_ms: i64) -> Error {
     Error::new(ErrorKind::Timeout, format!("no change within {timeout_ms} ms"))
 }

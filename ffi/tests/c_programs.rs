@@ -1,12 +1,11 @@
-//! Programs in C and C++ against the built libraries, over every kind of address. They are compiled as strictly as the
-//! header promises.
+//! Compiles C and C++ programs with strict warnings and runs them against every kind of address.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cfgstore_server::{Config, ListenAddress, ServerThread};
 
-/// Far above what a program here takes; one that hangs fails instead of blocking the suite.
+/// A program that hangs fails after this time instead of blocking the suite.
 const TIME_LIMIT_SECS: &str = "60";
 
 const C: &[&str] = &["cc", "-std=c99"];
@@ -19,12 +18,12 @@ enum Linking {
     Static,
 }
 
-/// A folder for one test; with it goes what the stores in it leave in shared memory for readers.
-struct Folder(tempfile::TempDir);
+/// A temporary directory that also removes the mirrors of its stores from shared memory.
+struct TestDir(tempfile::TempDir);
 
-impl Folder {
-    fn new() -> Folder {
-        Folder(tempfile::tempdir().unwrap())
+impl TestDir {
+    fn new() -> TestDir {
+        TestDir(tempfile::tempdir().unwrap())
     }
 
     fn path(&self) -> &Path {
@@ -32,7 +31,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         for store in ["store", "server"] {
             if let Ok(mirror) = std::fs::read_link(self.path().join(store).join("mirror")) {
@@ -46,7 +45,7 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Where cargo put the libraries it built for this test.
+/// Returns the directory of the libraries that cargo built for this test.
 fn built() -> PathBuf {
     let deps = std::env::current_exe().unwrap().parent().unwrap().to_owned();
     for library in ["libcfgstore.so", "libcfgstore.a"] {
@@ -55,8 +54,8 @@ fn built() -> PathBuf {
     deps
 }
 
-fn compile(compiler: &[&str], source: &Path, linking: Linking, folder: &Path) -> PathBuf {
-    let program = folder.join(source.file_stem().unwrap());
+fn compile(compiler: &[&str], source: &Path, linking: Linking, directory: &Path) -> PathBuf {
+    let program = directory.join(source.file_stem().unwrap());
     let libraries = built();
     let mut command = Command::new(compiler[0]);
     command.args(&compiler[1..]).args(STRICT);
@@ -93,7 +92,7 @@ fn run(program: &Path, address: &str) -> String {
         .arg(TIME_LIMIT_SECS)
         .arg(program)
         .arg(address)
-        // Cargo's own value goes before the program's, and may name a folder with a library of an earlier build.
+        // Cargo's value overrides the program's rpath, and may point to a library from an earlier build.
         .env("LD_LIBRARY_PATH", built())
         .output()
         .unwrap();
@@ -112,13 +111,13 @@ fn test_program(name: &str) -> PathBuf {
     repository().join("ffi/tests/c").join(name)
 }
 
-fn embedded(folder: &Path) -> String {
-    format!("embedded:{}", folder.join("store").display())
+fn embedded(directory: &Path) -> String {
+    format!("embedded:{}", directory.join("store").display())
 }
 
 /// A server in this process, on a port and on its socket.
-fn server(folder: &Path) -> ServerThread {
-    let mut config = Config::new(folder.join("server"));
+fn server(directory: &Path) -> ServerThread {
+    let mut config = Config::new(directory.join("server"));
     config
         .listen
         .push(ListenAddress::Tcp("127.0.0.1:0".parse().unwrap()));
@@ -126,29 +125,29 @@ fn server(folder: &Path) -> ServerThread {
 }
 
 fn run_everywhere(compiler: &[&str], name: &str) {
-    // Each in a folder of its own: a program may expect an empty store.
-    let folder = Folder::new();
-    let program = compile(compiler, &test_program(name), Linking::Shared, folder.path());
-    run(&program, &embedded(folder.path()));
-    let on_tcp = server(folder.path());
+    // Each run gets its own directory, because a program may expect an empty store.
+    let directory = TestDir::new();
+    let program = compile(compiler, &test_program(name), Linking::Shared, directory.path());
+    run(&program, &embedded(directory.path()));
+    let on_tcp = server(directory.path());
     run(&program, &on_tcp.urls()[0]);
-    let folder = Folder::new();
-    let on_socket = server(folder.path());
+    let directory = TestDir::new();
+    let on_socket = server(directory.path());
     run(&program, &format!("unix://{}", on_socket.socket().display()));
 }
 
 #[test]
-fn every_function_does_what_the_header_says() {
+fn every_function_behaves_as_documented() {
     run_everywhere(C, "operations.c");
 }
 
 #[test]
-fn bad_input_ends_in_a_status() {
+fn bad_input_returns_a_status() {
     run_everywhere(C, "bad_input.c");
 }
 
 #[test]
-fn threads_share_a_store_and_a_forked_child_goes_on() {
+fn threads_share_a_store_and_a_forked_child_continues() {
     run_everywhere(C, "threads_and_forks.c");
 }
 
@@ -158,32 +157,37 @@ fn the_header_is_cpp_too() {
 }
 
 #[test]
-fn a_server_that_hangs_up_does_not_end_the_process() {
-    let folder = Folder::new();
+fn a_server_that_hangs_up_does_not_kill_the_process() {
+    let directory = TestDir::new();
     run(
-        &compile(C, &test_program("broken_pipe.c"), Linking::Shared, folder.path()),
+        &compile(
+            C,
+            &test_program("broken_pipe.c"),
+            Linking::Shared,
+            directory.path(),
+        ),
         "",
     );
 }
 
 #[test]
-fn stores_on_one_folder_share_one_member() {
-    let folder = Folder::new();
-    let program = compile(C, &test_program("embedded.c"), Linking::Shared, folder.path());
-    run(&program, &embedded(folder.path()));
+fn stores_on_one_directory_share_one_member() {
+    let directory = TestDir::new();
+    let program = compile(C, &test_program("embedded.c"), Linking::Shared, directory.path());
+    run(&program, &embedded(directory.path()));
 }
 
 #[test]
 fn the_example_runs_with_either_library() {
     for linking in [Linking::Shared, Linking::Static] {
-        let folder = Folder::new();
+        let directory = TestDir::new();
         let program = compile(
             C,
             &repository().join("examples/c/quickstart.c"),
             linking,
-            folder.path(),
+            directory.path(),
         );
-        let printed = run(&program, &embedded(folder.path()));
+        let printed = run(&program, &embedded(directory.path()));
         for line in [
             "got database = {\"host\":\"db1\"}",
             "changed: database = {\"host\":\"db2\"}",
@@ -196,7 +200,6 @@ fn the_example_runs_with_either_library() {
     }
 }
 
-/// What the shared library offers to a linker is what the header declares, no more and no less.
 #[test]
 fn the_library_exports_what_the_header_declares() {
     let output = Command::new("nm")

@@ -1,4 +1,4 @@
-//! `include/cfgstore.h` is generated from this crate, and never stale.
+//! Checks that `include/cfgstore.h` matches the header that this crate generates.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
-/// What the header is made of, in its order.
+/// The source files, in the order of the header.
 const SOURCES: [&str; 11] = [
     "version.rs",
     "status.rs",
@@ -45,7 +45,7 @@ fn generate() -> String {
         after_includes: Some(format!("\n{}\n", fill(include_str!("../macros.h")))),
         documentation_style: DocumentationStyle::Doxy,
         line_length: 110,
-        // What comes in as an integer is in no signature.
+        // These enums are passed as integers, so no signature mentions them.
         export: ExportConfig {
             include: ["cfgstore_autostart_t", "cfgstore_watch_scope_t"]
                 .map(str::to_owned)
@@ -61,7 +61,7 @@ fn generate() -> String {
     let mut text = Vec::new();
     builder
         .generate()
-        .expect("the sources are what cbindgen understands")
+        .expect("cbindgen should parse the sources")
         .write(&mut text);
     String::from_utf8(text).unwrap()
 }

@@ -22,8 +22,12 @@ impl<'py> FromPyObject<'_, 'py> for Key {
                 return Ok(Key(plain.into_owned().into_bytes()));
             }
             let encoded = text.call_method1("encode", ("utf-8", "surrogateescape"));
-            let encoded =
-                encoded.map_err(|error| invalid(object.py(), format_args!("the key is no text: {error}")))?;
+            let encoded = encoded.map_err(|error| {
+                invalid(
+                    object.py(),
+                    format_args!("the key cannot be encoded as UTF-8: {error}"),
+                )
+            })?;
             return Ok(Key(encoded.cast::<PyBytes>()?.as_bytes().to_vec()));
         }
         match object.cast::<PyBytes>() {
@@ -47,10 +51,10 @@ pub(crate) fn borrow_key<'a>(key: &'a Bound<'_, PyAny>) -> PyResult<Cow<'a, [u8]
     Ok(Cow::Owned(key.extract::<Key>()?.0))
 }
 
-/// As good as for ever, and far from any overflow.
+/// Longer times are clamped to this, so that deadlines cannot overflow.
 const LONGEST_SECS: f64 = 100.0 * 365.0 * 24.0 * 3600.0;
 
-/// A time in seconds, not below 0. Infinity is one.
+/// A non-negative time in seconds. Infinity is allowed.
 pub(crate) struct Seconds(pub Duration);
 
 impl<'py> FromPyObject<'_, 'py> for Seconds {
@@ -59,14 +63,14 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Seconds> {
         let seconds: f64 = object.extract()?;
         if seconds.is_nan() || seconds < 0.0 {
-            let message = format_args!("{seconds} is no time in seconds; it must be 0 or more");
+            let message = format_args!("{seconds} is not a valid time in seconds; it must be 0 or more");
             return Err(invalid(object.py(), message));
         }
         Ok(Seconds(Duration::from_secs_f64(seconds.min(LONGEST_SECS))))
     }
 }
 
-/// What to return instead of raising; not given: raise.
+/// The `default` argument of a read. If it is omitted, a missing key raises an exception.
 pub(crate) enum Fallback {
     Raise,
     Value(Py<PyAny>),

@@ -1,4 +1,4 @@
-//! A client, and what reads hand out.
+//! The `Client` and `Entry` classes.
 
 use std::sync::{Arc, Mutex};
 
@@ -20,10 +20,10 @@ use crate::value;
 use crate::wait::waiting;
 use crate::watch::Watch;
 
-/// A client of one store; cfgstore.open() makes one. Threads may share it, and a with statement closes it.
+/// A client of one store, created by cfgstore.open(). Threads may share it, and a with statement closes it.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Client {
-    /// Never locked while Python runs, which could let a thread in that waits for it.
+    /// Never locked while Python code runs, because a thread switch could then cause a deadlock.
     store: Mutex<Option<DetachOnDrop<Store>>>,
     /// Shared with the clients that `pinned` returns.
     cache: Arc<Cache>,
@@ -37,7 +37,7 @@ impl Client {
         }
     }
 
-    fn taken(&self) -> Option<DetachOnDrop<Store>> {
+    fn take_store(&self) -> Option<DetachOnDrop<Store>> {
         self.store.lock().ignore_poison().take()
     }
 
@@ -56,7 +56,7 @@ impl Client {
         call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
     ) -> PyResult<T> {
         let store = self.store(py)?;
-        // Dropped in there too: it may be the last one by now.
+        // The clone may be the last one by now, so it is also dropped without the GIL.
         waiting(py, move || call(&store))?.into_python(py)
     }
 
@@ -153,8 +153,8 @@ impl Client {
         self.get(key, Fallback::Raise, false)
     }
 
-    /// Every key that begins with prefix, with its decoded value, as a dict in ascending order; all read at one
-    /// revision. Sealed if one of them can't be opened.
+    /// Returns a dict of all keys that begin with prefix and their decoded values, in ascending order and at
+    /// one revision. Raises Sealed if a value cannot be opened.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
         let found = self.call(py, |store| store.range(&prefix.0, 0, 0))?;
@@ -170,8 +170,8 @@ impl Client {
 
     /// Writes a value, as JSON, and returns the new revision. When it returns, the value is durable.
     ///
-    /// if_revision: write only if the key's last change was in this revision; 0: only if it does not exist. Conflict
-    /// otherwise.
+    /// With if_revision, raises Conflict unless the key's last change was in that revision. 0 requires that
+    /// the key does not exist.
     #[pyo3(signature = (key, value, *, if_revision=None))]
     fn put(
         &self,
@@ -216,15 +216,16 @@ impl Client {
         Ok(self.call(py, |store| store.delete(&key.0, &options))?.deleted)
     }
 
-    /// A transaction to fill and commit: all of its writes happen in one revision, or none does.
+    /// Returns an empty Transaction.
     fn transaction(&self, py: Python<'_>) -> PyResult<Transaction> {
         Ok(Transaction::new(self.store(py)?))
     }
 
     /// Watches every key that begins with prefix: each change, in order, once. Iterate over it, or call next().
     ///
-    /// It begins with the first change after this call; or with from_revision, even if that is past. The iteration
-    /// ends when no change came for timeout seconds; None, the default, waits for ever. It reconnects by itself.
+    /// The watch starts with the first change after this call, or at from_revision, which may be in the past.
+    /// Iteration stops after timeout seconds without a change; None waits forever. The watch reconnects
+    /// automatically.
     #[pyo3(
         signature = (prefix=Key::default(), *, from_revision=None, timeout=None),
         text_signature = "($self, prefix='', *, from_revision=None, timeout=None)"
@@ -241,10 +242,11 @@ impl Client {
         Ok(Watch::new(watch, timeout.map(|timeout| timeout.0)))
     }
 
-    /// Takes the lock name and returns it held; a with statement releases it.
+    /// Acquires and returns the lock name. A with statement releases it. Later reads include everything that
+    /// earlier holders wrote.
     ///
-    /// ttl: seconds for which it outlives a holder that dies without a word. wait: seconds to wait while another has
-    /// it; then Timeout.
+    /// ttl is how many seconds the lock outlives a holder that crashes. wait is how many seconds to wait for
+    /// another holder before raising Timeout.
     #[pyo3(
         signature = (name, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(LockOptions::default().wait)),
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
@@ -303,15 +305,15 @@ impl Client {
         self.call(py, |store| Ok(MirrorStatus::new(store.mirror_status())))
     }
 
-    /// What the server says of itself, as a Status.
+    /// Requests the server's Status.
     fn status(&self, py: Python<'_>) -> PyResult<Status> {
         Ok(Status::new(self.call(py, |store| store.client().status())?))
     }
 
-    /// Closes the client; closing it twice is fine. Its watches and locks go on, and keep a member in this process
-    /// alive, until they are closed.
+    /// Closes the client. Closing it again does nothing. Its watches, locks and pinned clients remain usable,
+    /// and keep an in-process member running until they are closed.
     fn close(&self) {
-        drop(self.taken());
+        drop(self.take_store());
     }
 
     fn __enter__(slf: Py<Self>) -> Py<Self> {
@@ -348,7 +350,7 @@ impl Entry {
         value::key(py, &self.kv.key)
     }
 
-    /// The decoded value; each time it is asked for, a new one.
+    /// The decoded value. Each access returns a new copy.
     #[getter]
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         value::decode(py, &self.kv.value)

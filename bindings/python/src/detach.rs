@@ -1,10 +1,10 @@
-//! What waits when it is dropped.
+//! Dropping values without holding the GIL.
 
 use std::ops::{Deref, DerefMut};
 
 use pyo3::Python;
 
-/// Something whose end may wait for a thread or a server. Other Python threads run meanwhile.
+/// Releases the GIL while it drops a value whose destructor may wait for a thread or a server.
 pub(crate) struct DetachOnDrop<T: Send>(Option<T>);
 
 impl<T: Send> DetachOnDrop<T> {
@@ -36,7 +36,7 @@ impl<T: Send> DerefMut for DetachOnDrop<T> {
 impl<T: Send> Drop for DetachOnDrop<T> {
     fn drop(&mut self) {
         let mut value = self.0.take();
-        // Where there is no interpreter any more, nobody waits for it.
+        // If the interpreter has shut down, there is no GIL to release.
         Python::try_attach(|py| py.detach(|| drop(value.take())));
     }
 }

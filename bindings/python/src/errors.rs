@@ -10,44 +10,44 @@ use pyo3::types::{PyDict, PyTuple, PyType};
 
 use crate::value;
 
-const BASE_DOC: &str = "What every failure of cfgstore is.\n\n\
+const BASE_DOC: &str = "The base class of all cfgstore exceptions.\n\n\
     retryable: the same call may succeed later with nothing changed.\n\
-    maybe_committed: the call was a write that may have happened, or may still happen; read before you write again. \
+    maybe_committed: the call was a write that may have happened, or may still happen; call sync() and read before you retry. \
     Such a failure is never retryable.";
 
-/// What the class of a kind says of itself.
+/// Returns the docstring of an exception class.
 fn doc(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::NotFound => "The key does not exist. Also a KeyError.",
         ErrorKind::Conflict => {
             "A key is not at the revision that was asked for. conflicts: a tuple of (key, wanted, current), where 0 \
-             is a key that does not exist, and a wanted -1 one that does."
+             means that the key does not exist, and a wanted -1 means that it must exist."
         }
-        ErrorKind::InvalidArgument => {
-            "The call makes no sense; making it again will not help. Also a ValueError."
-        }
+        ErrorKind::InvalidArgument => "An argument is invalid, so retrying does not help. Also a ValueError.",
         ErrorKind::TooLarge => "A key, value or request is over a limit.",
         ErrorKind::Unavailable => "No server could be reached, or it cannot serve now.",
-        ErrorKind::Timeout => "The time allowed passed first. Also a TimeoutError.",
-        ErrorKind::Denied => "The caller may not do this.",
-        ErrorKind::Compacted => "The history asked for is gone: read the current state and go on from there.",
-        ErrorKind::LockLost => "The lock is no longer held: stop what it protects.",
+        ErrorKind::Timeout => "The call or the requested wait timed out. Also a TimeoutError.",
+        ErrorKind::Denied => "The caller lacks permission.",
+        ErrorKind::Compacted => {
+            "The requested history is no longer available. Read the current state and continue from there."
+        }
+        ErrorKind::LockLost => "The lock is no longer held. Stop the work that it protects.",
         ErrorKind::Exhausted => "A quota, memory or disk is full.",
         ErrorKind::Corrupt => "Data is damaged.",
         ErrorKind::NotSynced => "The host has no copy of the configuration yet.",
-        ErrorKind::Unsupported => "The other side, or this kind of address, cannot do this.",
-        ErrorKind::Canceled => "The call was ended from outside before it was done.",
-        ErrorKind::Internal => "A fault in cfgstore. Please report it.",
-        ErrorKind::Sealed => "A sealed value can't be opened, or one that is to be sealed can't be.",
+        ErrorKind::Unsupported => "The server or this kind of address does not support the operation.",
+        ErrorKind::Canceled => "The call was cancelled before it completed.",
+        ErrorKind::Internal => "An internal error in cfgstore. Please report it.",
+        ErrorKind::Sealed => "A value could not be sealed or opened.",
         ErrorKind::SchemaViolation => {
-            "A value violates its schema. violations: a tuple of (key, path, message), the first ones; the path is a JSON \
+            "A value violates its schema. violations: a tuple of (key, path, message) for the first violations; the path is a JSON \
              Pointer into the value."
         }
     }
 }
 
-/// A class of Python that code expects for the same failure elsewhere.
-fn also(py: Python<'_>, kind: ErrorKind) -> Option<Bound<'_, PyType>> {
+/// Returns the built-in exception that Python code expects for this kind of failure.
+fn builtin_base(py: Python<'_>, kind: ErrorKind) -> Option<Bound<'_, PyType>> {
     match kind {
         ErrorKind::NotFound => Some(py.get_type::<PyKeyError>()),
         ErrorKind::InvalidArgument => Some(py.get_type::<PyValueError>()),
@@ -70,12 +70,12 @@ fn classes(py: Python<'_>) -> PyResult<&Classes> {
         members.set_item("retryable", false)?;
         members.set_item("maybe_committed", false)?;
         let exception = py.get_type::<PyException>();
-        // KeyError shows its argument quoted; a message is for people.
+        // KeyError would put the message in quotes.
         members.set_item("__str__", exception.getattr("__str__")?)?;
-        let base = make(py, "Error", BASE_DOC, PyTuple::new(py, [exception])?, members)?;
+        let base = create_class(py, "Error", BASE_DOC, PyTuple::new(py, [exception])?, members)?;
         let mut of_kind = Vec::new();
         for kind in ErrorKind::ALL {
-            let bases: Vec<_> = [Some(base.clone()), also(py, kind)]
+            let bases: Vec<_> = [Some(base.clone()), builtin_base(py, kind)]
                 .into_iter()
                 .flatten()
                 .collect();
@@ -87,7 +87,7 @@ fn classes(py: Python<'_>) -> PyResult<&Classes> {
             if kind == ErrorKind::SchemaViolation {
                 members.set_item("violations", PyTuple::empty(py))?;
             }
-            of_kind.push(make(py, kind.name(), doc(kind), bases, members)?.unbind());
+            of_kind.push(create_class(py, kind.name(), doc(kind), bases, members)?.unbind());
         }
         Ok(Classes {
             base: base.unbind(),
@@ -96,7 +96,7 @@ fn classes(py: Python<'_>) -> PyResult<&Classes> {
     })
 }
 
-fn make<'py>(
+fn create_class<'py>(
     py: Python<'py>,
     name: &str,
     doc: &str,
@@ -129,7 +129,7 @@ pub(crate) fn is_ours(py: Python<'_>, error: &PyErr) -> bool {
     classes(py).is_ok_and(|classes| error.is_instance(py, classes.base.bind(py)))
 }
 
-/// The exception for a failure.
+/// Converts an error to its exception.
 pub(crate) fn raised(py: Python<'_>, error: &Error) -> PyErr {
     build(py, error).unwrap_or_else(|failed| failed)
 }
@@ -161,12 +161,12 @@ fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     Ok(PyErr::from_value(exception))
 }
 
-/// The exception for a call that makes no sense.
+/// Creates an InvalidArgument exception.
 pub(crate) fn invalid(py: Python<'_>, message: impl fmt::Display) -> PyErr {
     raised(py, &Error::new(ErrorKind::InvalidArgument, message.to_string()))
 }
 
-/// Failures of the client core, raised.
+/// Converts errors of the client core to exceptions.
 pub(crate) trait IntoPython<T> {
     fn into_python(self, py: Python<'_>) -> PyResult<T>;
 }

@@ -1,7 +1,7 @@
-//! The Python module `cfgstore`, thin over the blocking client with a background thread.
+//! The Python module `cfgstore`, a thin layer over [`cfgstore_local::Store`].
 //!
-//! What its functions do is written for Python's `help()`; `cfgstore.pyi` has the types, and a test compares the two.
-//! Every call that waits lets other Python threads run meanwhile.
+//! The documentation is written for Python's `help()`. `cfgstore.pyi` has the types, and a test compares it
+//! with the module. Every call that blocks releases the GIL.
 
 mod argument;
 mod cache;
@@ -29,20 +29,32 @@ use crate::argument::{Key, Seconds};
 use crate::client::{Client, Entry};
 use crate::errors::{IntoPython, invalid};
 
-/// Opens a store: one client, to be kept for the life of the program and shared by its threads.
+/// Opens a store and returns a Client. Keep it for the life of the program, and share it between threads.
 ///
-/// address: whom to talk to. "" is the embedded store of this host, started when nothing answers; "unix:///path" is
-/// the agent or member behind that socket; "http://a:2379,http://b:2379" are members of a cluster, of cfgstore or of
-/// etcd: this process keeps its locks alive itself, so one that it leaves behind when it is killed is held until its ttl
-/// is over; "agent:http://a:2379,http://b:2379" are the same members through one agent for all processes of this host,
-/// started when nothing answers, which frees a lock at once when the process that took it ends; "embedded:/dir" is a member inside this process, with its files in that folder, which ends when the last
-/// client, watch and lock on it is closed. prefix: put before every key, taken off keys in results. data_dir: folder
-/// of the embedded store, and of agents that are started. cfgstored: the binary to start. client_name: stated to servers, unverified, for logs.
-/// call_timeout: bound of one whole call; connect_timeout: of one attempt to connect; start_timeout: of the
-/// start of an embedded store; all in seconds. keyring: seals values under its patterns and opens sealed ones: a file's path, "env:NAME" or
-/// "command:PROGRAM ARGUMENT…"; a value that can't be opened is Sealed.
+/// address is one of:
+/// - "": the embedded store of this host, which is started if it is not running.
+/// - "unix:///path": the agent or member behind that socket.
+/// - "http://a:2379,http://b:2379": members of a cfgstore or etcd cluster. Every read is a request. If this
+///   process is killed, its locks stay held until their ttl expires.
+/// - "agent:http://a:2379,http://b:2379": the same members, through one agent for all processes of this host.
+///   The agent is started if necessary, and releases a lock as soon as its process exits.
+/// - "embedded:/dir": a member inside this process, with its files in that directory. It stops when its last
+///   client, watch and lock is closed.
 ///
-/// Connects to nothing yet, except that "embedded:" waits until its member serves.
+/// Options (times are in seconds):
+/// - prefix is added to every key and removed in results.
+/// - data_dir is the directory of the embedded store and of started agents.
+/// - cfgstored is the binary to start, and autostart is whether to start it.
+/// - client_name identifies this program in the server's logs. It is not verified.
+/// - call_timeout limits a whole request, connect_timeout one attempt to connect, and start_timeout the start
+///   of cfgstored.
+/// - keyring seals and opens values. It is a file path, "env:NAME" or "command:PROGRAM ARGUMENT…".
+/// - seed is a file that a started agent serves until a member responds.
+/// - linearizable sends every read to the server instead of reading from shared memory.
+/// - max_staleness makes reads raise Unavailable once the mirror has not been known to be current for that
+///   long. The agent confirms it every second, so use at least 3.
+///
+/// This does not connect, except that "embedded:" waits until its member is ready.
 #[pyfunction]
 #[pyo3(signature = (
     address="", *, prefix=Key::default(), data_dir=None, cfgstored=None, autostart=true, client_name="",
@@ -69,7 +81,9 @@ fn open(
     linearizable: bool,
     max_staleness: Option<Seconds>,
 ) -> PyResult<Client> {
-    let keyring = keyring.map(|place| Source::parse(place.as_os_str())).transpose();
+    let keyring = keyring
+        .map(|location| Source::parse(location.as_os_str()))
+        .transpose();
     let keyring = keyring.map_err(|error| invalid(py, error))?;
     let options = Options {
         prefix: prefix.0,
@@ -95,7 +109,7 @@ fn open(
     Ok(Client::new(store.into_python(py)?, Arc::default()))
 }
 
-/// Ends the members that run in this process, as atexit calls it: a store nobody closed ends in order too.
+/// Stops the in-process members at exit, so that they shut down cleanly even if a client was not closed.
 #[pyfunction]
 fn _end_members(py: Python<'_>) {
     py.detach(embedded::end_all);
@@ -110,15 +124,18 @@ fn _end_members(py: Python<'_>) {
 ///     config.get("database")["host"]
 /// ```
 ///
-/// Values are JSON: put() encodes, get() decodes. Bytes that are not JSON, written by another client, come back as str
-/// if they are UTF-8 and as bytes if not; get_bytes() and put_bytes() go round all that. Keys are str, or bytes; a key
-/// that is not UTF-8 comes back with surrogate escapes, as file names do.
+/// Reads use the mirror, this host's copy of the store in shared memory, and include the client's own writes.
+/// Writes from other hosts appear after a short delay; Client.sync() waits for them.
 ///
-/// Every failure is a cfgstore.Error, of the class that says what to do; see retryable and maybe_committed there.
+/// Values are JSON: put() encodes and get() decodes. A value that is not JSON is returned as str if it is
+/// UTF-8, and otherwise as bytes. get_bytes() and put_bytes() skip the conversion. Keys are str or bytes. A
+/// key that is not UTF-8 is returned with surrogate escapes, like a file name.
 ///
-/// Threads may share everything here. After os.fork(), the child may go on with what it inherited: a client
-/// connects anew, a watch goes on from where it was, a lock stays with the parent (LockLost in the child), and a member
-/// inside the parent ("embedded:") is reached as long as the parent lives.
+/// Every failure raises a subclass of cfgstore.Error; see its attributes retryable and maybe_committed.
+///
+/// Threads may share all objects. After os.fork(), the child may continue to use them: a client reconnects,
+/// and a watch resumes at its position. A lock stays with the parent and raises LockLost in the child. A
+/// member inside the parent ("embedded:") is reachable while the parent lives.
 #[pymodule]
 fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();

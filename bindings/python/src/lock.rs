@@ -11,16 +11,16 @@ use crate::detach::DetachOnDrop;
 use crate::errors::{self, IntoPython};
 use crate::wait::waiting;
 
-/// A lock that is held; Client.lock() takes one. A with statement releases it. Kept alive by itself until it is
-/// released, forgotten, or the process ends; in a forked child it is not held.
+/// A lock acquired by Client.lock(). A with statement releases it. It is renewed automatically until it is
+/// released or garbage collected, or the process exits. A forked child does not hold it.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Lock {
     token: i64,
-    /// Never locked while Python runs, which could let a thread in that waits for it.
-    held: Mutex<Option<DetachOnDrop<Taken>>>,
+    /// Never locked while Python code runs, because a thread switch could then cause a deadlock.
+    held: Mutex<Option<DetachOnDrop<AcquiredLock>>>,
 }
 
-struct Taken {
+struct AcquiredLock {
     lock: blocking::Lock,
     _store: Store,
 }
@@ -30,7 +30,7 @@ impl Lock {
         let taken = waiting(py, move || {
             store
                 .lock(&name, &options)
-                .map(|lock| Taken { lock, _store: store })
+                .map(|lock| AcquiredLock { lock, _store: store })
         })?;
         let taken = taken.into_python(py)?;
         Ok(Lock {
@@ -42,14 +42,14 @@ impl Lock {
 
 #[pymethods]
 impl Lock {
-    /// The fencing token: greater than that of every earlier holder. Pass it to what the lock protects, which refuses
-    /// smaller ones.
+    /// The fencing token, which is greater than that of every earlier holder. Pass it to the protected
+    /// resource, which should reject smaller tokens.
     #[getter]
     fn token(&self) -> i64 {
         self.token
     }
 
-    /// Whether it is still held, as far as this side can know without asking the server.
+    /// Returns whether the lock is still held, as far as the client knows without a request.
     fn is_held(&self) -> bool {
         let mut held = self.held.lock().ignore_poison();
         held.as_mut().is_some_and(|taken| taken.lock.is_held())
@@ -66,8 +66,8 @@ impl Lock {
             .into_python(py)
     }
 
-    /// Frees it, and waits until it is free; releasing it twice is fine. LockLost if it was lost before, so that
-    /// another may have had it meanwhile.
+    /// Releases the lock and waits until it is free. Releasing it again does nothing. Raises LockLost if the
+    /// lock was already lost, so that another client may have held it.
     fn release(&self, py: Python<'_>) -> PyResult<()> {
         let taken = self.held.lock().ignore_poison().take();
         match taken {
@@ -88,7 +88,8 @@ impl Lock {
         _trace: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         match self.release(py) {
-            // What went wrong inside says more. An exception of a signal's handler is not the lock's.
+            // The exception from the with block is more useful than ours. One from a signal handler must
+            // propagate.
             Err(error) if !kind.is_none() && errors::is_ours(py, &error) => Ok(()),
             released => released,
         }

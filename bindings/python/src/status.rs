@@ -1,8 +1,8 @@
-//! What a server says of itself.
+//! The status of the server and of the mirror.
 
 use pyo3::prelude::*;
 
-/// What a server says of itself. The agent's attributes are None when the server is not the agent of this host.
+/// The status that a server reports. The agent's attributes are None if the server is not this host's agent.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Status {
     status: cfgstore_client::Status,
@@ -16,7 +16,7 @@ impl Status {
 
 #[pymethods]
 impl Status {
-    /// Where it was reached.
+    /// The address at which the server was reached.
     #[getter]
     fn endpoint(&self) -> &str {
         &self.status.endpoint
@@ -34,7 +34,7 @@ impl Status {
         self.status.member_id
     }
 
-    /// The leader's member id; 0: none is known.
+    /// The leader's member id, or 0 if no leader is known.
     #[getter]
     fn leader_id(&self) -> u64 {
         self.status.leader_id
@@ -70,7 +70,7 @@ impl Status {
         self.status.agent.as_ref().map(|agent| agent.pid)
     }
 
-    /// The agent's data folder.
+    /// The agent's data directory.
     #[getter]
     fn data_dir(&self) -> Option<std::ffi::OsString> {
         self.status
@@ -79,7 +79,7 @@ impl Status {
             .map(|agent| agent.data_dir.clone().into_os_string())
     }
 
-    /// Folder of the shared-memory mirror.
+    /// Directory of the shared-memory mirror.
     #[getter]
     fn mirror_dir(&self) -> Option<std::ffi::OsString> {
         self.status
@@ -88,7 +88,7 @@ impl Status {
             .map(|agent| agent.mirror_dir.clone().into_os_string())
     }
 
-    /// Revision that the mirror holds; 0: none yet.
+    /// Revision of the mirror, or 0 if nothing has been published.
     #[getter]
     fn mirror_revision(&self) -> Option<i64> {
         self.status.agent.as_ref().map(|agent| agent.mirror_revision)

@@ -42,17 +42,17 @@ impl Transaction {
 
 #[pymethods]
 impl Transaction {
-    /// Only if the key's last change was in this revision; 0: only if it does not exist.
+    /// Requires that the key's last change was in this revision. 0 requires that the key does not exist.
     fn if_revision(slf: Py<Self>, key: Key, revision: i64) -> Py<Self> {
         Transaction::add(slf, |txn| txn.if_revision(key.0, revision))
     }
 
-    /// Only if the key exists.
+    /// Requires that the key exists.
     fn if_exists(slf: Py<Self>, key: Key) -> Py<Self> {
         Transaction::add(slf, |txn| txn.if_exists(key.0))
     }
 
-    /// Only if the key does not exist.
+    /// Requires that the key does not exist.
     fn if_absent(slf: Py<Self>, key: Key) -> Py<Self> {
         Transaction::add(slf, |txn| txn.if_absent(key.0))
     }
@@ -73,7 +73,8 @@ impl Transaction {
         Transaction::add(slf, |txn| txn.delete(key.0))
     }
 
-    /// Commits, and returns the revision of the writes. Conflict if a condition does not hold: nothing was written then.
+    /// Commits and returns the revision of the writes. If a condition is false, raises Conflict and writes
+    /// nothing.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
         let outcome = waiting(py, || self.store.txn(txn))?;

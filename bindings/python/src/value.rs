@@ -1,4 +1,4 @@
-//! Keys and values between Python and bytes.
+//! Conversion of keys and values between Python objects and bytes.
 
 use bytes::Bytes;
 use cfgstore_client::{Error, ErrorKind};
@@ -9,7 +9,7 @@ use pyo3::types::{PyBytes, PyDict, PyString};
 
 use crate::errors::{invalid, raised};
 
-/// A key as Python sees it: str, with surrogate escapes for what is not UTF-8.
+/// Converts a key to str, with surrogate escapes for bytes that are not UTF-8.
 pub(crate) fn key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<Bound<'py, PyString>> {
     match std::str::from_utf8(key) {
         Ok(text) => Ok(PyString::new(py, text)),
@@ -20,7 +20,7 @@ pub(crate) fn key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<Bound<'py, PyStr
     }
 }
 
-/// A value as JSON.
+/// Encodes a value as JSON.
 pub(crate) fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     let py = value.py();
     let json = encoder(py)?
@@ -43,7 +43,7 @@ pub(crate) fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     })
 }
 
-/// A value out of JSON; what is not JSON as str, and what is not UTF-8 as bytes.
+/// Decodes JSON. Other UTF-8 text is returned as str, and anything else as bytes.
 pub(crate) fn decode<'py>(py: Python<'py>, value: &[u8]) -> PyResult<Bound<'py, PyAny>> {
     let Ok(text) = std::str::from_utf8(value) else {
         return Ok(PyBytes::new(py, value).into_any());
@@ -79,7 +79,7 @@ fn decoder(py: Python<'_>) -> PyResult<&Bound<'_, PyAny>> {
     static DECODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let decode = DECODE.get_or_try_init(py, || {
         let settings = PyDict::new(py);
-        // NaN and Infinity are not JSON, whatever Python's decoder thinks: int() of them is a ValueError.
+        // Python accepts NaN and Infinity, which are not JSON. Passing them to int() raises ValueError.
         settings.set_item("parse_constant", py.get_type::<pyo3::types::PyInt>())?;
         let decoder = py
             .import("json")?

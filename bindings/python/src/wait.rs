@@ -6,25 +6,26 @@ use cfgstore_client::blocking::interruptible;
 use pyo3::prelude::*;
 
 thread_local! {
-    /// What a signal handler has raised while a call of this thread waited.
+    /// The exception that a signal handler raised while this thread was blocked in a call.
     static RAISED: RefCell<Option<PyErr>> = const { RefCell::new(None) };
 }
 
-/// Makes a call while other Python threads run. Signal handlers run too, and one that raises ends the call: so does Ctrl-C.
+/// Runs a call without the GIL. Signal handlers still run, and an exception from one (Ctrl-C) cancels the
+/// call.
 pub(crate) fn waiting<T: Send>(
     py: Python<'_>,
     call: impl FnOnce() -> cfgstore_client::Result<T> + Send,
 ) -> PyResult<cfgstore_client::Result<T>> {
-    let result = py.detach(|| interruptible(goes_on, call));
+    let result = py.detach(|| interruptible(should_continue, call));
     match RAISED.take() {
         Some(raised) => Err(raised),
         None => Ok(result),
     }
 }
 
-fn goes_on() -> bool {
+fn should_continue() -> bool {
     let handled = Python::attach(|py| py.check_signals());
-    let goes_on = handled.is_ok();
+    let should_continue = handled.is_ok();
     RAISED.set(handled.err());
-    goes_on
+    should_continue
 }

@@ -15,7 +15,7 @@ use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid, raised};
 use crate::value;
 
-/// Longest wait between two looks, so that a timeout fits into poll(2).
+/// Maximum duration of one poll(2) call, whose timeout is a 32-bit number.
 const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
 
 /// A watch: every change of the watched keys, in order, each once. Iterate over it; a with statement closes it.
@@ -24,17 +24,17 @@ const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Watch {
     /// How long an iteration waits for a change.
     timeout: Option<Duration>,
-    open: Mutex<Option<DetachOnDrop<Open>>>,
+    open: Mutex<Option<DetachOnDrop<OpenWatch>>>,
 }
 
-struct Open {
+struct OpenWatch {
     watch: cfgstore_local::Watch,
-    /// Changes of a revision of which some have been handed out.
+    /// The changes of the current revision that have not been returned yet.
     rest: VecDeque<ClientChange>,
 }
 
-impl Open {
-    /// A change that is there already.
+impl OpenWatch {
+    /// Returns a change that has already arrived.
     fn take(&mut self) -> cfgstore_client::Result<Option<ClientChange>> {
         if self.rest.is_empty()
             && let Some(batch) = self.watch.next(Some(Duration::ZERO))?
@@ -51,7 +51,7 @@ impl Open {
 
 impl Watch {
     pub fn new(watch: cfgstore_local::Watch, timeout: Option<Duration>) -> Watch {
-        let open = Open {
+        let open = OpenWatch {
             watch,
             rest: VecDeque::new(),
         };
@@ -61,11 +61,11 @@ impl Watch {
         }
     }
 
-    /// Runs a step that neither waits nor calls Python, which could let a thread in that waits for the same watch.
+    /// Runs `step` under the mutex. It must not block or call Python, because a thread switch could deadlock.
     fn step<T>(
         &self,
         py: Python<'_>,
-        step: impl FnOnce(&mut Open) -> cfgstore_client::Result<T>,
+        step: impl FnOnce(&mut OpenWatch) -> cfgstore_client::Result<T>,
     ) -> PyResult<T> {
         let done = {
             let mut open = self.open.lock().ignore_poison();
@@ -78,7 +78,7 @@ impl Watch {
     fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<Option<Change>> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {
-            if let Some(change) = self.step(py, Open::take)? {
+            if let Some(change) = self.step(py, OpenWatch::take)? {
                 return Ok(Some(Change { change }));
             }
             let left = deadline.map_or(LONGEST_POLL, |deadline| {
@@ -89,12 +89,12 @@ impl Watch {
             if left.is_zero() && deadline.is_some() {
                 return Ok(None);
             }
-            wait_readable(py, self.step(py, Open::fd)?, left)?;
+            wait_readable(py, self.step(py, OpenWatch::fd)?, left)?;
         }
     }
 }
 
-/// Waits as Python does: other threads run, and a signal's handler may raise, so that Ctrl-C ends it.
+/// Waits in Python's own poll, so that other threads run and Ctrl-C interrupts the wait.
 fn wait_readable(py: Python<'_>, fd: i32, at_most: Duration) -> PyResult<()> {
     let poll = py.import("select")?.call_method0("poll")?;
     // 1 is POLLIN. Rounded up, or the last millisecond would be spent spinning.
@@ -105,22 +105,23 @@ fn wait_readable(py: Python<'_>, fd: i32, at_most: Duration) -> PyResult<()> {
 
 #[pymethods]
 impl Watch {
-    /// The next change; None if there is none within timeout seconds. None as the timeout waits for ever, 0 not at all.
+    /// Returns the next change, or None after timeout seconds. A timeout of None waits forever.
     ///
-    /// Compacted: changes were missed, since their history is gone; read the current state and watch anew.
-    /// Unavailable: no server was ever reached; the next call tries again.
+    /// Raises Compacted if changes were missed because the history was compacted or the store was replaced.
+    /// Then call Client.sync(), read the state, and start a new watch. Raises Unavailable if no server has
+    /// been reached yet; the next call tries again.
     #[pyo3(signature = (timeout=None))]
     fn next(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<Option<Change>> {
         self.wait(py, timeout.map(|timeout| timeout.0))
     }
 
-    /// A descriptor for select() or an event loop: when it is readable, call next(0) until it returns None. It belongs
-    /// to the watch. In a forked child, ask again.
+    /// Returns a descriptor for select() or an event loop. When it is readable, call next(0) until that
+    /// returns None. The watch owns the descriptor. A forked child must call fileno() again.
     fn fileno(&self, py: Python<'_>) -> PyResult<i32> {
-        self.step(py, Open::fd)
+        self.step(py, OpenWatch::fd)
     }
 
-    /// Ends the watch; closing it twice is fine. Not while another thread waits in it.
+    /// Closes the watch. Closing it again does nothing. No other thread may be waiting in it.
     fn close(&self) {
         let open = self.open.lock().ignore_poison().take();
         drop(open);
@@ -166,7 +167,7 @@ impl Change {
         value::key(py, &self.change.key)
     }
 
-    /// The new value, decoded; None for a delete. Sealed if it can't be opened.
+    /// The decoded new value, or None for a delete. Raises Sealed if it cannot be opened.
     #[getter]
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         if let Some(error) = &self.change.unopened {

@@ -1,4 +1,4 @@
-"""What the tests share: a store inside this process, or a server process of their own."""
+"""Shared fixtures: an in-process store and a server process."""
 
 import glob
 import os
@@ -10,29 +10,29 @@ import unittest
 
 import cfgstore
 
-# Far above what anything here takes; what waits longer has failed.
-PATIENCE = 20.0
+# A timeout that no passing test reaches.
+TIMEOUT = 20.0
 
 
-def new_folder(test):
-    """An empty folder for a store; after the test it is gone, and its mirror in shared memory too."""
-    folder = tempfile.mkdtemp(prefix="cfgstore-")
+def new_directory(test):
+    """Creates a directory for a store. It is removed after the test, together with its mirror."""
+    directory = tempfile.mkdtemp(prefix="cfgstore-")
 
     def clean_up():
         # The mirror outlives its publisher, for readers that still have it.
-        for link in glob.glob(folder + "/**/mirror", recursive=True):
+        for link in glob.glob(directory + "/**/mirror", recursive=True):
             shutil.rmtree(os.path.realpath(link), ignore_errors=True)
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
     test.addCleanup(clean_up)
-    return folder
+    return directory
 
 
 class StoreTest(unittest.TestCase):
     """Has a store inside this process, empty for each test: self.config."""
 
     def setUp(self):
-        self.address = "embedded:" + new_folder(self)
+        self.address = "embedded:" + new_directory(self)
         self.config = self.open(self.address)
 
     def open(self, address, **options):
@@ -51,13 +51,13 @@ class StoreTest(unittest.TestCase):
 
 
 class ServerProcess:
-    """A cfgstored with a port and a data folder."""
+    """A cfgstored with a port and a data directory."""
 
     def __init__(self, test):
         self.process = subprocess.Popen(
             [
                 os.environ["CFGSTORE_CFGSTORED"],
-                "--data-dir=" + new_folder(test),
+                "--data-dir=" + new_directory(test),
                 "--listen-client-urls=http://127.0.0.1:0",
             ],
             stdout=subprocess.PIPE,
@@ -84,7 +84,7 @@ class ServerProcess:
         self.process.send_signal(signal.SIGCONT)
         self.process.terminate()
         try:
-            self.process.wait(PATIENCE)
+            self.process.wait(TIMEOUT)
         finally:
             self.process.kill()
             self.process.wait()
@@ -92,21 +92,21 @@ class ServerProcess:
 
 
 def in_child(work):
-    """Runs work() in a forked child; returns what it raised there as text, or "" if nothing."""
+    """Runs work() in a forked child; returns its exception as text, or "" on success."""
     read, write = os.pipe()
     pid = os.fork()
     if pid == 0:
         os.close(read)
-        signal.alarm(int(PATIENCE))
+        signal.alarm(int(TIMEOUT))
         try:
             work()
-            said = ""
+            report = ""
         except BaseException as error:  # noqa: B902: whatever it was, the parent reports it
-            said = repr(error)
-        os.write(write, said.encode())
+            report = repr(error)
+        os.write(write, report.encode())
         os._exit(0)
     os.close(write)
     with os.fdopen(read, "rb") as pipe:
-        said = pipe.read().decode()
+        report = pipe.read().decode()
     _, status = os.waitpid(pid, 0)
-    return said if status == 0 else f"{said} (ended with status {status})"
+    return report if status == 0 else f"{report} (ended with status {status})"

@@ -1,4 +1,4 @@
-"""A cluster of three members, one of which ends, and an etcd: by their addresses, and through an agent of this host."""
+"""A cluster of three members, one of which is killed, and an etcd. Both are used directly and through an agent of this host."""
 
 import os
 import select
@@ -9,7 +9,7 @@ import unittest
 
 import cfgstore
 
-from support import PATIENCE, new_folder
+from support import TIMEOUT, new_directory
 
 
 def free_port():
@@ -19,17 +19,17 @@ def free_port():
 
 
 class Cluster:
-    """Members of a program that takes etcd's flags; they end with the test."""
+    """Members of a program that takes etcd's flags; they are killed after the test."""
 
     def __init__(self, test, program, count):
-        folder = new_folder(test)
+        directory = new_directory(test)
         ports = [(free_port(), free_port()) for _ in range(count)]
         members = ",".join(f"m{n}=http://127.0.0.1:{peer}" for n, (_, peer) in enumerate(ports))
         self.urls = [f"http://127.0.0.1:{client}" for client, _ in ports]
         self.processes = []
         for n, (_, peer) in enumerate(ports):
             command = [
-                program, f"--name=m{n}", f"--data-dir={folder}/m{n}", f"--initial-cluster={members}",
+                program, f"--name=m{n}", f"--data-dir={directory}/m{n}", f"--initial-cluster={members}",
                 f"--listen-client-urls={self.urls[n]}", f"--advertise-client-urls={self.urls[n]}",
                 f"--listen-peer-urls=http://127.0.0.1:{peer}",
                 f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}", "--log-level=error",
@@ -38,7 +38,7 @@ class Cluster:
             self.processes.append(process)
             test.addCleanup(self.kill, n)
         for url in self.urls:
-            with cfgstore.open(url, call_timeout=PATIENCE) as client:
+            with cfgstore.open(url, call_timeout=TIMEOUT) as client:
                 client.has("x")
 
     def kill(self, n):
@@ -48,29 +48,29 @@ class Cluster:
 
 class ClusterTest(unittest.TestCase):
     def open(self, address, **options):
-        data_dir = new_folder(self)
-        client = cfgstore.open(address, data_dir=data_dir, call_timeout=PATIENCE, **options)
-        self.addCleanup(self.end_agent, data_dir)
+        data_dir = new_directory(self)
+        client = cfgstore.open(address, data_dir=data_dir, call_timeout=TIMEOUT, **options)
+        self.addCleanup(self.stop_agent, data_dir)
         self.addCleanup(client.close)
         return client
 
-    def end_agent(self, data_dir):
-        for folder, _, files in os.walk(data_dir):
+    def stop_agent(self, data_dir):
+        for directory, _, files in os.walk(data_dir):
             if "cfgstore.sock" in files:
-                with cfgstore.open(f"unix://{folder}/cfgstore.sock", autostart=False) as client:
+                with cfgstore.open(f"unix://{directory}/cfgstore.sock", autostart=False) as client:
                     pid = client.status().agent_pid
-                # It is no child of this process, so there is nothing to wait for but its descriptor.
+                # The agent is not a child of this process, so wait on a pidfd.
                 watched = os.pidfd_open(pid)
                 os.kill(pid, signal.SIGTERM)
-                select.select([watched], [], [], PATIENCE)
+                select.select([watched], [], [], TIMEOUT)
                 os.close(watched)
 
     def use(self, client, between):
-        """Does with a client what one does; `between` happens halfway."""
+        """Runs the usual operations, and calls `between` halfway through."""
         key = f"k{client.revision()}"
         self.assertEqual(client.get(key, None), None)
         first = client.put(key, {"a": 1}, if_revision=0)
-        watch = client.watch(key, from_revision=first, timeout=PATIENCE)
+        watch = client.watch(key, from_revision=first, timeout=TIMEOUT)
         lock = client.lock("deploy", ttl=60.0)
         between()
         self.assertEqual(client.get(key), {"a": 1})
@@ -84,10 +84,10 @@ class ClusterTest(unittest.TestCase):
         with self.assertRaises(cfgstore.Timeout):
             client.lock("deploy")
         lock.release()
-        with client.lock("deploy", wait=PATIENCE) as again:
+        with client.lock("deploy", wait=TIMEOUT) as again:
             self.assertGreater(again.token, lock.token)
 
-    def test_members_of_which_one_ends(self):
+    def test_a_cluster_that_loses_a_member(self):
         for prefix in ["", "agent:"]:
             with self.subTest(address=prefix):
                 cluster = Cluster(self, os.environ["CFGSTORE_CFGSTORED"], 3)

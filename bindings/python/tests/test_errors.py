@@ -1,10 +1,10 @@
-"""Exceptions say what to do."""
+"""Exception classes and their attributes."""
 
 import os
 import unittest
 
 import cfgstore
-from support import PATIENCE, ServerProcess
+from support import TIMEOUT, ServerProcess
 
 KINDS = """NotFound Conflict InvalidArgument TooLarge Unavailable Timeout Denied Compacted LockLost Exhausted Corrupt
     NotSynced Unsupported Canceled Internal Sealed SchemaViolation""".split()
@@ -21,7 +21,7 @@ class Errors(unittest.TestCase):
             self.assertEqual(str(error("it's so")), "it's so")
         self.assertTrue(issubclass(cfgstore.Timeout, TimeoutError))
 
-    def test_a_server_that_is_away(self):
+    def test_a_server_that_is_down(self):
         with cfgstore.open("http://127.0.0.1:1", call_timeout=0.2) as config:
             for call in [lambda: config.get("a"), lambda: config.put("a", 1), config.watch, lambda: config.lock("l")]:
                 with self.assertRaises(cfgstore.Unavailable) as raised:
@@ -30,7 +30,7 @@ class Errors(unittest.TestCase):
                 self.assertFalse(raised.exception.maybe_committed)
                 self.assertIn("127.0.0.1:1", str(raised.exception))
 
-    def test_a_write_of_unknown_fate(self):
+    def test_a_write_with_an_unknown_outcome(self):
         server = ServerProcess(self)
         with cfgstore.open(server.url, call_timeout=2.0) as config:
             config.put("a", 1)
@@ -44,7 +44,7 @@ class Errors(unittest.TestCase):
             self.assertFalse(raised.exception.maybe_committed)
             self.assertTrue(raised.exception.retryable)
             server.resume()
-        with cfgstore.open(server.url, call_timeout=PATIENCE) as config:
+        with cfgstore.open(server.url, call_timeout=TIMEOUT) as config:
             self.assertIn(config.get("a"), [1, 2])
 
     def test_no_server_to_start(self):

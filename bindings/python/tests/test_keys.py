@@ -19,7 +19,7 @@ class Keys(StoreTest):
         self.assertFalse("a" in self.config)
         self.assertGreater(self.config.revision(), second)
 
-    def test_what_is_not_there(self):
+    def test_missing_keys(self):
         for read in [self.config.get, self.config.get_bytes, self.config.entry, self.config.__getitem__]:
             with self.assertRaises(cfgstore.NotFound) as raised:
                 read("absent")
@@ -96,7 +96,7 @@ class Keys(StoreTest):
         self.assertRaises(cfgstore.Unsupported, cfgstore.open, "https://a")
         self.assertEqual(self.config.all(), {})
 
-    def test_a_closed_client_says_so(self):
+    def test_a_closed_client_raises(self):
         self.config.close()
         self.config.close()
         with self.assertRaisesRegex(cfgstore.InvalidArgument, "closed"):

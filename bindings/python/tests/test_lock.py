@@ -5,7 +5,7 @@ import threading
 import time
 
 import cfgstore
-from support import PATIENCE, ServerProcess, StoreTest
+from support import TIMEOUT, ServerProcess, StoreTest
 
 
 class Locks(StoreTest):
@@ -36,9 +36,9 @@ class Locks(StoreTest):
             self.assertRaises(cfgstore.Timeout, self.open(self.address).lock, "l", wait=0.2)
             self.assertGreaterEqual(time.monotonic() - began, 0.2)
 
-    def test_a_lock_that_is_forgotten_is_freed(self):
+    def test_a_lock_that_is_garbage_collected_is_released(self):
         self.config.lock("l")
-        self.open(self.address).lock("l", wait=PATIENCE).release()
+        self.open(self.address).lock("l", wait=TIMEOUT).release()
 
     def test_a_signal_ends_the_wait_and_leaves_no_lock(self):
         self.raise_on_alarm(KeyboardInterrupt)
@@ -46,13 +46,13 @@ class Locks(StoreTest):
         signal.setitimer(signal.ITIMER_REAL, 0.05)
         self.assertRaises(KeyboardInterrupt, self.config.lock, "l", wait=1.0)
         holder.release()
-        # The wait that was left may get the lock yet, and gives it back.
-        self.config.lock("l", wait=PATIENCE).release()
+        # The cancelled request may still acquire the lock, and then releases it.
+        self.config.lock("l", wait=TIMEOUT).release()
 
     def test_a_signal_ends_a_call_to_a_server_that_hangs(self):
         self.raise_on_alarm(KeyboardInterrupt)
         server = ServerProcess(self)
-        config = self.open(server.socket, call_timeout=10 * PATIENCE)
+        config = self.open(server.socket, call_timeout=10 * TIMEOUT)
         config.put("k", 1)
         server.pause()
         self.addCleanup(server.resume)
@@ -62,25 +62,25 @@ class Locks(StoreTest):
     def test_a_signal_is_not_lost_when_a_lock_is_left_after_an_error(self):
         self.raise_on_alarm(SystemExit)
         server = ServerProcess(self)
-        config = self.open(server.socket, call_timeout=10 * PATIENCE)
+        config = self.open(server.socket, call_timeout=10 * TIMEOUT)
         with self.assertRaises(SystemExit), config.lock("l"):
             server.pause()
             self.addCleanup(server.resume)
             signal.setitimer(signal.ITIMER_REAL, 0.05)
             raise ValueError
 
-    def test_a_lost_lock_says_so(self):
+    def test_a_lost_lock_raises(self):
         server = ServerProcess(self)
         lock = self.open(server.socket).lock("l")
         server.kill()
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while lock.is_held() and time.monotonic() < deadline:
             time.sleep(0.01)
         self.assertFalse(lock.is_held())
         self.assertRaises(cfgstore.LockLost, lock.check)
         self.assertRaises(cfgstore.LockLost, lock.release)
 
-    def test_what_went_wrong_inside_is_what_is_raised(self):
+    def test_the_exception_of_the_with_block_is_raised(self):
         server = ServerProcess(self)
         with self.assertRaises(ZeroDivisionError):
             with self.open(server.socket).lock("l"):

@@ -9,17 +9,17 @@ import threading
 import unittest
 
 import cfgstore
-from support import PATIENCE, ServerProcess, StoreTest, in_child, new_folder
+from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory
 
 
 class Forks(StoreTest):
-    def test_a_child_goes_on_with_what_it_inherited(self):
+    def test_a_child_can_use_inherited_objects(self):
         server = ServerProcess(self)
         for address in [self.address, server.url, server.socket]:
             with self.subTest(address=address):
-                self.go_on_in_a_child(self.open(address))
+                self.use_in_a_child(self.open(address))
 
-    def go_on_in_a_child(self, config):
+    def use_in_a_child(self, config):
         lock = config.lock("l")
         watch = config.watch()
         config.put("before", 1)
@@ -33,7 +33,7 @@ class Forks(StoreTest):
                 raise AssertionError("the parent's lock was released")
             except cfgstore.LockLost:
                 pass
-            assert watch.next(PATIENCE).key == "before"
+            assert watch.next(TIMEOUT).key == "before"
             try:
                 config.lock("l")
                 raise AssertionError("the parent's lock was taken")
@@ -45,12 +45,12 @@ class Forks(StoreTest):
         self.assertEqual(in_child(child), "")
         self.assertEqual(config.get("child"), 2)
         self.assertTrue(lock.is_held())
-        self.assertEqual([watch.next(PATIENCE).key for _ in range(2)], ["before", "child"])
+        self.assertEqual([watch.next(TIMEOUT).key for _ in range(2)], ["before", "child"])
         lock.release()
         watch.close()
 
     def test_a_child_cannot_run_a_member_of_its_own(self):
-        other = "embedded:" + new_folder(self)
+        other = "embedded:" + new_directory(self)
 
         def child():
             for address in [self.address, other]:
@@ -62,7 +62,7 @@ class Forks(StoreTest):
 
         self.assertEqual(in_child(child), "")
 
-    def test_a_child_that_ends_as_python_does_ends_nothing_of_its_parents(self):
+    def test_a_child_that_exits_normally_does_not_affect_its_parent(self):
         # atexit runs in this child, and the client is freed there.
         script = """
 import os, sys, cfgstore
@@ -75,8 +75,8 @@ if pid == 0:
 assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 7
 assert config.get("a") == 1
 """
-        address = "embedded:" + new_folder(self)
-        subprocess.run([sys.executable, "-c", script, address], check=True, timeout=PATIENCE)
+        address = "embedded:" + new_directory(self)
+        subprocess.run([sys.executable, "-c", script, address], check=True, timeout=TIMEOUT)
 
 
 class Threads(StoreTest):
@@ -102,11 +102,11 @@ class Threads(StoreTest):
 
 class Embedded(unittest.TestCase):
     def setUp(self):
-        self.folder = new_folder(self)
-        self.address = "embedded:" + self.folder
-        self.socket = os.path.join(self.folder, "cfgstore.sock")
+        self.directory = new_directory(self)
+        self.address = "embedded:" + self.directory
+        self.socket = os.path.join(self.directory, "cfgstore.sock")
 
-    def test_it_is_shared_and_ends_with_its_last_user(self):
+    def test_the_member_is_shared_and_stops_with_its_last_user(self):
         first, second = cfgstore.open(self.address), cfgstore.open(self.address + "/.")
         first.put("a", 1)
         lock = first.lock("l")
@@ -124,11 +124,11 @@ class Embedded(unittest.TestCase):
         script = "import sys, cfgstore\ntry: cfgstore.open(sys.argv[1])\nexcept cfgstore.Unavailable as e: print(e)"
         with cfgstore.open(self.address):
             done = subprocess.run(
-                [sys.executable, "-c", script, self.address], capture_output=True, text=True, timeout=PATIENCE
+                [sys.executable, "-c", script, self.address], capture_output=True, text=True, timeout=TIMEOUT
             )
         self.assertIn(f"in use by process {os.getpid()}", done.stdout)
 
-    def test_a_program_that_closes_nothing_still_ends_in_order(self):
+    def test_a_program_that_closes_nothing_still_shuts_down_cleanly(self):
         script = """
 import sys, cfgstore
 config = cfgstore.open(sys.argv[1])
@@ -137,7 +137,7 @@ watch = config.watch()
 lock = config.lock("l")
 """
         done = subprocess.run(
-            [sys.executable, "-c", script, self.address], capture_output=True, text=True, timeout=PATIENCE
+            [sys.executable, "-c", script, self.address], capture_output=True, text=True, timeout=TIMEOUT
         )
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         self.assertFalse(os.path.exists(self.socket))
@@ -145,8 +145,8 @@ lock = config.lock("l")
             self.assertEqual(config.get("a"), 1)
             config.lock("l").release()
 
-    def test_a_folder_that_cannot_be_used(self):
-        blocked = os.path.join(self.folder, "file")
+    def test_a_directory_that_cannot_be_used(self):
+        blocked = os.path.join(self.directory, "file")
         with open(blocked, "w", encoding="utf-8"):
             pass
         with self.assertRaisesRegex(cfgstore.Error, "file"):
@@ -155,15 +155,15 @@ lock = config.lock("l")
 
 class Default(unittest.TestCase):
     def test_the_embedded_store_of_the_host_is_started(self):
-        folder = new_folder(self)
-        with cfgstore.open(data_dir=folder) as config:
+        directory = new_directory(self)
+        with cfgstore.open(data_dir=directory) as config:
             config.put("a", 1)
             pid = config.status().agent_pid
             self.addCleanup(self.end, pid)
             self.assertNotEqual(pid, os.getpid())
         # It outlives the client that started it.
-        with cfgstore.open(data_dir=folder, autostart=False) as config:
-            self.assertEqual((config.get("a"), config.status().data_dir), (1, folder))
+        with cfgstore.open(data_dir=directory, autostart=False) as config:
+            self.assertEqual((config.get("a"), config.status().data_dir), (1, directory))
 
     @staticmethod
     def end(pid):
@@ -173,4 +173,4 @@ class Default(unittest.TestCase):
             return
         with os.fdopen(pidfd, "rb") as process:
             os.kill(pid, signal.SIGTERM)
-            select.select([process], [], [], PATIENCE)
+            select.select([process], [], [], TIMEOUT)

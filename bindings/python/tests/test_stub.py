@@ -1,4 +1,4 @@
-"""cfgstore.pyi says what the module has."""
+"""cfgstore.pyi matches the module."""
 
 import ast
 import inspect
@@ -8,7 +8,7 @@ import unittest
 import cfgstore
 
 STUB = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cfgstore.pyi")
-# What every class has anyway.
+# Attributes that every class has.
 INHERITED = set(dir(object)) | {"__weakref__", "__dict__", "__new__"}
 
 
@@ -33,7 +33,7 @@ def parameters(function):
 
 
 def defined(body):
-    """What a stub's body defines; of overloads the last, which knows them all."""
+    """Returns the definitions by name. For overloads it returns the last, with all of them in .overloads."""
     found = {}
     for node in body:
         if isinstance(node, ast.FunctionDef):
@@ -54,7 +54,7 @@ class Stub(unittest.TestCase):
         self.stub = defined(body)
         self.all = [ast.literal_eval(node.value) for node in body if ast.unparse(node).startswith("__all__ =")][0]
 
-    def test_it_has_what_the_module_has(self):
+    def test_the_names_match(self):
         public = {name for name in dir(cfgstore) if not name.startswith("_")} | {"__version__"}
         self.assertEqual(set(self.stub), public)
         self.assertEqual(sorted(self.all), sorted(cfgstore.__all__))

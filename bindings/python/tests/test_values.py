@@ -9,7 +9,7 @@ from support import StoreTest
 
 
 class Values(StoreTest):
-    def test_json_goes_round(self):
+    def test_json_round_trips(self):
         for value in [
             {"host": "db1", "ports": [1, 2.5, None, True, {}]}, [], "text", "", "ü\u2028\0", 0, -1.5, 2**80, None, False,
         ]:
@@ -31,12 +31,12 @@ class Values(StoreTest):
             if value is not None:
                 self.assertEqual(self.config.get("k"), value)
 
-    def test_bytes_go_round(self):
+    def test_bytes_round_trip(self):
         for raw in [b"", b"\0\xff", bytearray(b"x"), bytes(1_000_000)]:
             self.config.put_bytes("k", raw)
             self.assertEqual(self.config.get_bytes("k"), bytes(raw))
 
-    def test_what_json_cannot_say_is_refused(self):
+    def test_values_without_a_json_form_are_rejected(self):
         loop = []
         loop.append(loop)
         for value in [object(), {1, 2}, float("nan"), float("inf"), loop, b"bytes", "\ud800", {(1, 2): 3}]:
@@ -48,7 +48,7 @@ class Values(StoreTest):
             self.config.put("k", b"bytes")
         self.assertFalse(self.config.has("k"))
 
-    def test_nesting_too_deep_for_python_is_said(self):
+    def test_nesting_too_deep_for_python_is_reported(self):
         self.config.put_bytes("deep", b"[" * 200_000 + b"]" * 200_000)
         with self.assertRaisesRegex(cfgstore.TooLarge, "get_bytes"):
             self.config.get("deep")
@@ -62,7 +62,7 @@ class Values(StoreTest):
 
 
 class Sealed(StoreTest):
-    """Values under the patterns of a keyring are in clear only for who has its key."""
+    """Only a client with the right key can read a sealed value."""
 
     def keyring(self, name, key):
         variable = "PYTHON_KEYRING_" + name
@@ -77,7 +77,7 @@ class Sealed(StoreTest):
         sealing.put("secret/a", {"password": "open sesame"})
         sealing.put("clear", "open sesame")
         self.assertEqual(sealing.get("secret/a"), {"password": "open sesame"})
-        # What the server has.
+        # The server stores only the envelope.
         stored = self.config.get_bytes("secret/a")
         self.assertTrue(stored.startswith(b'{"$sealed":"v1.one.'), stored)
         self.assertNotIn(b"sesame", stored)
@@ -90,7 +90,7 @@ class Sealed(StoreTest):
             self.assertFalse(raised.exception.retryable)
         self.assertEqual(other.get("clear"), "open sesame")
 
-    def test_nothing_is_put_in_clear_by_who_cannot_seal_it(self):
+    def test_a_client_that_cannot_seal_does_not_write_plaintext(self):
         broken = self.open(self.address, keyring="env:PYTHON_KEYRING_ABSENT")
         with self.assertRaisesRegex(cfgstore.Sealed, "PYTHON_KEYRING_ABSENT") as raised:
             broken.put("secret/a", 1)

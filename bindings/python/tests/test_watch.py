@@ -5,7 +5,7 @@ import signal
 import threading
 
 import cfgstore
-from support import PATIENCE, ServerProcess, StoreTest
+from support import TIMEOUT, ServerProcess, StoreTest
 
 
 class Watches(StoreTest):
@@ -14,7 +14,7 @@ class Watches(StoreTest):
             first = self.config.put("app/a", {"x": 1})
             self.config.put("other", 0)
             both = self.config.transaction().delete("app/a").put_bytes("app/b", b"\xff").commit()
-            changes = [watch.next(PATIENCE) for _ in range(3)]
+            changes = [watch.next(TIMEOUT) for _ in range(3)]
             self.assertIsNone(watch.next(0))
         self.assertEqual(
             [(change.kind, change.key, change.value, change.raw, change.revision) for change in changes],
@@ -37,9 +37,9 @@ class Watches(StoreTest):
     def test_an_event_loop_can_wait(self):
         with self.config.watch() as watch:
             self.config.put("a", 1)
-            readable, _, _ = select.select([watch], [], [], PATIENCE)
+            readable, _, _ = select.select([watch], [], [], TIMEOUT)
             self.assertEqual(readable, [watch])
-            change = watch.next(PATIENCE)
+            change = watch.next(TIMEOUT)
             self.assertEqual(change.value, 1)
             self.assertIsNone(watch.next(0))
 
@@ -47,7 +47,7 @@ class Watches(StoreTest):
         with self.config.watch() as watch:
             writer = threading.Timer(0.05, self.config.put, ("a", 1))
             writer.start()
-            self.assertEqual(watch.next(PATIENCE).key, "a")
+            self.assertEqual(watch.next(TIMEOUT).key, "a")
             writer.join()
 
     def test_a_signal_ends_the_wait(self):
@@ -58,9 +58,9 @@ class Watches(StoreTest):
             signal.setitimer(signal.ITIMER_REAL, 0.05)
             self.assertRaises(KeyboardInterrupt, watch.next, float("inf"))
             self.config.put("a", 1)
-            self.assertEqual(watch.next(PATIENCE).value, 1)
+            self.assertEqual(watch.next(TIMEOUT).value, 1)
 
-    def test_it_goes_on_after_a_pause_of_the_server(self):
+    def test_a_watch_resumes_after_a_pause_of_the_server(self):
         server = ServerProcess(self)
         config = self.open(server.url)
         with config.watch() as watch:
@@ -68,13 +68,13 @@ class Watches(StoreTest):
             server.pause()
             server.resume()
             config.put("a", 2)
-            self.assertEqual([watch.next(PATIENCE).value for _ in range(2)], [1, 2])
+            self.assertEqual([watch.next(TIMEOUT).value for _ in range(2)], [1, 2])
 
-    def test_history_that_does_not_reach_back(self):
+    def test_a_watch_from_a_future_revision_waits(self):
         with self.config.watch(from_revision=self.config.revision() + 100) as watch:
             self.assertIsNone(watch.next(0.1))
 
-    def test_a_closed_watch_says_so(self):
+    def test_a_closed_watch_raises(self):
         watch = self.config.watch()
         watch.close()
         watch.close()

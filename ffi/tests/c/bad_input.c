@@ -1,4 +1,4 @@
-/* Bad input of every kind ends in a status and a message, and changes nothing. */
+/* Bad input of every kind returns a status and a message, and changes nothing. */
 #include "check.h"
 
 #define NOT_NULL ((void *)&error)
@@ -15,16 +15,16 @@ static void options(const char *address) {
     good.address_length = strlen(address);
 
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&good, NULL, &error));
-    CHECK(says("store is NULL"));
+    CHECK(message_has("store is NULL"));
 
-    /* The size of another version, or of nothing. */
+    /* Sizes that no version of the struct has are rejected. */
     bad = good;
     for (size = 0; size < 200000; size += size < 16 ? 1 : size < 200 ? 3 : 7777) {
         bad.size = size;
         if (size != sizeof(cfgstore_options_t) && (size < sizeof(cfgstore_options_t) || size > 4096)) {
             opened = NOT_NULL;
             EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
-            CHECK(opened == NULL && says("options->size"));
+            CHECK(opened == NULL && message_has("options->size"));
         }
     }
     bad.size = SIZE_MAX;
@@ -42,24 +42,24 @@ static void options(const char *address) {
     bad = good;
     bad.autostart = 3;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
-    CHECK(says("autostart is 3"));
+    CHECK(message_has("autostart is 3"));
     bad = good;
     bad.reserved = 1;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
     bad = good;
     bad.call_timeout_ms = -1;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
-    CHECK(says("call_timeout_ms is -1"));
+    CHECK(message_has("call_timeout_ms is -1"));
     bad = good;
     bad.address = NULL;
     bad.address_length = 3;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
-    CHECK(says("address is NULL"));
+    CHECK(message_has("address is NULL"));
     bad = good;
     bad.address = "\xff\xfe";
     bad.address_length = 2;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
-    CHECK(says("UTF-8"));
+    CHECK(message_has("UTF-8"));
     bad.address = "ftp://a";
     bad.address_length = 7;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
@@ -72,7 +72,7 @@ static void options(const char *address) {
     bad.address = "embedded:/dev/null/x";
     bad.address_length = strlen(bad.address);
     CHECK(cfgstore_open(&bad, &opened, &error) != CFGSTORE_OK);
-    CHECK(opened == NULL && says("/dev/null/x"));
+    CHECK(opened == NULL && message_has("/dev/null/x"));
     bad = good;
     bad.prefix = "x";
     bad.prefix_length = SIZE_MAX;
@@ -93,15 +93,15 @@ static void keys_and_values(void) {
     memset(large, 'k', sizeof large);
 
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get(NULL, CFGSTORE_TEXT("k"), &result, &error));
-    CHECK(result == NULL && says("store is NULL"));
+    CHECK(result == NULL && message_has("store is NULL"));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get(store, CFGSTORE_TEXT("k"), NULL, &error));
-    CHECK(says("result is NULL"));
+    CHECK(message_has("result is NULL"));
 
-    /* NULL with length 0 is the empty string: no key, a fine prefix, a fine value. */
+    /* NULL with length 0 is the empty string: invalid as a key, but valid as a prefix or value. */
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get(store, NULL, 0, &result, &error));
-    CHECK(says("empty"));
+    CHECK(message_has("empty"));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get(store, NULL, 1, &result, &error));
-    CHECK(says("key is NULL"));
+    CHECK(message_has("key is NULL"));
     OK(cfgstore_range(store, NULL, 0, 0, 0, &result, &error));
     CHECK(cfgstore_result_count(result) == 0);
     cfgstore_result_free(result);
@@ -109,7 +109,7 @@ static void keys_and_values(void) {
            cfgstore_put(store, NULL, 0, "v", 1, CFGSTORE_ANY_REVISION, &revision, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT,
            cfgstore_put(store, CFGSTORE_TEXT("k"), NULL, 1, CFGSTORE_ANY_REVISION, &revision, &error));
-    CHECK(says("value is NULL"));
+    CHECK(message_has("value is NULL"));
 
     /* Lengths over the limit are refused before anything is read. */
     EXPECT(CFGSTORE_TOO_LARGE, cfgstore_get(store, "k", SIZE_MAX, &result, &error));
@@ -124,7 +124,7 @@ static void keys_and_values(void) {
     EXPECT(CFGSTORE_TOO_LARGE, cfgstore_put(store, CFGSTORE_TEXT("k"), large, sizeof large, CFGSTORE_ANY_REVISION,
                                             &revision, &error));
 
-    /* Revisions that are none. */
+    /* Invalid revisions are rejected. */
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_put(store, CFGSTORE_TEXT("k"), "v", 1, -3, &revision, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT,
            cfgstore_delete(store, CFGSTORE_TEXT("k"), INT64_MIN, &revision, &deleted, &error));
@@ -137,7 +137,7 @@ static void keys_and_values(void) {
     OK(cfgstore_revision(store, NULL, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_server_info(store, NULL, &error));
 
-    /* No message wanted. */
+    /* The error argument may be NULL. */
     CHECK(cfgstore_get(store, NULL, 0, &result, NULL) == CFGSTORE_INVALID_ARGUMENT);
     CHECK(cfgstore_get(store, CFGSTORE_TEXT("k"), &result, NULL) == CFGSTORE_NOT_FOUND);
     EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get(store, CFGSTORE_TEXT("a\0\xff z"), &result, &error));
@@ -151,7 +151,7 @@ static void watches_locks_and_transactions(void) {
     int fd;
 
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_watch_open(store, 3, CFGSTORE_TEXT("k"), 0, &watch, &error));
-    CHECK(watch == NULL && says("scope is 3"));
+    CHECK(watch == NULL && message_has("scope is 3"));
     EXPECT(CFGSTORE_INVALID_ARGUMENT,
            cfgstore_watch_open(store, CFGSTORE_WATCH_KEY, NULL, 0, 0, &watch, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT,
@@ -173,7 +173,7 @@ static void watches_locks_and_transactions(void) {
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_lock_acquire(store, CFGSTORE_TEXT("l"), 1000, -1, &lock, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT,
            cfgstore_lock_acquire(store, CFGSTORE_TEXT("l"), INT64_MAX, INT64_MAX, &lock, &error));
-    CHECK(says("TTL"));
+    CHECK(message_has("TTL"));
     EXPECT(CFGSTORE_TOO_LARGE, cfgstore_lock_acquire(store, "l", SIZE_MAX, 1000, 0, &lock, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_lock_acquire(store, CFGSTORE_TEXT("l"), 1000, 0, NULL, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_lock_is_held(NULL, &error));
@@ -186,7 +186,7 @@ static void watches_locks_and_transactions(void) {
     OK(cfgstore_txn_put(txn, CFGSTORE_TEXT("k"), "1", 1, &error));
     OK(cfgstore_txn_put(txn, CFGSTORE_TEXT("k"), "2", 1, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_txn_commit(txn, NULL, &error));
-    CHECK(says("duplicate key"));
+    CHECK(message_has("duplicate key"));
     cfgstore_txn_free(txn);
 }
 
@@ -204,7 +204,7 @@ int main(int argc, char **argv) {
     cfgstore_result_free(result);
     cfgstore_close(store);
 
-    /* Freeing nothing, and asking nothing. */
+    /* Functions that free or inspect a handle accept NULL. */
     cfgstore_close(NULL);
     cfgstore_result_free(NULL);
     cfgstore_watch_close(NULL);

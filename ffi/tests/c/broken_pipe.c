@@ -1,4 +1,4 @@
-/* A server that hangs up on everybody ends calls, not the process: SIGPIPE is at its default here. */
+/* A server that closes every connection makes calls fail, but does not kill the process with SIGPIPE. */
 #define _POSIX_C_SOURCE 200809L
 #include <pthread.h>
 #include <signal.h>
@@ -22,7 +22,7 @@ static void *hang_up(void *unused) {
 }
 
 int main(int argc, char **argv) {
-    char folder[] = "/tmp/cfgstore-XXXXXX", address[sizeof(struct sockaddr_un) + 16];
+    char directory[] = "/tmp/cfgstore-XXXXXX", address[sizeof(struct sockaddr_un) + 16];
     struct sockaddr_un socket_address = {0};
     cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
     cfgstore_result_t *result;
@@ -31,9 +31,9 @@ int main(int argc, char **argv) {
     sigset_t pending, blocked;
     (void)argc, (void)argv;
 
-    CHECK(mkdtemp(folder) != NULL);
+    CHECK(mkdtemp(directory) != NULL);
     socket_address.sun_family = AF_UNIX;
-    snprintf(socket_address.sun_path, sizeof socket_address.sun_path, "%s/s", folder);
+    snprintf(socket_address.sun_path, sizeof socket_address.sun_path, "%s/s", directory);
     listener = socket(AF_UNIX, SOCK_STREAM, 0);
     CHECK(bind(listener, (struct sockaddr *)&socket_address, sizeof socket_address) == 0);
     CHECK(listen(listener, 16) == 0);
@@ -49,10 +49,10 @@ int main(int argc, char **argv) {
     cfgstore_close(store);
     CHECK(hung_up > 0);
 
-    /* Nothing was left behind in this thread. */
+    /* SIGPIPE is neither pending nor blocked in this thread. */
     CHECK(sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE) == 0);
     CHECK(pthread_sigmask(SIG_BLOCK, NULL, &blocked) == 0 && sigismember(&blocked, SIGPIPE) == 0);
     unlink(socket_address.sun_path);
-    rmdir(folder);
+    rmdir(directory);
     return 0;
 }

@@ -1,4 +1,4 @@
-/* A test is a program that prints what failed and ends with 1. argv[1] is the address of a store to use. */
+/* A test is a program that prints what failed and exits with 1. argv[1] is the address of a store to use. */
 #ifndef CHECK_H
 #define CHECK_H
 
@@ -18,7 +18,7 @@ static cfgstore_error_t error;
         }                                                                                 \
     } while (0)
 
-/* The call must come to this status; any but CFGSTORE_OK must leave its message in `error`. */
+/* The call must return this status, and a failure must leave its message in `error`. */
 #define EXPECT(expected, call)                                                                                     \
     do {                                                                                                           \
         cfgstore_status_t got;                                                                                     \
@@ -39,10 +39,10 @@ static cfgstore_error_t error;
 
 #ifndef __cplusplus
 /* Whether the last message has this text. */
-static inline bool says(const char *text) {
+static inline bool message_has(const char *text) {
     if (strstr(error.message, text) != NULL)
         return true;
-    fprintf(stderr, "\"%s\" does not say \"%s\"\n", error.message, text);
+    fprintf(stderr, "\"%s\" does not contain \"%s\"\n", error.message, text);
     return false;
 }
 
@@ -57,7 +57,7 @@ static inline cfgstore_t *open_store(const char *address, const char *prefix) {
     return store;
 }
 
-static inline bool is(const char *bytes, size_t length, const char *text) {
+static inline bool equals(const char *bytes, size_t length, const char *text) {
     return length == strlen(text) && memcmp(bytes, text, length) == 0;
 }
 #endif

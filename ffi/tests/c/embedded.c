@@ -1,4 +1,4 @@
-/* A member inside the process: shared by its stores, ended by the last, found again by the next, one process only. */
+/* The stores of one process share an in-process member. It stops with the last store and keeps its data. */
 #define _POSIX_C_SOURCE 200809L
 #include <pthread.h>
 #include <signal.h>
@@ -15,24 +15,24 @@ static bool has(cfgstore_t *store, const char *value) {
     cfgstore_result_t *result;
     bool found;
     OK(cfgstore_get(store, CFGSTORE_TEXT("k"), &result, &error));
-    found = is(cfgstore_result_item(result, 0)->value, cfgstore_result_item(result, 0)->value_length, value);
+    found = equals(cfgstore_result_item(result, 0)->value, cfgstore_result_item(result, 0)->value_length, value);
     cfgstore_result_free(result);
     return found;
 }
 
-/* Opens and closes, so that members start and end side by side. */
-static void *come_and_go(void *address) {
+/* Opens and closes stores, so that members start and stop concurrently. */
+static void *open_and_close(void *address) {
     int round;
     for (round = 0; round < 5; round++) {
         cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
-        cfgstore_error_t mine;
+        cfgstore_error_t thread_error;
         cfgstore_t *store;
         cfgstore_result_t *result;
         options.address = (const char *)address;
         options.address_length = strlen(options.address);
-        if (cfgstore_open(&options, &store, &mine) != CFGSTORE_OK ||
-            cfgstore_get(store, CFGSTORE_TEXT("k"), &result, &mine) != CFGSTORE_OK) {
-            fprintf(stderr, "%s\n", mine.message);
+        if (cfgstore_open(&options, &store, &thread_error) != CFGSTORE_OK ||
+            cfgstore_get(store, CFGSTORE_TEXT("k"), &result, &thread_error) != CFGSTORE_OK) {
+            fprintf(stderr, "%s\n", thread_error.message);
             exit(1);
         }
         cfgstore_result_free(result);
@@ -41,8 +41,8 @@ static void *come_and_go(void *address) {
     return NULL;
 }
 
-/* Forks a child that lives until `alive` is closed everywhere else, and waits until it runs: until then, what it inherited is
- * its parent's, also when that has died. */
+/* Forks a child that lives until all other processes close `alive`. Waits until the child runs, because it
+ * keeps the inherited descriptors open until then. */
 static pid_t fork_child(int alive[2]) {
     int running[2];
     char byte = 0;
@@ -61,7 +61,7 @@ static pid_t fork_child(int alive[2]) {
     return pid;
 }
 
-/* Another process, which has a member and a child, and dies. */
+/* Runs in a separate process, which starts a member, forks a child, and is killed. */
 static void die_beside_a_child(char **argv) {
     cfgstore_t *store = open_store(argv[1], "");
     int alive[2];
@@ -74,8 +74,7 @@ static void die_beside_a_child(char **argv) {
     raise(SIGKILL);
 }
 
-/* A child that inherited everything and lives on keeps nobody from opening the folder again, whether the member that its
- * parent had has ended or has died. */
+/* A surviving child does not prevent reopening the directory after its parent's member stops or is killed. */
 static void reopen_beside_a_child(const char *program, const char *address) {
     cfgstore_t *store = open_store(address, "");
     int alive[2], ready[2];
@@ -127,7 +126,7 @@ int main(int argc, char **argv) {
     CHECK(argc == 2 && strlen(argv[1]) < 400);
     first = open_store(argv[1], "");
     put(first, "1");
-    /* The same folder by another name. */
+    /* The same directory by another name. */
     snprintf(again, sizeof again, "%s/../store", argv[1]);
     second = open_store(again, "");
     CHECK(has(second, "1"));
@@ -142,26 +141,26 @@ int main(int argc, char **argv) {
         options.address = argv[1];
         options.address_length = strlen(argv[1]);
         EXPECT(CFGSTORE_UNSUPPORTED, cfgstore_open(&options, &third, &error));
-        CHECK(says("forked") && says(socket));
+        CHECK(message_has("forked") && message_has(socket));
         third = open_store(socket, "");
         CHECK(has(third, "1"));
         put(third, "2");
         cfgstore_close(third);
-        /* Inherited; closing it here ends nothing there. */
+        /* Closing an inherited store does not affect the parent. */
         cfgstore_close(second);
         exit(0);
     }
     CHECK(waitpid(pid, &status, 0) == pid && WIFEXITED(status) && WEXITSTATUS(status) == 0);
     CHECK(has(first, "2"));
 
-    /* It lives as long as anything that uses it. */
+    /* The member runs as long as any handle uses it. */
     OK(cfgstore_watch_open(first, CFGSTORE_WATCH_KEY, CFGSTORE_TEXT("k"), 0, &watch, &error));
     OK(cfgstore_lock_acquire(first, CFGSTORE_TEXT("l"), 10000, 0, &lock, &error));
     cfgstore_close(first);
     put(second, "3");
     cfgstore_close(second);
     OK(cfgstore_watch_next(watch, 20000, &result, &error));
-    CHECK(is(cfgstore_result_item(result, 0)->value, 1, "3"));
+    CHECK(equals(cfgstore_result_item(result, 0)->value, 1, "3"));
     cfgstore_result_free(result);
     cfgstore_watch_close(watch);
     OK(cfgstore_lock_is_held(lock, &error));
@@ -175,7 +174,7 @@ int main(int argc, char **argv) {
 
     reopen_beside_a_child(argv[0], argv[1]);
     for (i = 0; i < 4; i++)
-        CHECK(pthread_create(&thread[i], NULL, come_and_go, argv[1]) == 0);
+        CHECK(pthread_create(&thread[i], NULL, open_and_close, argv[1]) == 0);
     for (i = 0; i < 4; i++)
         CHECK(pthread_join(thread[i], NULL) == 0);
     CHECK(access(strchr(socket, '/') + 2, F_OK) != 0);

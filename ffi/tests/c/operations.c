@@ -1,4 +1,4 @@
-/* Every function does what the header says. */
+/* Every function behaves as the header documents. */
 #define _POSIX_C_SOURCE 200112L /* setenv */
 #include <poll.h>
 
@@ -23,7 +23,7 @@ static void keys(cfgstore_t *store) {
     CHECK(cfgstore_result_count(result) == 1 && cfgstore_result_item(result, 1) == NULL);
     CHECK(cfgstore_result_revision(result) == second && !cfgstore_result_more(result));
     item = cfgstore_result_item(result, 0);
-    CHECK(is(item->key, item->key_length, "a"));
+    CHECK(equals(item->key, item->key_length, "a"));
     CHECK(item->value_length == 13 && memcmp(item->value, "with \0 inside", 13) == 0);
     CHECK(item->create_revision == first && item->mod_revision == second && item->version == 2);
     CHECK(item->kind == CFGSTORE_ITEM_PUT && item->lease == 0);
@@ -35,10 +35,10 @@ static void keys(cfgstore_t *store) {
     CHECK(cfgstore_result_count(result) == 2 && cfgstore_result_more(result));
     CHECK(cfgstore_result_revision(result) == now);
     item = cfgstore_result_item(result, 1);
-    CHECK(is(item->key, item->key_length, "b") && item->value != NULL && item->value_length == 0);
+    CHECK(equals(item->key, item->key_length, "b") && item->value != NULL && item->value_length == 0);
     cfgstore_result_free(result);
     OK(cfgstore_range(store, CFGSTORE_TEXT("a"), 0, first, &result, &error));
-    CHECK(cfgstore_result_count(result) == 1 && is(cfgstore_result_item(result, 0)->value, 1, "1"));
+    CHECK(cfgstore_result_count(result) == 1 && equals(cfgstore_result_item(result, 0)->value, 1, "1"));
     cfgstore_result_free(result);
 
     EXPECT(CFGSTORE_CONFLICT, cfgstore_delete(store, CFGSTORE_TEXT("a"), first, NULL, NULL, &error));
@@ -49,7 +49,7 @@ static void keys(cfgstore_t *store) {
     OK(cfgstore_revision(store, &first, &error));
     CHECK(first == now);
     EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get(store, CFGSTORE_TEXT("a"), &result, &error));
-    CHECK(result == NULL && says("\"a\""));
+    CHECK(result == NULL && message_has("\"a\""));
 }
 
 static void transactions(cfgstore_t *store) {
@@ -103,16 +103,16 @@ static void watches(cfgstore_t *store) {
         CHECK(poll(&poll_fd, 1, 20000) == 1);
         while (cfgstore_watch_next(watch, 0, &result, &error) == CFGSTORE_OK) {
             item = cfgstore_result_item(result, 0);
-            CHECK(is(item->key, item->key_length, "w/1"));
+            CHECK(equals(item->key, item->key_length, "w/1"));
             if (++seen == 1) {
                 CHECK(cfgstore_result_count(result) == 1 && cfgstore_result_revision(result) == first);
-                CHECK(item->kind == CFGSTORE_ITEM_PUT && item->version == 1 && is(item->value, item->value_length, "1"));
+                CHECK(item->kind == CFGSTORE_ITEM_PUT && item->version == 1 && equals(item->value, item->value_length, "1"));
             } else {
                 CHECK(cfgstore_result_count(result) == 2 && cfgstore_result_revision(result) == revision);
                 CHECK(item->kind == CFGSTORE_ITEM_DELETE && item->value != NULL && item->value_length == 0);
                 CHECK(item->mod_revision == revision && item->create_revision == 0);
                 item = cfgstore_result_item(result, 1);
-                CHECK(item->kind == CFGSTORE_ITEM_PUT && is(item->key, item->key_length, "w/2"));
+                CHECK(item->kind == CFGSTORE_ITEM_PUT && equals(item->key, item->key_length, "w/2"));
             }
             cfgstore_result_free(result);
         }
@@ -124,7 +124,7 @@ static void watches(cfgstore_t *store) {
     cfgstore_watch_close(of_key);
     cfgstore_watch_close(watch);
 
-    /* From the past. */
+    /* A watch can start at a past revision. */
     OK(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, CFGSTORE_TEXT("w/"), first, &watch, &error));
     OK(cfgstore_watch_next(watch, 20000, &result, &error));
     CHECK(cfgstore_result_revision(result) == first);
@@ -143,11 +143,11 @@ static void locks(cfgstore_t *store, const char *address) {
     OK(cfgstore_lock_is_held(lock, &error));
     EXPECT(CFGSTORE_TIMEOUT,
            cfgstore_lock_acquire(other, CFGSTORE_TEXT("nightly"), 10000, 0, &waiting, &error));
-    CHECK(waiting == NULL && says("nightly") && cfgstore_status_retryable((int32_t)error.status));
+    CHECK(waiting == NULL && message_has("nightly") && cfgstore_status_retryable((int32_t)error.status));
     OK(cfgstore_lock_release(lock, &error));
     OK(cfgstore_lock_acquire(other, CFGSTORE_TEXT("nightly"), 10000, 10000, &lock, &error));
     CHECK(cfgstore_lock_token(lock) > token);
-    /* It may outlive its store. */
+    /* A lock may outlive its store. */
     cfgstore_close(other);
     OK(cfgstore_lock_is_held(lock, &error));
     OK(cfgstore_lock_release(lock, &error));
@@ -166,7 +166,7 @@ static cfgstore_t *open_sealing(const char *address, const char *keyring) {
     return store;
 }
 
-/* A value under a keyring's pattern is in clear only for who has its key. */
+/* Only a client with the right key can read a sealed value. */
 static void sealed(cfgstore_t *without, const char *address) {
     static const char *envelope = "{\"$sealed\":\"v1.one.";
     cfgstore_t *with, *other, *broken;
@@ -183,10 +183,10 @@ static void sealed(cfgstore_t *without, const char *address) {
     OK(cfgstore_put(with, CFGSTORE_TEXT("clear"), CFGSTORE_TEXT("open sesame"), CFGSTORE_ANY_REVISION, NULL, &error));
     OK(cfgstore_get(with, CFGSTORE_TEXT("secret/a"), &result, &error));
     item = cfgstore_result_item(result, 0);
-    CHECK(is(item->value, item->value_length, "open sesame"));
+    CHECK(equals(item->value, item->value_length, "open sesame"));
     cfgstore_result_free(result);
 
-    /* What the server has. */
+    /* The server stores only the envelope. */
     OK(cfgstore_get(without, CFGSTORE_TEXT("secret/a"), &result, &error));
     item = cfgstore_result_item(result, 0);
     CHECK(item->value_length > strlen(envelope) && memcmp(item->value, envelope, strlen(envelope)) == 0);
@@ -194,16 +194,16 @@ static void sealed(cfgstore_t *without, const char *address) {
         CHECK(memcmp(item->value + i, "sesame", 6) != 0);
     cfgstore_result_free(result);
     OK(cfgstore_get(without, CFGSTORE_TEXT("clear"), &result, &error));
-    CHECK(is(cfgstore_result_item(result, 0)->value, 11, "open sesame"));
+    CHECK(equals(cfgstore_result_item(result, 0)->value, 11, "open sesame"));
     cfgstore_result_free(result);
 
     other = open_sealing(address, "env:C_OTHER_KEYRING");
     EXPECT(CFGSTORE_SEALED, cfgstore_get(other, CFGSTORE_TEXT("secret/a"), &result, &error));
-    CHECK(result == NULL && says("secret/a") && !cfgstore_status_retryable((int32_t)error.status));
-    /* Nothing is put in clear by who can't seal it. */
+    CHECK(result == NULL && message_has("secret/a") && !cfgstore_status_retryable((int32_t)error.status));
+    /* A client that cannot seal a value does not write it in plaintext. */
     broken = open_sealing(address, "env:C_NO_KEYRING");
     EXPECT(CFGSTORE_SEALED, cfgstore_put(broken, CFGSTORE_TEXT("secret/b"), "x", 1, CFGSTORE_ANY_REVISION, NULL, &error));
-    CHECK(says("C_NO_KEYRING") && !cfgstore_status_maybe_committed((int32_t)error.status));
+    CHECK(message_has("C_NO_KEYRING") && !cfgstore_status_maybe_committed((int32_t)error.status));
     EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get(without, CFGSTORE_TEXT("secret/b"), &result, &error));
     cfgstore_close(broken);
     cfgstore_close(other);

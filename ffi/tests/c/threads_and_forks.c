@@ -1,4 +1,4 @@
-/* One store used by many threads at once; a child of fork() that goes on with what it inherited. */
+/* Many threads share one store, and a forked child continues to use the handles that it inherited. */
 #define _POSIX_C_SOURCE 200809L
 #include <pthread.h>
 #include <sys/wait.h>
@@ -12,16 +12,16 @@ static cfgstore_t *store;
 
 static void *work(void *number) {
     char key[16], value[16];
-    cfgstore_error_t mine;
+    cfgstore_error_t thread_error;
     cfgstore_result_t *result;
     int round;
     int key_length = snprintf(key, sizeof key, "t/%d", *(int *)number);
     for (round = 0; round < ROUNDS; round++) {
         int length = snprintf(value, sizeof value, "%d", round);
-        CHECK(cfgstore_put(store, key, (size_t)key_length, value, (size_t)length, CFGSTORE_ANY_REVISION, NULL, &mine) ==
+        CHECK(cfgstore_put(store, key, (size_t)key_length, value, (size_t)length, CFGSTORE_ANY_REVISION, NULL, &thread_error) ==
               CFGSTORE_OK);
-        CHECK(cfgstore_get(store, key, (size_t)key_length, &result, &mine) == CFGSTORE_OK);
-        CHECK(is(cfgstore_result_item(result, 0)->value, cfgstore_result_item(result, 0)->value_length, value));
+        CHECK(cfgstore_get(store, key, (size_t)key_length, &result, &thread_error) == CFGSTORE_OK);
+        CHECK(equals(cfgstore_result_item(result, 0)->value, cfgstore_result_item(result, 0)->value_length, value));
         cfgstore_result_free(result);
     }
     return NULL;
@@ -74,7 +74,7 @@ static void forks(void) {
         child(lock, watch, revision);
     CHECK(waitpid(pid, &status, 0) == pid && WIFEXITED(status) && WEXITSTATUS(status) == 0);
 
-    /* Nothing of the parent's was touched: its lock, its watch, its member. */
+    /* The parent's lock, watch and member are unaffected. */
     OK(cfgstore_lock_is_held(lock, &error));
     for (i = 0; i < 2; i++) {
         OK(cfgstore_watch_next(watch, 20000, &result, &error));
