@@ -152,6 +152,11 @@ fn threads_share_a_store_and_a_forked_child_continues() {
 }
 
 #[test]
+fn local_reads_are_consistent_across_threads_and_forks() {
+    run_everywhere(C, "local_reads.c");
+}
+
+#[test]
 fn the_header_is_cpp_too() {
     run_everywhere(CXX, "header.cpp");
 }

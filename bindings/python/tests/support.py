@@ -2,6 +2,7 @@
 
 import glob
 import os
+import select
 import shutil
 import signal
 import subprocess
@@ -89,6 +90,16 @@ class ServerProcess:
             self.process.kill()
             self.process.wait()
             self.process.stdout.close()
+
+
+def stop_process(pid, number=signal.SIGTERM):
+    """Signals a process that need not be a child of this one, and waits until it has exited."""
+    try:
+        with os.fdopen(os.pidfd_open(pid), "rb") as process:
+            os.kill(pid, number)
+            select.select([process], [], [], TIMEOUT)
+    except ProcessLookupError:
+        pass
 
 
 def in_child(work):

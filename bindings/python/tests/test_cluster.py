@@ -1,15 +1,13 @@
 """A cluster of three members, one of which is killed, and an etcd. Both are used directly and through an agent of this host."""
 
 import os
-import select
-import signal
 import socket
 import subprocess
 import unittest
 
 import cfgstore
 
-from support import TIMEOUT, new_directory
+from support import TIMEOUT, new_directory, stop_process
 
 
 def free_port():
@@ -59,11 +57,7 @@ class ClusterTest(unittest.TestCase):
             if "cfgstore.sock" in files:
                 with cfgstore.open(f"unix://{directory}/cfgstore.sock", autostart=False) as client:
                     pid = client.status().agent_pid
-                # The agent is not a child of this process, so wait on a pidfd.
-                watched = os.pidfd_open(pid)
-                os.kill(pid, signal.SIGTERM)
-                select.select([watched], [], [], TIMEOUT)
-                os.close(watched)
+                stop_process(pid)
 
     def use(self, client, between):
         """Runs the usual operations, and calls `between` halfway through."""

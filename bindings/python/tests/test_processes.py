@@ -1,15 +1,13 @@
 """Forks, threads, and members inside this process."""
 
 import os
-import select
-import signal
 import subprocess
 import sys
 import threading
 import unittest
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory
+from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory, stop_process
 
 
 class Forks(StoreTest):
@@ -159,18 +157,8 @@ class Default(unittest.TestCase):
         with cfgstore.open(data_dir=directory) as config:
             config.put("a", 1)
             pid = config.status().agent_pid
-            self.addCleanup(self.end, pid)
+            self.addCleanup(stop_process, pid)
             self.assertNotEqual(pid, os.getpid())
         # It outlives the client that started it.
         with cfgstore.open(data_dir=directory, autostart=False) as config:
             self.assertEqual((config.get("a"), config.status().data_dir), (1, directory))
-
-    @staticmethod
-    def end(pid):
-        try:
-            pidfd = os.pidfd_open(pid)
-        except ProcessLookupError:
-            return
-        with os.fdopen(pidfd, "rb") as process:
-            os.kill(pid, signal.SIGTERM)
-            select.select([process], [], [], TIMEOUT)

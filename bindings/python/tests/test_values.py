@@ -5,7 +5,7 @@ import json
 import os
 
 import cfgstore
-from support import StoreTest
+from support import StoreTest, in_child
 
 
 class Values(StoreTest):
@@ -64,10 +64,10 @@ class Values(StoreTest):
 class Sealed(StoreTest):
     """Only a client with the right key can read a sealed value."""
 
-    def keyring(self, name, key):
+    def keyring(self, name, key, **more):
         variable = "PYTHON_KEYRING_" + name
         os.environ[variable] = json.dumps(
-            {"primary": name, "patterns": ["secret/*"], "keys": {name: base64.b64encode(key).decode()}}
+            {"primary": name, "patterns": ["secret/*"], "keys": {name: base64.b64encode(key).decode()}, **more}
         )
         self.addCleanup(os.environ.pop, variable)
         return "env:" + variable
@@ -89,6 +89,16 @@ class Sealed(StoreTest):
                 read("secret/a")
             self.assertFalse(raised.exception.retryable)
         self.assertEqual(other.get("clear"), "open sesame")
+
+    def test_reads_from_the_mirror_apply_the_keyring(self):
+        strict = self.open(self.address, prefix="secret/", keyring=self.keyring("one", b"1" * 32, require_sealed=True))
+        strict.put("a", [1])
+        self.assertEqual((strict.all(), strict.get("a", frozen=True)), ({"a": [1]}, (1,)))
+        self.assertEqual(in_child(lambda: self.assertEqual(strict["a"], [1])), "")
+        self.config.put("secret/a", "forged")
+        strict.sync()
+        for read in strict.get, strict.get_bytes, strict.entry, strict.all:
+            self.assertRaises(cfgstore.Sealed, read, "a")
 
     def test_a_client_that_cannot_seal_does_not_write_plaintext(self):
         broken = self.open(self.address, keyring="env:PYTHON_KEYRING_ABSENT")
