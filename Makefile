@@ -3,7 +3,7 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 
-.PHONY: help setup setup-test build demo demo-stop test test-php-debug soak bench-php bench-cluster bench fmt clean
+.PHONY: help setup setup-test build demo demo-stop test test-php-debug soak bench-php bench-languages bench-cluster bench fmt clean
 
 help:
 	@echo "make demo       a PHP shop on cfgstore: php-fpm, nginx, a watcher, a lock"
@@ -14,6 +14,7 @@ help:
 	@echo "make soak       the same tests over many more seeds, for hours"
 	@echo "make bench      speed of the store, the log and the mirror"
 	@echo "make bench-php  what reads, requests and changes cost in PHP, beside peers and targets (some 4 minutes)"
+	@echo "make bench-languages  measures reads in C and Python beside a dictionary and Redis"
 	@echo "make bench-cluster  three members beside three of etcd, under one load (MODE=full: longer, a million keys)"
 
 setup:
@@ -42,6 +43,10 @@ test-php-debug: setup-test build
 
 bench-php: setup-test build
 	@php-ext/bench/bench.sh
+
+bench-languages: build
+	@scripts/setup.sh bench-languages
+	@bindings/bench/bench.py $(BUILD)
 
 bench-cluster: setup-test build
 	@scripts/bench-cluster.sh $(MODE)

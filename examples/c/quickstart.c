@@ -1,7 +1,7 @@
 /*
  * cfgstore from C: write a value, read it, watch it change, hold a lock.
  *
- *     make && ./quickstart                            the embedded store of this host, started if need be
+ *     make && ./quickstart                            the embedded store of this host, started on demand
  *     ./quickstart embedded:/tmp/quickstart           a store inside this process
  *     ./quickstart http://127.0.0.1:2379              a cluster, of cfgstore or of etcd
  */
@@ -13,7 +13,7 @@
 
 static cfgstore_error_t error;
 
-/* Ends the program if a call failed. The message says what happened and what to do about it. */
+/* Exits if a call failed. The message says what happened and what to do about it. */
 static void check(cfgstore_status_t status) {
     if (status == CFGSTORE_OK)
         return;
@@ -21,7 +21,7 @@ static void check(cfgstore_status_t status) {
     if (cfgstore_status_retryable((int32_t)status))
         fprintf(stderr, "(the same call may succeed later)\n");
     if (cfgstore_status_maybe_committed((int32_t)status))
-        fprintf(stderr, "(the write may have happened: read before writing again)\n");
+        fprintf(stderr, "(the write may have happened: sync and read before writing again)\n");
     exit(1);
 }
 
@@ -54,11 +54,12 @@ int main(int argc, char **argv) {
     /* Put and get. Values are bytes; by convention they are JSON, so that every language reads them. */
     check(cfgstore_put(store, CFGSTORE_TEXT("database"), CFGSTORE_TEXT("{\"host\":\"db1\"}"), CFGSTORE_ANY_REVISION,
                        &revision, &error));
+    /* The item points into shared memory, and is valid until the result is freed. */
     check(cfgstore_get(store, CFGSTORE_TEXT("database"), &result, &error));
     print("got", cfgstore_result_item(result, 0));
     cfgstore_result_free(result);
 
-    /* Watch: every later change, in order. */
+    /* A watch delivers every later change in order. */
     check(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, CFGSTORE_TEXT(""), revision + 1, &watch, &error));
     check(cfgstore_put(store, CFGSTORE_TEXT("database"), CFGSTORE_TEXT("{\"host\":\"db2\"}"), revision, &revision,
                        &error));
@@ -72,7 +73,7 @@ int main(int argc, char **argv) {
     } while (revision != 0);
     cfgstore_watch_close(watch);
 
-    /* Lock: one holder at a time, and a token that grows, for what the lock protects to refuse latecomers. */
+    /* A lock has one holder at a time. Its increasing token lets the protected resource reject earlier holders. */
     check(cfgstore_lock_acquire(store, CFGSTORE_TEXT("nightly"), 10000, 5000, &lock, &error));
     printf("holding the lock, token %s\n", cfgstore_lock_token(lock) > 0 ? "granted" : "missing");
     check(cfgstore_lock_is_held(lock, &error));

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """cfgstore from Python: write a value, read it, watch it change, hold a lock.
 
-    python3 quickstart.py                            the embedded store of this host, started if need be
+    python3 quickstart.py                            the embedded store of this host, started on demand
     python3 quickstart.py embedded:/tmp/quickstart   a store inside this process
     python3 quickstart.py http://127.0.0.1:2379      a cluster, of cfgstore or of etcd
 """
@@ -19,13 +19,20 @@ with cfgstore.open(address, prefix="/quickstart/") as config:
     print("got", config.get("database"))
     print("got", config.get("theme", "light"), "by default")
 
-    # A write that fails if somebody else was faster.
+    # Reads come from shared memory. A frozen value is read-only, so it is not even copied.
+    print("host:", config.get("database", frozen=True)["host"])
+
+    # A pinned client reads all keys at one revision.
+    with config.pinned() as view:
+        print("at revision", view.revision(), view["database"], view.has("theme"))
+
+    # A conditional write fails if the key is at another revision.
     try:
         config.put("database", {"host": "db2"}, if_revision=revision - 1)
     except cfgstore.Conflict as conflict:
         print("refused:", conflict)
 
-    # Every later change, in order; the loop ends when none came for five seconds.
+    # A watch delivers every later change in order. The loop stops after five seconds without one.
     with config.watch("data", timeout=5.0) as changes:
         config.put("database", {"host": "db2"}, if_revision=revision)
         config.delete("database")
@@ -34,7 +41,7 @@ with cfgstore.open(address, prefix="/quickstart/") as config:
             if change.kind == "delete":
                 break
 
-    # One holder at a time, and a token that grows, for what the lock protects to refuse latecomers.
+    # A lock has one holder at a time. Its increasing token lets the protected resource reject earlier holders.
     with config.lock("nightly", wait=5.0) as lock:
         print("holding the lock:", lock.is_held(), "with a token:", lock.token > 0)
 

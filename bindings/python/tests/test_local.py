@@ -186,6 +186,18 @@ class Failures(StoreTest):
         os.chmod(mirror, mode)
         wait_until(lambda: self.config["k"] == 1 and self.config.mirror_status().synced)
 
+    def test_own_writes_are_read_from_the_server_if_the_mirror_never_shows_them(self):
+        self.config.put("k", "mirror")
+        directory = new_directory(self)
+        os.symlink(self.config.status().mirror_dir, directory + "/mirror")
+        os.symlink(ServerProcess(self).socket.removeprefix("unix://"), directory + "/cfgstore.sock")
+        config = self.open(f"unix://{directory}/cfgstore.sock")
+        self.assertEqual(config["k"], "mirror")
+        for n in range(3):
+            config.put("k", n)
+            self.assertEqual(config["k"], n)
+        self.assertFalse(config.mirror_status().synced)
+
     def test_a_read_restarts_the_embedded_store(self):
         config = self.open("", data_dir=new_directory(self), call_timeout=TIMEOUT)
         self.addCleanup(lambda: stop_process(config.status().agent_pid))

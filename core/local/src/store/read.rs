@@ -17,7 +17,7 @@ impl Store {
     ///
     /// Returns `Some(None)` if the key does not exist. Returns `None` if the read needs the server or the
     /// keyring, or if the key is invalid. The caller must then use [`Store::get`].
-    #[inline]
+    #[inline(always)]
     pub fn try_get<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         let Some(mut entry) = self.find(guard, key)? else {
             return Some(None);
@@ -83,7 +83,7 @@ impl Store {
 
     /// Returns `None` if the read is left to the client core, which also reports invalid keys. A damaged entry
     /// is read from the server too.
-    #[inline]
+    #[inline(always)]
     fn find<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         let snapshot = guard.0.snapshot.as_ref()?;
         let prefix = self.prefix();
