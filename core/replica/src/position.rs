@@ -1,4 +1,4 @@
-//! A state together with the log position it is the result of: what checkpoints and snapshots hold.
+//! A state with its log position, as stored in checkpoints and snapshots.
 
 use std::sync::Arc;
 
@@ -18,7 +18,16 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Index of the last entry applied; 0 also when there is none.
+    /// Returns the position of a state to which no log entry has been applied.
+    pub(crate) fn initial(state: State) -> Self {
+        Self {
+            log_id: None,
+            membership: Arc::default(),
+            state: Arc::new(state),
+        }
+    }
+
+    /// Returns the index of the last applied entry, or 0 if no entry was applied.
     pub(crate) fn index(&self) -> u64 {
         self.log_id.map_or(0, |log_id| log_id.index)
     }
@@ -27,7 +36,7 @@ impl Position {
 /// Length of an encoded optional log id.
 const LOG_ID_BYTES: usize = 32;
 
-/// Takes an optional log id off the front.
+/// Decodes an optional log id from the front of `bytes`.
 pub(crate) fn take_log_id(bytes: &mut Bytes) -> Option<Option<LogId>> {
     if bytes.len() < LOG_ID_BYTES {
         return None;
@@ -45,14 +54,35 @@ pub(crate) fn take_log_id(bytes: &mut Bytes) -> Option<Option<LogId>> {
     }
 }
 
-/// Appends a membership and the entry that made it.
+/// Encodes a membership with the id of its log entry.
 pub(crate) fn put_membership(membership: &StoredMembership, out: &mut BytesMut) {
     put_log_id(membership.log_id().as_ref().map(to_wal_id), out);
     encode_membership(membership.membership(), out);
 }
 
-/// Takes a membership and the entry that made it off the front.
+/// Decodes a membership with the id of its log entry from the front of `bytes`.
 pub(crate) fn take_membership(bytes: &mut Bytes) -> Option<StoredMembership> {
     let log_id = take_log_id(bytes)?.map(from_wal_id);
     Some(StoredMembership::new(log_id, decode_membership(bytes).ok()?))
+}
+
+/// Encodes the leases, alarms and records of a state, so that tests can compare states.
+#[cfg(test)]
+pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>) {
+    use cfgstore_store::{StateHeader, codec};
+
+    let mut items = Vec::new();
+    for lease in state.leases() {
+        items.push(Vec::new());
+        codec::encode_lease(lease, items.last_mut().unwrap());
+    }
+    for alarm in state.alarms() {
+        items.push(Vec::new());
+        codec::encode_alarm(alarm, items.last_mut().unwrap());
+    }
+    for record in state.records_in_seq_order() {
+        items.push(Vec::new());
+        codec::encode_record(&record, items.last_mut().unwrap());
+    }
+    (StateHeader::of(state), items)
 }

@@ -1,39 +1,37 @@
-//! Making the data folder of one first member of a new cluster that begins with a given state.
+//! Creates the data directory of an initial member from a given state.
 //!
-//! The folder is as if the member had installed a snapshot: a snapshot file that covers entry 1, and a log that is
-//! purged up to it. Every member's first entry is the same by construction, as with `Raft::initialize`; that it is not
-//! entry 0, with which a cluster without a past begins, lets a member that was not restored find that it lags, and get
-//! the state from the others. Members that began with different states refuse each other: see `peer/handshake.rs`.
+//! The directory looks as if the member had installed a snapshot: a snapshot covers entry 1, and the log is
+//! purged up to it. This entry is identical on all restored members. An empty cluster starts at entry 0, so a
+//! member that was not restored appears to lag and receives the state, unless a majority has already started
+//! without data. Members that were restored from different backups refuse each other (`peer::handshake`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use cfgstore_store::Store;
 
-use crate::bootstrap::InitialCluster;
+use crate::bootstrap::{InitialCluster, single_member};
 use crate::cluster::Bootstrap;
 use crate::config::MemberConfig;
 use crate::disk::{Disk, RealDisk};
 use crate::error::{ConfigError, OpenError};
-use crate::identity::{self, Identity, random_u64};
-use crate::open::snapshot_error;
+use crate::identity::{self, Identity};
 use crate::position::Position;
 use crate::raft::types::{MemberNode, Membership, StoredMembership, from_wal_id};
 use crate::snapshot::SnapshotDir;
 use crate::wal;
 use crate::wal::format::{LogId, Record};
-use crate::wal::log::{Owner, Place};
+use crate::wal::log::LogSettings;
 
-/// The entry that the restored state stands for. In the order of log ids it comes after the first entry of a member that
-/// began without data, which has term 0 and the member's own id as leader, and before every entry that an elected leader made.
+/// Log id of the restored state. It sorts after the first entry of an empty member (term 0, with that member
+/// as the leader) and before every entry of an elected leader.
 const RESTORED: LogId = LogId {
     term: 0,
     leader: u64::MAX,
     index: 1,
 };
 
-/// Who a restored member is.
+/// The ids of a restored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredMember {
     /// Id of the new cluster.
@@ -42,15 +40,17 @@ pub struct RestoredMember {
     pub member_id: u64,
 }
 
-/// Makes `config.data_dir`, which must be missing or empty, the data folder of a member of a new cluster whose first
-/// state is `store`: the cluster of its own or the one that `config.bootstrap` describes. Durable when this returns;
-/// [`Member::open`](crate::Member::open) starts from it. Blocks for as long as it takes to write the state.
+/// Durably creates `config.data_dir` for a member of a new cluster whose initial state is `store`. The
+/// directory must be missing or empty, and `config.bootstrap` describes the cluster.
+/// [`Member::open`](crate::Member::open) can then start from it. Blocks until the state is written.
 ///
-/// Every member of the new cluster must be restored from the same state, which names the store that it continues
-/// ([`Store::succeed`]): by that, members that were restored from different backups know each other.
+/// All members must be restored from the same state. The state records its ancestor ([`Store::succeed`]),
+/// which lets members detect that they were restored from different backups.
 ///
 /// # Errors
-/// [`OpenError`]. A folder that was begun is left behind; a member refuses to start from it.
+///
+/// Returns an [`OpenError`]. A partly written directory is left behind, and a member refuses to start from
+/// it.
 pub fn restore(config: &MemberConfig, store: &Store) -> Result<RestoredMember, OpenError> {
     restore_on(Arc::new(RealDisk), config, store)
 }
@@ -64,31 +64,28 @@ pub(crate) fn restore_on(
     let (identity, members) = first_members(config)?;
     let owner = identity.owner;
     let dir = &config.data_dir;
-    let io_error = |action, path: &Path| {
-        let path = path.to_owned();
-        move |source| OpenError::Io { action, path, source }
-    };
+
     let wal_dir = dir.join("wal");
-    disk.create_dir(dir, false).map_err(io_error("create", dir))?;
-    if !disk.list(dir).map_err(io_error("list", dir))?.is_empty() {
+    disk.create_dir(dir, false)
+        .map_err(OpenError::io("create", dir))?;
+    if !disk.list(dir).map_err(OpenError::io("list", dir))?.is_empty() {
         return Err(OpenError::NotEmpty(dir.clone()));
     }
     disk.create_dir(&wal_dir, true)
-        .map_err(io_error("create", &wal_dir))?;
+        .map_err(OpenError::io("create", &wal_dir))?;
 
-    let place = Place {
+    let settings = LogSettings {
         disk: disk.clone(),
         dir: wal_dir.clone(),
         owner,
         segment_size_bytes: config.segment_size_bytes,
     };
-    let (mut log, _) = wal::recover::open(place)?;
+    let (mut log, _) = wal::recover::open(settings)?;
     log.commit_without_writer(&[Record::Purge(RESTORED)])
-        .map_err(io_error("write the log in", &wal_dir))?;
+        .map_err(OpenError::io("write the log in", &wal_dir))?;
 
     let voters = BTreeSet::from_iter(members.keys().copied());
-    let membership =
-        Membership::new(vec![voters], members).map_err(|error| OpenError::Raft(error.to_string()))?;
+    let membership = Membership::new(vec![voters], members).map_err(OpenError::raft)?;
     let position = Position {
         log_id: Some(RESTORED),
         membership: Arc::new(StoredMembership::new(Some(from_wal_id(RESTORED)), membership)),
@@ -96,8 +93,8 @@ pub(crate) fn restore_on(
     };
     SnapshotDir::open(disk.clone(), dir.join("snapshot"), owner.group_id)
         .and_then(|snapshots| snapshots.write(&position))
-        .map_err(snapshot_error)?;
-    // Last: without it, a folder that holds a log is refused.
+        .map_err(OpenError::snapshot)?;
+    // The identity is written last, so that an incomplete restore is refused at startup.
     identity::write(&*disk, dir, identity)?;
     Ok(RestoredMember {
         group_id: owner.group_id,
@@ -105,53 +102,26 @@ pub(crate) fn restore_on(
     })
 }
 
-/// Who this member is, and all first members.
+/// Returns this member's identity and the initial members.
 fn first_members(config: &MemberConfig) -> Result<(Identity, BTreeMap<u64, MemberNode>), OpenError> {
-    let random = || {
-        random_u64().map_err(|source| OpenError::Io {
-            action: "draw random numbers from",
-            path: "/dev/urandom".into(),
-            source,
-        })
-    };
-    let life = random()?;
-    // A restored state begins with a membership that names this member.
-    let identity = |owner| Identity {
-        owner,
-        life,
-        since: Some(0),
-    };
     match &config.bootstrap {
         Bootstrap::Alone => {
-            let owner = Owner {
-                group_id: random()?,
-                member_id: random()?,
-            };
-            let node = MemberNode {
-                name: config.name.clone(),
-                peer_urls: config.peer_urls.clone(),
-                client_urls: config.client_urls.clone(),
-                life,
-                ..MemberNode::default()
-            };
-            Ok((identity(owner), BTreeMap::from([(owner.member_id, node)])))
+            let identity = Identity::random()?;
+            Ok((identity, single_member(config, identity)))
         }
         Bootstrap::New { members, token } => {
             let cluster = InitialCluster::new(config, members, token)?;
-            let owner = Owner {
-                group_id: cluster.group_id,
-                member_id: cluster.member_id,
-            };
-            Ok((identity(owner), cluster.members))
+            Ok((Identity::new(cluster.owner(), 0)?, cluster.members))
         }
         Bootstrap::Discovered(_) => Err(OpenError::Config(ConfigError {
             setting: "bootstrap",
-            reason: "a restore makes a new cluster, whose members have to be listed".to_owned(),
+            reason: "a restore creates a new cluster, whose members have to be listed".to_owned(),
         })),
         Bootstrap::Existing { .. } => Err(OpenError::Config(ConfigError {
             setting: "bootstrap",
-            reason: "a restore makes a new cluster; a member that joins one gets its data from the others"
-                .to_owned(),
+            reason:
+                "a restore creates a new cluster; a member that joins a cluster gets its data from the leader"
+                    .to_owned(),
         })),
     }
 }

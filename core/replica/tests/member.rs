@@ -1,22 +1,21 @@
-//! A member as its callers see it: what it acknowledges, serves, keeps over a restart and refuses.
+//! Tests of a single member through its public API.
 
-use std::time::Duration;
+mod support;
+
+use std::time::{Duration, Instant};
 
 use cfgstore_replica::{Member, MemberConfig, OpenError, ProposeError, ReadError};
 use cfgstore_store::{Caller, Command, CommandError, Compact, LeaseGrant, Put};
+use support::{apply, put};
 
-fn put(key: impl Into<String>, value: impl Into<Vec<u8>>) -> Command {
-    Command::Put(Put {
-        key: key.into().into(),
-        value: value.into().into(),
-        ..Put::default()
-    })
-}
-
-async fn apply(member: &Member, command: Command) -> i64 {
-    let applied = member.propose(Caller::default(), command).await.unwrap();
-    applied.result.unwrap();
-    applied.revision
+/// Asserts that lease 2 was given its full 1,000 seconds after `since`, however slowly the test runs.
+async fn assert_full_ttl(member: &Member, since: Instant) {
+    let times = member.lease_times(&[2, 3]).await.unwrap();
+    let least = 1000 - since.elapsed().as_secs() as i64;
+    assert!(
+        matches!(times[..], [Some(left), None] if (least..=1000).contains(&left)),
+        "{times:?}"
+    );
 }
 
 fn config(dir: &tempfile::TempDir) -> MemberConfig {
@@ -95,7 +94,7 @@ async fn many_proposers_share_syncs_and_lose_nothing() {
 }
 
 #[tokio::test]
-async fn refused_commands_change_nothing_and_say_why() {
+async fn refused_commands_change_nothing_and_return_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     let applied = member.propose(Caller::default(), put("", "x")).await.unwrap();
@@ -118,7 +117,7 @@ async fn a_full_queue_refuses_at_once() {
     let mut config = config(&dir);
     config.max_queued_commands = 1;
     let member = Member::open(config).await.unwrap();
-    // Far more than two entries, each of which waits for the disk, can take from the queue meanwhile.
+    // This is far more than the two batches in flight can take from the queue meanwhile.
     let mut proposals: Vec<_> = (0..1000)
         .map(|n| Box::pin(member.propose(Caller::default(), put(format!("{n}"), "x"))))
         .collect();
@@ -130,7 +129,7 @@ async fn a_full_queue_refuses_at_once() {
                 assert_eq!(error, ProposeError::TooManyRequests);
                 refused += 1;
             }
-            std::task::Poll::Ready(Ok(_)) => panic!("answered before it was asked"),
+            std::task::Poll::Ready(Ok(_)) => panic!("a proposal completed on its first poll"),
             std::task::Poll::Pending => waiting.push(proposal),
         }
     }
@@ -145,7 +144,7 @@ async fn a_full_queue_refuses_at_once() {
 }
 
 #[tokio::test]
-async fn shutdown_answers_what_is_under_way() {
+async fn shutdown_completes_the_writes_in_flight() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     let writers: Vec<_> = (0..50)
@@ -199,11 +198,15 @@ fn put_leased(key: &str, lease: i64) -> Command {
 async fn a_lease_expires_unless_it_is_kept_alive() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
-    apply(&member, grant(1, 1)).await;
+    // The commands are queued together, so that the lease cannot expire between them.
+    tokio::join!(
+        apply(&member, grant(1, 1)),
+        apply(&member, put_leased("short", 1))
+    );
+    let granted = Instant::now();
     apply(&member, grant(2, 1000)).await;
-    apply(&member, put_leased("short", 1)).await;
     apply(&member, put_leased("long", 2)).await;
-    assert_eq!(member.lease_times(&[2, 3]).await.unwrap(), [Some(1000), None]);
+    assert_full_ttl(&member, granted).await;
     assert_eq!(member.lease_keep_alive(2).await.unwrap(), 1000);
     assert_eq!(member.lease_keep_alive(3).await.unwrap(), 0);
     let mut revisions = member.applied();
@@ -217,15 +220,12 @@ async fn a_lease_expires_unless_it_is_kept_alive() {
     assert_eq!(member.lease_times(&[1]).await.unwrap(), [None]);
     assert_eq!(member.lease_keep_alive(1).await.unwrap(), 0);
     assert!(member.state().get(b"long").is_some());
-    // Through a restart: by the log, then, since the member ended cleanly, by the checkpoint.
+    // The lease survives restarts and gets its full TTL again.
     for _ in 0..2 {
         member.shutdown().await.unwrap();
+        let opened = Instant::now();
         let member = Member::open(config(&dir)).await.unwrap();
-        assert_eq!(
-            member.lease_times(&[2]).await.unwrap(),
-            [Some(1000)],
-            "it has its full time again"
-        );
+        assert_full_ttl(&member, opened).await;
         assert_eq!(member.state().lease(2).unwrap().key_count(), 1);
         member.shutdown().await.unwrap();
     }
@@ -235,8 +235,8 @@ async fn a_lease_expires_unless_it_is_kept_alive() {
 async fn an_expired_lease_is_revoked_by_the_next_process() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
-    apply(&member, grant(7, 1)).await;
-    apply(&member, put_leased("lock", 7)).await;
+    // The commands are queued together, so that the lease cannot expire between them.
+    tokio::join!(apply(&member, grant(7, 1)), apply(&member, put_leased("lock", 7)));
     member.shutdown().await.unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     let mut revisions = member.applied();
@@ -260,7 +260,7 @@ async fn contradicting_settings_are_refused_before_anything_is_touched() {
 }
 
 #[tokio::test]
-async fn a_folder_that_cannot_be_used_is_named() {
+async fn the_error_names_an_unusable_directory() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("data"), "a file").unwrap();
     let error = Member::open(config(&dir)).await.err().unwrap();
@@ -269,7 +269,7 @@ async fn a_folder_that_cannot_be_used_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_runs_on_a_multi_thread_runtime_too() {
+async fn a_member_runs_on_a_multi_thread_runtime() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();
     for n in 0..20 {

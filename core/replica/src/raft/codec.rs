@@ -1,4 +1,4 @@
-//! Bytes of entry payloads and memberships. `docs/wal-format.md` has the tables.
+//! Encodes entry payloads and memberships. `docs/wal-format.md` describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,8 @@ use crate::raft::types::{
     Batch, BatchContent, BatchOrigin, Batches, BatchesContent, MemberNode, Membership, Payload,
 };
 
-/// Kind of an entry without content: a new leader's first.
+/// Kind of the empty entry with which a leader starts its term.
 pub(crate) const KIND_BLANK: u8 = 0;
-/// Kind of an entry with commands that does not say who proposed it: of the first format, only read.
-pub(crate) const KIND_COMMANDS_UNNAMED: u8 = 1;
 /// Kind of an entry that changes the membership.
 pub(crate) const KIND_MEMBERSHIP: u8 = 2;
 /// Kind of an entry with one batch of commands.
@@ -25,11 +23,8 @@ pub(crate) const KIND_BATCHES: u8 = 4;
 
 /// Bytes of a batch before its commands: time, origin and count.
 const BATCH_HEADER_BYTES: usize = 36;
-/// The same in the first format: time and count.
-const UNNAMED_HEADER_BYTES: usize = 12;
 
-/// Why a payload could not be decoded. Its checksum was right, so it was written like this: by a newer program, or by a
-/// faulty one.
+/// Error of decoding a payload. The checksum was valid, so a newer or faulty program wrote the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("cannot decode {what}: {reason}")]
 pub(crate) struct PayloadError {
@@ -58,12 +53,13 @@ impl BatchBuilder {
         }
     }
 
-    /// Bytes so far.
+    /// Returns the bytes so far.
     pub(crate) fn size_bytes(&self) -> usize {
         self.encoded.len()
     }
 
-    /// Adds a command unless it is larger than `limit_bytes`; `Err` is its encoded size.
+    /// Adds a command and returns its encoded size. If the size exceeds `limit_bytes`, returns it as the
+    /// error instead.
     pub(crate) fn push(
         &mut self,
         caller: Caller,
@@ -93,7 +89,7 @@ impl BatchBuilder {
         put_header(&mut self.encoded, time_unix_ms, origin);
         self.encoded[32..36].copy_from_slice(&count.to_le_bytes());
         Batch(Arc::new(BatchContent {
-            origin: Some(origin),
+            origin,
             time_unix_ms,
             commands: self.commands,
             encoded: Bytes::from(self.encoded),
@@ -108,45 +104,40 @@ fn put_header(encoded: &mut [u8], time_unix_ms: i64, origin: BatchOrigin) {
     encoded[24..32].copy_from_slice(&origin.sequence.to_le_bytes());
 }
 
-/// The same commands under another name, to be proposed again.
+/// Copies a batch with a new timestamp and origin, so that it can be proposed again.
 pub(crate) fn rename(batch: &Batch, time_unix_ms: i64, origin: BatchOrigin) -> Batch {
     let mut encoded = batch.0.encoded.to_vec();
     put_header(&mut encoded, time_unix_ms, origin);
     Batch(Arc::new(BatchContent {
-        origin: Some(origin),
+        origin,
         time_unix_ms,
         commands: batch.0.commands.clone(),
         encoded: Bytes::from(encoded),
     }))
 }
 
-/// A batch that another member proposes, with the time it gets here.
+/// Decodes another member's batch and replaces its timestamp.
 pub(crate) fn decode_proposal(encoded: Bytes, time_unix_ms: i64) -> Result<Batch, PayloadError> {
     let mut encoded = BytesMut::from(encoded);
     if encoded.len() >= BATCH_HEADER_BYTES {
         encoded[0..8].copy_from_slice(&time_unix_ms.to_le_bytes());
     }
-    decode_batch(encoded.freeze(), true)
+    decode_batch(encoded.freeze())
 }
 
-fn decode_batch(encoded: Bytes, named: bool) -> Result<Batch, PayloadError> {
+fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
     let mut rest = encoded.clone();
-    let header_bytes = if named {
-        BATCH_HEADER_BYTES
-    } else {
-        UNNAMED_HEADER_BYTES
-    };
-    if rest.len() < header_bytes {
+    if rest.len() < BATCH_HEADER_BYTES {
         return refuse("a batch of commands", "it is shorter than its header");
     }
     let time_unix_ms = rest.get_i64_le();
-    let origin = named.then(|| BatchOrigin {
+    let origin = BatchOrigin {
         member: rest.get_u64_le(),
         session: rest.get_u64_le(),
         sequence: rest.get_u64_le(),
-    });
+    };
     let count = rest.get_u32_le() as usize;
-    // The count is checked by what follows it; it must not be trusted with an allocation before.
+    // The count is not validated yet, so it must not determine the size of an allocation.
     let mut commands = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
         if rest.len() < 4 {
@@ -172,10 +163,10 @@ fn decode_batch(encoded: Bytes, named: bool) -> Result<Batch, PayloadError> {
     })))
 }
 
-/// One entry of these batches, of which there is at least one.
+/// Merges one or more batches into the payload of an entry.
 pub(crate) fn merge(batches: Vec<Batch>) -> Batches {
     let encoded = match batches.as_slice() {
-        [] => unreachable!("an entry is made of what was offered"),
+        [] => unreachable!("an entry has at least one batch"),
         [batch] => batch.0.encoded.clone(),
         several => {
             let size_bytes = several
@@ -214,7 +205,7 @@ fn decode_batches(encoded: Bytes) -> Result<Batches, PayloadError> {
         if rest.len() < len {
             return refuse(WHAT, "it ends within a batch");
         }
-        batches.push(decode_batch(rest.split_to(len), true)?);
+        batches.push(decode_batch(rest.split_to(len))?);
     }
     if !rest.is_empty() {
         return refuse(WHAT, "bytes follow the last batch");
@@ -222,13 +213,12 @@ fn decode_batches(encoded: Bytes) -> Result<Batches, PayloadError> {
     Ok(Batches(Arc::new(BatchesContent { batches, encoded })))
 }
 
-/// Kind and bytes of a payload.
+/// Returns the kind and the encoding of a payload.
 pub(crate) fn encode_payload(payload: &Payload) -> (u8, Bytes) {
     match payload {
         EntryPayload::Blank => (KIND_BLANK, Bytes::new()),
         EntryPayload::Normal(Batches(content)) => {
             let kind = match content.batches.as_slice() {
-                [batch] if batch.0.origin.is_none() => KIND_COMMANDS_UNNAMED,
                 [_] => KIND_COMMANDS,
                 _ => KIND_BATCHES,
             };
@@ -242,13 +232,12 @@ pub(crate) fn encode_payload(payload: &Payload) -> (u8, Bytes) {
     }
 }
 
-/// The payload of this kind in these bytes.
+/// Decodes a payload of the given kind.
 pub(crate) fn decode_payload(kind: u8, bytes: Bytes) -> Result<Payload, PayloadError> {
     match kind {
         KIND_BLANK if bytes.is_empty() => Ok(EntryPayload::Blank),
         KIND_BLANK => refuse("a blank entry", "it has content"),
-        KIND_COMMANDS => Ok(EntryPayload::Normal(merge(vec![decode_batch(bytes, true)?]))),
-        KIND_COMMANDS_UNNAMED => Ok(EntryPayload::Normal(merge(vec![decode_batch(bytes, false)?]))),
+        KIND_COMMANDS => Ok(EntryPayload::Normal(merge(vec![decode_batch(bytes)?]))),
         KIND_BATCHES => Ok(EntryPayload::Normal(decode_batches(bytes)?)),
         KIND_MEMBERSHIP => {
             let mut bytes = bytes;
@@ -275,9 +264,9 @@ fn put_count(count: usize, out: &mut BytesMut) {
     out.put_u32_le(u32::try_from(count).expect("an entry has far fewer than 2^32 parts"));
 }
 
-/// Stands where memberships of the first format have the number of their configurations.
+/// First four bytes of an encoded membership.
 const MEMBERSHIP_VERSIONED: u32 = u32::MAX;
-/// Newest format of memberships.
+/// The only membership format that this program reads and writes.
 const MEMBERSHIP_VERSION: u32 = 2;
 /// Flag of a node: see [`MemberNode::promote_when_ready`].
 const NODE_PROMOTE_WHEN_READY: u32 = 1;
@@ -301,7 +290,7 @@ pub(crate) fn encode_membership(membership: &Membership, out: &mut BytesMut) {
             put_count(urls.len(), out);
             urls.iter().for_each(|url| put_string(url, out));
         }
-        out.put_u64_le(node.life);
+        out.put_u64_le(node.incarnation);
         out.put_u32_le(if node.promote_when_ready {
             NODE_PROMOTE_WHEN_READY
         } else {
@@ -310,7 +299,7 @@ pub(crate) fn encode_membership(membership: &Membership, out: &mut BytesMut) {
     }
 }
 
-/// Takes a membership off the front of `bytes`.
+/// Decodes a membership from the front of `bytes`.
 pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, PayloadError> {
     const WHAT: &str = "a membership";
     fn count(bytes: &mut Bytes) -> Result<usize, PayloadError> {
@@ -340,21 +329,18 @@ pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, Payload
     fn strings(bytes: &mut Bytes) -> Result<Vec<String>, PayloadError> {
         (0..count(bytes)?).map(|_| string(bytes)).collect()
     }
-    let mut config_count = count(bytes)?;
-    let versioned = config_count == MEMBERSHIP_VERSIONED as usize;
-    if versioned {
-        match count(bytes)? {
-            2 => config_count = count(bytes)?,
-            other => {
-                return refuse(
-                    WHAT,
-                    format!("its format {other} is unknown; a newer version of cfgstore may know it"),
-                );
-            }
-        }
+    if count(bytes)? != MEMBERSHIP_VERSIONED as usize {
+        return refuse(WHAT, "its marker is missing");
+    }
+    let version = count(bytes)?;
+    if version != MEMBERSHIP_VERSION as usize {
+        return refuse(
+            WHAT,
+            format!("its format {version} is unknown; a newer version of cfgstore may know it"),
+        );
     }
     let mut configs = Vec::new();
-    for _ in 0..config_count {
+    for _ in 0..count(bytes)? {
         let config = (0..count(bytes)?)
             .map(|_| id(bytes))
             .collect::<Result<BTreeSet<u64>, _>>()?;
@@ -369,14 +355,13 @@ pub(crate) fn decode_membership(bytes: &mut Bytes) -> Result<Membership, Payload
             client_urls: strings(bytes)?,
             ..MemberNode::default()
         };
-        if versioned {
-            node.life = id(bytes)?;
-            let flags = count(bytes)? as u32;
-            if flags & !NODE_PROMOTE_WHEN_READY != 0 {
-                return refuse(WHAT, "a member has flags of a newer version of cfgstore");
-            }
-            node.promote_when_ready = flags & NODE_PROMOTE_WHEN_READY != 0;
+
+        node.incarnation = id(bytes)?;
+        let flags = count(bytes)? as u32;
+        if flags & !NODE_PROMOTE_WHEN_READY != 0 {
+            return refuse(WHAT, "a member has flags of a newer version of cfgstore");
         }
+        node.promote_when_ready = flags & NODE_PROMOTE_WHEN_READY != 0;
         nodes.insert(member, node);
     }
     if configs.is_empty() && nodes.is_empty() {
@@ -397,7 +382,7 @@ mod tests {
             name: name.into(),
             peer_urls: vec![format!("http://{name}:2380")],
             client_urls: vec![],
-            life: 77,
+            incarnation: 77,
             promote_when_ready: name == "learner",
         };
         let nodes = BTreeMap::from([(1, node("a")), (2, node("b")), (9, node("learner"))]);
@@ -415,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn memberships_of_the_first_format_are_read_and_unknown_ones_refused() {
+    fn memberships_of_unknown_formats_are_refused() {
         let mut old = BytesMut::new();
         put_count(1, &mut old);
         put_count(1, &mut old);
@@ -425,10 +410,7 @@ mod tests {
         put_string("a", &mut old);
         put_count(0, &mut old);
         put_count(0, &mut old);
-        let membership = decode_membership(&mut old.freeze()).unwrap();
-        let node = membership.get_node(&7).unwrap();
-        assert_eq!((node.name.as_str(), node.life), ("a", 0));
-        assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [7]);
+        assert!(decode_membership(&mut old.freeze()).is_err());
 
         let mut newer = BytesMut::new();
         newer.put_u32_le(MEMBERSHIP_VERSIONED);
@@ -437,7 +419,7 @@ mod tests {
         assert!(error.to_string().contains("newer version"), "{error}");
     }
 
-    /// The batch of an entry that has one.
+    /// Decodes an entry that has exactly one batch.
     fn decode_only(kind: u8, bytes: Bytes) -> Batch {
         match decode_payload(kind, bytes).unwrap() {
             EntryPayload::Normal(Batches(content)) if content.batches.len() == 1 => {
@@ -513,20 +495,18 @@ mod tests {
         let bytes = batch.0.encoded.clone();
         let decoded = decode_only(KIND_COMMANDS, bytes.clone());
         assert_eq!(decoded.0.time_unix_ms, 1_700_000_000_123);
-        assert_eq!(decoded.0.origin, Some(origin));
+        assert_eq!(decoded.0.origin, origin);
         let next = BatchOrigin {
             sequence: 4,
             ..origin
         };
         let renamed = decode_proposal(rename(&decoded, 5, next).0.encoded.clone(), 6).unwrap();
-        assert_eq!((renamed.0.time_unix_ms, renamed.0.origin), (6, Some(next)));
+        assert_eq!((renamed.0.time_unix_ms, renamed.0.origin), (6, next));
         assert_eq!(renamed.0.commands, decoded.0.commands);
-        // As the first format had it: without the origin.
-        let unnamed = [&bytes[..8], &bytes[32..]].concat();
-        let old = decode_payload(KIND_COMMANDS_UNNAMED, unnamed.clone().into()).unwrap();
-        assert!(encode_payload(&old) == (KIND_COMMANDS_UNNAMED, unnamed.clone().into()));
-        let old = decode_only(KIND_COMMANDS_UNNAMED, unnamed.into());
-        assert_eq!((old.0.origin, &old.0.commands), (None, &decoded.0.commands));
+        assert!(
+            decode_payload(1, bytes.clone()).is_err(),
+            "kind 1 is not assigned"
+        );
         assert_eq!(
             decoded.0.commands,
             (0..3).map(|n| (caller.clone(), command(n))).collect::<Vec<_>>()

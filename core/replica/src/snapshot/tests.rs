@@ -1,10 +1,10 @@
-//! Snapshot files: what is written is read back, and nothing else is.
+//! Tests that snapshots round-trip and that damage is detected.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_store::{
-    Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, Put, StateHeader, Store,
+    Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, Put, Store,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -12,7 +12,8 @@ use rand::rngs::StdRng;
 use super::*;
 use crate::disk::DiskFile;
 use crate::disk::sim::{SimDisk, Survival};
-use crate::room::Room;
+use crate::position::items;
+use crate::space::DiskSpace;
 
 const CLUSTER: u64 = 0xc1;
 
@@ -24,7 +25,7 @@ fn log_id(index: u64) -> LogId {
     }
 }
 
-/// A state with leases, deleted keys, old revisions and a value larger than a block.
+/// Returns a state with leases, deleted keys, old revisions and a value larger than a block.
 fn position(index: u64) -> Position {
     let mut store = Store::new();
     let mut apply = |command| drop(store.apply(0, &Caller::default(), &command).unwrap());
@@ -66,23 +67,6 @@ fn dir(disk: &SimDisk) -> SnapshotDir {
     SnapshotDir::open(Arc::new(disk.clone()), PathBuf::from("/snapshot"), CLUSTER).unwrap()
 }
 
-fn items(state: &cfgstore_store::State) -> (StateHeader, Vec<Vec<u8>>) {
-    let mut items = Vec::new();
-    for lease in state.leases() {
-        items.push(Vec::new());
-        cfgstore_store::codec::encode_lease(lease, items.last_mut().unwrap());
-    }
-    for alarm in state.alarms() {
-        items.push(Vec::new());
-        cfgstore_store::codec::encode_alarm(alarm, items.last_mut().unwrap());
-    }
-    for record in state.records_in_seq_order() {
-        items.push(Vec::new());
-        cfgstore_store::codec::encode_record(&record, items.last_mut().unwrap());
-    }
-    (StateHeader::of(state), items)
-}
-
 #[test]
 fn a_snapshot_is_read_back_whole() {
     let disk = SimDisk::default();
@@ -99,20 +83,20 @@ fn a_snapshot_is_read_back_whole() {
 }
 
 #[test]
-fn every_changed_byte_and_every_missing_end_is_noticed() {
+fn changed_bytes_and_truncation_are_detected() {
     let disk = SimDisk::default();
     let path = dir(&disk).write(&position(9)).unwrap().unwrap().file.path;
     let good = disk.content(&path);
     let is_refused = || load(&disk, &path, CLUSTER).is_err() && read::verify(&disk, &path, CLUSTER).is_err();
     read::verify(&disk, &path, CLUSTER).unwrap();
-    // Every byte of the start, of the end and of the many small records; every 97th of the large value.
-    let places =
-        (0..good.len()).filter(|place| *place < 4000 || *place + 4000 > good.len() || place % 97 == 0);
-    for place in places {
+    // Test every byte near the start and the end, and every 97th byte of the large value.
+    let offsets =
+        (0..good.len()).filter(|offset| *offset < 4000 || *offset + 4000 > good.len() || offset % 97 == 0);
+    for offset in offsets {
         let mut bad = good.clone();
-        bad[place] ^= 1 << (place % 8);
+        bad[offset] ^= 1 << (offset % 8);
         disk.set_content(&path, bad);
-        assert!(is_refused(), "byte {place}");
+        assert!(is_refused(), "byte {offset}");
     }
     for len in (0..good.len()).filter(|len| *len < 1000 || *len + 1000 > good.len() || len % 509 == 0) {
         disk.set_content(&path, good[..len].to_vec());
@@ -124,62 +108,8 @@ fn every_changed_byte_and_every_missing_end_is_noticed() {
     assert!(is_refused(), "a byte too many");
 }
 
-/// The same file as version 1 would have it: it knows neither rules nor changes.
-fn of_version_1(file: &[u8]) -> Vec<u8> {
-    let number = |bytes: &[u8], place: usize| u32::from_le_bytes(bytes[place..place + 4].try_into().unwrap());
-    let header_bytes = number(file, 16) as usize;
-    let mut out = file[..header_bytes].to_vec();
-    out[8] = 1;
-    let (mut rest, mut blocks) = (&file[header_bytes..], 0_u32);
-    while !rest.is_empty() {
-        let (block, after) = rest.split_at(BLOCK_HEADER_BYTES + number(rest, 16) as usize);
-        rest = after;
-        let mut block = block.to_vec();
-        match number(&block, 4) {
-            BLOCK_RULES | BLOCK_CHANGES => continue,
-            BLOCK_END => {
-                let size_bytes = (out.len() + block.len()) as u64;
-                block[BLOCK_HEADER_BYTES..].copy_from_slice(&size_bytes.to_le_bytes());
-            }
-            _ => {}
-        }
-        block[8..12].copy_from_slice(&blocks.to_le_bytes());
-        let crc = crc32c::crc32c(&block[4..]);
-        block[..4].copy_from_slice(&crc.to_le_bytes());
-        out.extend(block);
-        blocks += 1;
-    }
-    out
-}
-
 #[test]
-fn version_1_is_read() {
-    let disk = SimDisk::default();
-    let mut store = Store::new();
-    let put = Put {
-        key: "k".into(),
-        ..Put::default()
-    };
-    store.apply(0, &Caller::default(), &Command::Put(put)).unwrap();
-    let written = Position {
-        state: Arc::new(store.state()),
-        ..position(9)
-    };
-    let path = dir(&disk).write(&written).unwrap().unwrap().file.path;
-    let bytes = of_version_1(&disk.content(&path));
-    disk.set_content(&path, bytes);
-    let (store, ..) = load(&disk, &path, CLUSTER).unwrap();
-    assert!(items(&store.state()) == items(&written.state));
-    let everything = cfgstore_store::KeyRange::From(b"\0");
-    assert_eq!(
-        store.state().kept_from(everything),
-        2,
-        "nothing is known of what was before"
-    );
-}
-
-#[test]
-fn rules_and_changes_come_back() {
+fn rules_and_changes_round_trip() {
     let disk = SimDisk::default();
     let mut store = Store::new();
     for value in ["1", "2"] {
@@ -215,7 +145,7 @@ fn rules_and_changes_come_back() {
 }
 
 #[test]
-fn the_room_that_a_snapshot_needs_is_known_before() {
+fn the_size_estimate_is_an_upper_bound() {
     let mut store = Store::new();
     let caller = Caller::default();
     for n in 0..20_000_u32 {
@@ -233,12 +163,12 @@ fn the_room_that_a_snapshot_needs_is_known_before() {
     let disk = SimDisk::default();
     let file = dir(&disk).write(&position).unwrap().unwrap().file;
     disk.set_capacity(Some(disk.used() + file.size_bytes as usize - 1));
-    let room = Room::look(&disk, Path::new("/"), &position.state, 0);
-    assert!(!room.fits_snapshot());
+    let space = DiskSpace::measure(&disk, Path::new("/"), &position.state, 0);
+    assert!(!space.fits_snapshot());
 }
 
 #[test]
-fn other_files_are_told_apart() {
+fn foreign_older_and_newer_files_are_distinguished() {
     let disk = SimDisk::default();
     let path = dir(&disk).write(&position(9)).unwrap().unwrap().file.path;
     assert!(matches!(
@@ -254,7 +184,7 @@ fn other_files_are_told_apart() {
     disk.set_content(&path, bytes.clone());
     assert!(
         matches!(load(&disk, &path, CLUSTER), Err(SnapshotError::Damaged(_))),
-        "version 1 has no alarms"
+        "older formats are refused"
     );
     bytes[8] = 4;
     disk.set_content(&path, bytes.clone());
@@ -272,7 +202,7 @@ fn other_files_are_told_apart() {
 }
 
 #[test]
-fn two_are_kept_and_the_same_is_not_written_twice() {
+fn two_snapshots_are_kept_and_duplicates_are_skipped() {
     let disk = SimDisk::default();
     let snapshots = dir(&disk);
     for index in [5, 9, 12] {
@@ -310,7 +240,7 @@ fn a_full_disk_leaves_nothing_behind_and_the_next_attempt_succeeds() {
     assert!(snapshots.write(&position(9)).unwrap().is_some());
 }
 
-/// The log is purged up to a snapshot as soon as it is written: wherever power fails, one that was finished is there.
+/// The log may be purged as soon as a snapshot is written, so a finished snapshot must survive any power cut.
 #[test]
 fn a_finished_snapshot_survives_power_cuts_anywhere() {
     let disk = SimDisk::default();
@@ -320,12 +250,7 @@ fn a_finished_snapshot_survives_power_cuts_anywhere() {
     dir(&disk).write(&position(12)).unwrap();
     let operations = disk.operations();
     for cut in before + 1..=operations + 1 {
-        for survival in [
-            Survival::Nothing,
-            Survival::Everything,
-            Survival::Prefix,
-            Survival::Coins,
-        ] {
+        for survival in Survival::ALL {
             let disk = SimDisk::default();
             dir(&disk).write(&position(5)).unwrap();
             disk.cut_at(cut);
@@ -366,7 +291,7 @@ impl DiskFile for Unreadable {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_not_called_damaged() {
+fn a_read_error_is_not_reported_as_damage() {
     struct Disk1;
     impl Disk for Disk1 {
         fn create(&self, _: &Path) -> io::Result<Arc<dyn DiskFile>> {
