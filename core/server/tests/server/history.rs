@@ -352,7 +352,7 @@ async fn apply_brings_a_range_to_the_desired_state() {
         (refused.code(), refused.message()),
         (
             Code::FailedPrecondition,
-            "cfgstore: changed since revision 7: a/z was, at revision 8; nothing was applied, review the change and apply again"
+            "cfgstore: changed since revision 7: a/z was modified at revision 8; nothing was applied, review the change and apply again"
         )
     );
     let many: Vec<String> = (0..10_001).map(|i| format!("a/{i}")).collect();
