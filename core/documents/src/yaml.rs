@@ -35,6 +35,8 @@ struct Builder {
     anchors: HashMap<usize, Value>,
     /// Size of the document with aliases expanded. Without a limit, a few lines could exhaust memory.
     size_bytes: usize,
+    /// Size of the copies in `anchors`. A value is copied once for each anchor around it.
+    anchored_bytes: usize,
 }
 
 struct Container {
@@ -59,8 +61,7 @@ impl Builder {
                 }
                 let value = scalar(line, text, style, tag.as_ref())?;
                 self.grow(line, value.size_bytes())?;
-                self.complete(value, anchor);
-                Ok(())
+                self.complete(line, value, anchor)
             }
             Event::SequenceStart(anchor, tag) => {
                 self.begin(line, Value::Array(Vec::new()), anchor, tag.as_ref())
@@ -70,7 +71,7 @@ impl Builder {
             }
             Event::SequenceEnd | Event::MappingEnd => {
                 if let Some(done) = self.open.pop() {
-                    self.complete(done.value, done.anchor);
+                    self.complete(line, done.value, done.anchor)?;
                 }
                 Ok(())
             }
@@ -93,8 +94,7 @@ impl Builder {
                 let size_bytes = value.size_bytes();
                 self.grow(line, size_bytes)?;
                 let value = self.anchors[&anchor].clone();
-                self.complete(value, 0);
-                Ok(())
+                self.complete(line, value, 0)
             }
             _ => Ok(()),
         }
@@ -169,8 +169,14 @@ impl Builder {
         Ok(())
     }
 
-    fn complete(&mut self, value: Value, anchor: usize) {
+    fn complete(&mut self, line: usize, value: Value, anchor: usize) -> Result<(), ParseError> {
         if anchor > 0 {
+            self.anchored_bytes += value.size_bytes();
+            if self.anchored_bytes > MAX_DOCUMENT_BYTES {
+                let message =
+                    format!("the anchored values have more than {MAX_DOCUMENT_BYTES} bytes in total");
+                return Err(ParseError::new(line, message));
+            }
             self.anchors.insert(anchor, value.clone());
         }
         match self.open.last_mut() {
@@ -186,6 +192,7 @@ impl Builder {
             }) => items.push(value),
             Some(_) => {}
         }
+        Ok(())
     }
 }
 
@@ -336,6 +343,14 @@ mod tests {
             text + &format!("a{i}: &a{i} [[[*a{}]]]\n", i - 1)
         });
         assert!(parsed(&deep).contains("nested deeper"));
+    }
+
+    #[test]
+    fn copies_of_anchored_values_are_bounded() {
+        let text = "x".repeat(MAX_DOCUMENT_BYTES / 50);
+        let nested = |depth| (0..depth).fold(text.clone(), |inner, i| format!("&a{i} [{inner}]"));
+        assert!(parse(&nested(40)).is_ok());
+        assert!(parsed(&nested(60)).contains("the anchored values have more than"));
     }
 
     #[test]
