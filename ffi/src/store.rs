@@ -207,7 +207,11 @@ pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Byte
 
 /// Returns `None` for no condition. The client core rejects invalid negative values.
 pub(crate) fn condition(if_revision: i64) -> Option<i64> {
-    (if_revision != CFGSTORE_ANY_REVISION).then_some(if_revision)
+    match if_revision {
+        CFGSTORE_ANY_REVISION => None,
+        CFGSTORE_PRESENT => Some(cfgstore_client::Txn::MUST_EXIST),
+        revision => Some(revision),
+    }
 }
 
 fn not_found(key: &[u8]) -> Error {

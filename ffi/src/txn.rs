@@ -10,7 +10,7 @@ use cfgstore_local::Store;
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
 use crate::status::cfgstore_status_t;
-use crate::store::{CFGSTORE_ANY_REVISION, cfgstore_t, key_argument, value_argument};
+use crate::store::{cfgstore_t, condition, key_argument, value_argument};
 
 /// A transaction is a list of conditions and writes. Either all writes happen in one revision, or no write
 /// does. Nothing is sent before cfgstore_txn_commit(). Free it with cfgstore_txn_free().
@@ -56,12 +56,9 @@ pub unsafe extern "C" fn cfgstore_txn_if_revision(
 ) -> cfgstore_status_t {
     change(txn, error, || {
         let key = key_argument(key, key_length)?.to_vec();
-        Ok(move |txn: Txn| {
-            if revision == CFGSTORE_ANY_REVISION {
-                txn
-            } else {
-                txn.if_revision(key, revision)
-            }
+        Ok(move |txn: Txn| match condition(revision) {
+            None => txn,
+            Some(revision) => txn.if_revision(key, revision),
         })
     })
 }

@@ -23,13 +23,11 @@ pub struct Txn {
 #[derive(Debug, Clone)]
 struct Condition {
     key: Vec<u8>,
-    /// See [`RevisionConflict::wanted`]. For a lock, this is the fencing token.
+    /// The argument of [`Txn::if_revision`]. For a lock, this is the fencing token.
     wanted: i64,
     /// Whether `key` is a lock's full key, to which the client's prefix is not applied.
     is_lock: bool,
 }
-
-const MUST_EXIST: i64 = -1;
 
 #[derive(Debug, Clone)]
 enum Write {
@@ -47,6 +45,10 @@ pub struct TxnOutcome {
 }
 
 impl Txn {
+    /// In place of a revision, requires only that the key exists. It is not -1, which a caller could pass by
+    /// mistake.
+    pub const MUST_EXIST: i64 = i64::MIN;
+
     /// Creates an empty transaction.
     pub fn new() -> Txn {
         Txn::default()
@@ -62,7 +64,8 @@ impl Txn {
         &self.comment
     }
 
-    /// Requires that the key was last changed at `revision`. 0 requires that it does not exist.
+    /// Requires that the key was last changed at `revision`. 0 requires that it does not exist. A negative
+    /// revision other than [`Txn::MUST_EXIST`] makes the transaction invalid.
     pub fn if_revision(mut self, key: impl AsRef<[u8]>, revision: i64) -> Txn {
         self.conditions.push(Condition {
             key: key.as_ref().to_vec(),
@@ -85,7 +88,7 @@ impl Txn {
 
     /// Requires that the key exists.
     pub fn if_exists(self, key: impl AsRef<[u8]>) -> Txn {
-        self.if_revision(key, MUST_EXIST)
+        self.if_revision(key, Txn::MUST_EXIST)
     }
 
     /// Requires that the key does not exist.
@@ -194,13 +197,14 @@ impl Txn {
                 continue;
             }
             let current = found.map_or(0, |kv| kv.mod_revision);
-            let holds = if condition.wanted == MUST_EXIST {
+            let holds = if condition.wanted == Txn::MUST_EXIST {
                 current != 0
             } else {
                 current == condition.wanted
             };
             if !holds {
-                let (key, wanted) = (condition.key.clone(), condition.wanted);
+                // A conflict reports `MUST_EXIST` as -1.
+                let (key, wanted) = (condition.key.clone(), condition.wanted.max(-1));
                 conflicts.push(RevisionConflict { key, wanted, current });
             }
         }
@@ -220,7 +224,7 @@ impl Condition {
             });
         }
         let (result, revision) = match self.wanted {
-            MUST_EXIST => (CompareResult::Greater, 0),
+            Txn::MUST_EXIST => (CompareResult::Greater, 0),
             wanted if wanted < 0 => {
                 return Err(Error::invalid(format!(
                     "revision {wanted} is negative; revisions begin at 1"

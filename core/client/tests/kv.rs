@@ -91,6 +91,8 @@ fn revision_conditions_are_enforced() {
     assert!(client.delete("k", &deleted_at(second)).unwrap().deleted);
     let error = client.put("k", "4", &if_revision(second)).unwrap_err();
     assert!(error.message.contains("does not exist"), "{error}");
+    let error = client.put("k", "4", &if_revision(-1)).unwrap_err();
+    assert!(error.message.contains("revision -1 is negative"), "{error}");
     assert_eq!(
         client.put("k", "4", &if_revision(-3)).unwrap_err().kind,
         ErrorKind::InvalidArgument

@@ -58,6 +58,16 @@ fn one_holder_at_a_time_and_growing_tokens() {
 }
 
 #[test]
+fn a_slow_server_does_not_make_a_free_lock_look_held() {
+    let etcd = Etcd::start();
+    let proxy = Proxy::start(etcd.port());
+    // Only in the lock request is the name followed by the tag of the lease field.
+    proxy.delay_requests(b"lock/slow\x10", Duration::from_millis(1300));
+    let client = blocking::Client::new(options_for(&[proxy.port()]), Mode::BackgroundThread).unwrap();
+    assert!(client.lock("slow", &waiting(Duration::ZERO)).unwrap().is_held());
+}
+
+#[test]
 fn a_dropped_lock_is_free_and_leaves_nothing_behind() {
     let etcd = Etcd::start();
     let client = etcd.client(Mode::BackgroundThread);

@@ -67,18 +67,16 @@ impl LeaseHold {
             ));
         }
         let deadline = client.deadline_after(options.wait);
-        if options.wait.is_zero() && is_taken(client, &key).await? {
+        if options.wait.is_zero() && first_in_queue(client, &key).await?.is_some() {
             return Ok(None);
         }
         let mut hold = LeaseHold::begin(client, options.ttl).await?;
         let wait_deadline = match options.wait {
-            // The lock was free a moment ago. If another client has acquired it since, wait for at most one
-            // second.
-            Duration::ZERO => Instant::now() + client.options().call_timeout.min(Duration::from_secs(1)),
+            Duration::ZERO => deadline,
             wait => Instant::now() + wait.min(LONGEST_WAIT),
         };
         let wait_deadline = wait_deadline.min(deadline);
-        let Some(key) = hold.wait_for(name, key, options.ttl, wait_deadline).await? else {
+        let Some(key) = hold.wait_for(name, key, options, wait_deadline).await? else {
             hold.release().await?;
             return Ok(None);
         };
@@ -106,12 +104,13 @@ impl LeaseHold {
         })
     }
 
-    /// Returns the lock's key once it is acquired, or `None` if `wait_deadline` passes first.
+    /// Returns the lock's key once it is acquired, or `None` if `wait_deadline` passes first. With a wait
+    /// of zero, `None` means that another client is ahead, and reaching the deadline is an error.
     async fn wait_for(
         &mut self,
         name: &str,
         key: Bytes,
-        ttl: Duration,
+        options: &LockOptions,
         wait_deadline: Instant,
     ) -> Result<Option<Bytes>> {
         let call = Call::read("lock", b"");
@@ -123,7 +122,15 @@ impl LeaseHold {
                 lease: self.lease,
             };
             let mut service = on!(LockClient, connection.clone());
-            let failure = match timeout_at(wait_deadline, service.lock(request)).await {
+            let response = tokio::select! {
+                response = timeout_at(wait_deadline, service.lock(request)) => response,
+                Ok(()) = self.another_is_ahead(&key), if options.wait.is_zero() => return Ok(None),
+            };
+            let failure = match response {
+                Err(_) if options.wait.is_zero() => {
+                    let message = format!("lock {name}: the server did not respond in time; try again");
+                    return Err(Error::new(ErrorKind::Unavailable, message));
+                }
                 Err(_) => return Ok(None),
                 Ok(Ok(response)) => return Ok(Some(response.into_inner().key)),
                 Ok(Err(status)) => Failure::of(&status),
@@ -144,7 +151,21 @@ impl LeaseHold {
             if failure.effect == Effect::Unknown {
                 // A member that notices the broken call may delete this lease's queue entry at any later
                 // time, so the retry needs a new lease.
-                *self = LeaseHold::begin(&self.client, ttl).await?;
+                *self = LeaseHold::begin(&self.client, options.ttl).await?;
+            }
+        }
+    }
+
+    /// Returns once another client is first in the lock's queue. The Lock service has no call that does not
+    /// wait, so only the queue shows whether a late response means a lost race or a slow server.
+    async fn another_is_ahead(&self, name: &Bytes) -> Result<()> {
+        loop {
+            sleep(self.client.options().call_timeout.min(Duration::from_secs(1)) / 4).await;
+            if first_in_queue(&self.client, name)
+                .await?
+                .is_some_and(|lease| lease != self.lease)
+            {
+                return Ok(());
             }
         }
     }
@@ -208,9 +229,8 @@ impl Drop for LeaseHold {
     }
 }
 
-/// Returns whether the lock has a known holder or waiter. A result of false does not guarantee that it is
-/// free.
-async fn is_taken(client: &Client, name: &Bytes) -> Result<bool> {
+/// Returns the lease of the lock's oldest known queue entry. `None` does not guarantee that the lock is free.
+async fn first_in_queue(client: &Client, name: &Bytes) -> Result<Option<i64>> {
     let queue = [name, &b"/"[..]].concat();
     let end = [name, &b"0"[..]].concat();
     let request = pb::RangeRequest {
@@ -225,7 +245,9 @@ async fn is_taken(client: &Client, name: &Bytes) -> Result<bool> {
     Ok(found
         .kvs
         .iter()
-        .any(|kv| kv.lease != 0 && is_queue_entry(&kv.key, &queue)))
+        .filter(|kv| kv.lease != 0 && is_queue_entry(&kv.key, &queue))
+        .min_by_key(|kv| kv.create_revision)
+        .map(|kv| kv.lease))
 }
 
 /// Returns whether `key` is `queue` followed by a hexadecimal lease id. A key with a further slash belongs to

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// Forwards connections to a port of this host.
 pub struct Proxy {
@@ -13,6 +14,8 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct Control {
+    /// Requests that contain these bytes are delayed for this time.
+    slow_requests: Mutex<Option<(&'static [u8], Duration)>>,
     /// While set, the server's responses are delayed.
     holds_responses: AtomicBool,
     /// Connections are closed as soon as they are accepted.
@@ -64,6 +67,10 @@ impl Proxy {
         self.control.holds_responses.store(hold, Ordering::SeqCst);
     }
 
+    pub fn delay_requests(&self, containing: &'static [u8], delay: Duration) {
+        *self.control.slow_requests.lock().unwrap() = Some((containing, delay));
+    }
+
     pub fn refuse(&self, refuse: bool) {
         self.control.refuses.store(refuse, Ordering::SeqCst);
     }
@@ -89,8 +96,17 @@ fn forward(mut from: TcpStream, mut to: TcpStream, control: Arc<Control>, is_res
     std::thread::spawn(move || {
         let mut buffer = [0; 64 * 1024];
         while let Ok(length @ 1..) = from.read(&mut buffer) {
+            let slow_requests = *control.slow_requests.lock().unwrap();
+            if let Some((bytes, delay)) = slow_requests
+                && !is_response
+                && buffer[..length]
+                    .windows(bytes.len())
+                    .any(|window| window == bytes)
+            {
+                std::thread::sleep(delay);
+            }
             while is_response && control.holds_responses.load(Ordering::SeqCst) {
-                std::thread::sleep(std::time::Duration::from_millis(2));
+                std::thread::sleep(Duration::from_millis(2));
             }
             if to.write_all(&buffer[..length]).is_err() {
                 break;
