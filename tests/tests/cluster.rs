@@ -165,3 +165,28 @@ fn a_leader_that_was_stopped_answers_no_stale_read() {
     }
     load.finish();
 }
+
+#[test]
+fn an_outage_of_a_member_does_not_flood_the_log() {
+    let mut cluster = Cluster::start(3, Kind::Cfgstored);
+    let count = |cluster: &Cluster, text: &str| -> usize {
+        (0..3)
+            .map(|index| cluster.member(index).log().matches(text).count())
+            .sum()
+    };
+    cluster.wait_caught_up();
+    let (leader, away) = (cluster.leader(), cluster.follower());
+    let before = count(&cluster, "Unreachable");
+    cluster.kill(away);
+    cluster.client(leader).put(b"k", b"v").expect("put");
+    // Dozens of calls fail in this time. A few may be logged before a heartbeat detects the outage.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(count(&cluster, "Unreachable") - before < 15);
+    assert!(count(&cluster, "is unreachable") > 0);
+
+    let before = count(&cluster, "is reachable again");
+    cluster.start_member(away);
+    wait_until("the return is logged", || {
+        count(&cluster, "is reachable again") > before
+    });
+}

@@ -173,6 +173,7 @@ pub enum KeysCommand {
     /// Write a key, and print the new revision
     ///
     /// Values are stored as unmodified bytes. By convention they are JSON. PHP reads other text as a string.
+    /// A value that begins with { or [ and is not JSON is stored with a warning.
     Put {
         /// The key
         key: String,

@@ -7,7 +7,7 @@ mod retention;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Author, Client, RESERVED_PREFIX, Range};
+use cfgstore_client::{Author, Client, HistoryQuery, RESERVED_PREFIX, Range};
 use serde::Serialize;
 
 use crate::arguments::{HistoryCommand, Keys};
@@ -31,6 +31,26 @@ fn range(keys: &Keys) -> Range {
         Range::prefix(&keys.key)
     } else {
         Range::key(&keys.key)
+    }
+}
+
+/// Explains an empty result if neither the store nor its history has the keys, as after a typing mistake.
+/// The command has already succeeded, so a failure of this check is ignored.
+async fn warn_if_unknown(client: &Client, keys: &Keys) {
+    let present = client.range(&range(keys).keys_only().limit(1)).await;
+    let any_change = HistoryQuery {
+        newest_first: true,
+        limit: 1,
+        ..HistoryQuery::of(range(keys))
+    };
+    if present.is_ok_and(|found| found.count == 0)
+        && client
+            .history(&any_change)
+            .await
+            .is_ok_and(|changes| changes.is_empty())
+    {
+        let what = if keys.prefix { "key with the prefix" } else { "key" };
+        eprintln!("cfgctl: no {what} {:?} is known, now or in the history", keys.key);
     }
 }
 

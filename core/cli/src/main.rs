@@ -108,6 +108,7 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
             comment,
         } => {
             let value = value::read(&value)?;
+            let json_error = value::json_error(&value);
             let if_revision = if if_absent { Some(0) } else { if_revision };
             let revision = client
                 .put(
@@ -120,6 +121,9 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
                     },
                 )
                 .await?;
+            if let Some(error) = json_error {
+                eprintln!("cfgctl: warning: the value was stored, but it is not valid JSON: {error}");
+            }
             output.written(revision)?;
         }
         KeysCommand::Del {

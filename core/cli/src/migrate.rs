@@ -92,8 +92,10 @@ async fn copy(
     let mut target_keys = Pages::of(target.clone(), &migrate.prefix, 0);
     let mut next_target = target_keys.next().await?;
     while let Some(kv) = source_keys.next().await? {
+        renew_if_due(leases, writer).await?;
         while let Some(other) = next_target.take_if(|other| other.key < kv.key) {
             counts.kept += 1;
+            renew_if_due(leases, writer).await?;
             drop(other);
             next_target = target_keys.next().await?;
         }
@@ -115,9 +117,20 @@ async fn copy(
     writer.flush().await?;
     while next_target.is_some() {
         counts.kept += 1;
+        renew_if_due(leases, writer).await?;
         next_target = target_keys.next().await?;
     }
     Ok(counts)
+}
+
+/// Keeps the copied leases alive, because the copy can take longer than their time to live.
+async fn renew_if_due(leases: &mut Leases<'_>, writer: &mut Writer) -> Result<(), Failure> {
+    if leases.is_due() {
+        leases.keep_alive().await?;
+        // The batch may use a lease that has ended at the source and is no longer renewed.
+        writer.flush().await?;
+    }
+    Ok(())
 }
 
 fn report(

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::Client;
 use cfgstore_etcd_snapshot::SnapshotFile;
-use cfgstore_replica::{Bootstrap, InitialMember, MemberConfig};
+use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
 use serde_json::json;
 
 use crate::arguments::{Connection, Restore, SnapshotCommand};
@@ -118,7 +118,8 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let mut config = MemberConfig::new(data_dir);
     config.name = restore.name.clone();
     if let Some(list) = &restore.initial_cluster {
-        let members = initial_cluster(list)?;
+        let members = initial_cluster::parse(list)
+            .map_err(|reason| Failure::invalid(format!("--initial-cluster {reason}")))?;
         let own = members.iter().find(|member| member.name == restore.name);
         config.peer_urls = if restore.initial_advertise_peer_urls.is_empty() {
             own.map(|member| member.peer_urls.clone()).unwrap_or_default()
@@ -139,6 +140,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let member = cfgstore_replica::restore(&config, &loaded.store)
         .map_err(|error| Failure::invalid(error.to_string()))?;
     let state = loaded.store.state();
+    let cluster_id = state.cluster_id(member.group_id);
     let text = format!(
         "Restored {} to {}: {} keys at revision {}, as member {:x} of cluster {:x}",
         restore.file.display(),
@@ -146,7 +148,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         state.key_count(),
         state.revision(),
         member.member_id,
-        member.group_id
+        cluster_id
     );
     let json = json!({
         "data_dir": data_dir.display().to_string(),
@@ -154,42 +156,12 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         "leases": state.leases().count(),
         "revision": state.revision(),
         "member_id": format!("{:x}", member.member_id),
-        "cluster_id": format!("{:x}", member.group_id),
+        "cluster_id": format!("{:x}", cluster_id),
+        "group_id": format!("{:x}", member.group_id),
     });
     output.print(text, json)
 }
 
 fn trimmed(url: &str) -> String {
     url.trim().trim_end_matches('/').to_owned()
-}
-
-/// Parses `name=url,…`. A member with several URLs appears once per URL.
-fn initial_cluster(list: &str) -> Result<Vec<InitialMember>, Failure> {
-    let mut members: Vec<InitialMember> = Vec::new();
-    for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
-        let url = item.split_once('=').filter(|(_, url)| url.starts_with("http://"));
-        let Some((name, url)) = url else {
-            return Err(Failure::invalid(format!(
-                "--initial-cluster has {item:?}, which is not of the form name=http://host:port"
-            )));
-        };
-        let url = trimmed(url);
-        InitialMember::add(&mut members, name, url);
-    }
-    Ok(members)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn members_are_listed_by_name() {
-        let members = initial_cluster("a=http://x:1/, b=http://y:1,a=http://z:1").unwrap();
-        assert_eq!(members.len(), 2);
-        assert_eq!(members[0].peer_urls, ["http://x:1", "http://z:1"]);
-        for bad in ["a", "a=", "a=x:1", "=https://x:1"] {
-            assert!(initial_cluster(bad).is_err(), "{bad}");
-        }
-    }
 }

@@ -324,3 +324,22 @@ fn a_lock_without_a_program_is_held_until_the_input_ends(server: &Server) {
     drop(holder.stdin.take());
     assert!(holder.wait().unwrap().success());
 }
+
+#[test]
+fn broken_json_is_stored_with_a_warning() {
+    let server = Server::etcd();
+    for (value, warns) in [
+        ("{\"a\": ", true),
+        (" [1,", true),
+        ("[1]", false),
+        ("text", false),
+    ] {
+        let output = server.run(&["put", "k", value]);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("not valid JSON"),
+            warns,
+            "{value}"
+        );
+    }
+}

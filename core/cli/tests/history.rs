@@ -274,3 +274,22 @@ fn history_commands_are_unsupported_on_etcd() {
         );
     }
 }
+
+#[test]
+fn an_unknown_key_is_reported() {
+    let server = Server::cfgstored();
+    server.ok(&["put", "present", "1"]);
+    server.ok(&["put", "deleted", "1"]);
+    let revision = json(&server.ok(&["del", "deleted", "--json"]))["revision"].to_string();
+    for key in ["present", "deleted", "mistyped"] {
+        for arguments in [
+            ["history", key, "--author", "other"],
+            ["rollback", key, "--to", &revision],
+        ] {
+            let output = server.run(&arguments);
+            assert!(output.status.success(), "{output:?}");
+            let warns = String::from_utf8_lossy(&output.stderr).contains("no key");
+            assert_eq!(warns, key == "mistyped", "{arguments:?}");
+        }
+    }
+}

@@ -330,3 +330,26 @@ fn concurrent_keyring_changes_lose_no_key() {
     assert_eq!(keys, 1 + done);
     assert!(done >= 1);
 }
+
+#[test]
+fn exported_secrets_are_private() {
+    let server = Server::etcd();
+    let path = keyring(&server, &["/secret/*"]);
+    server.ok(&with(&path, &["put", "/secret/a", SECRET]));
+    let dir = server.dir.path().join("exported");
+    server.ok(&with(
+        &path,
+        &[
+            "export",
+            "-o",
+            dir.to_str().unwrap(),
+            "--prefix",
+            "/secret/",
+            "--format",
+            "json",
+        ],
+    ));
+    let file = dir.join("a.json");
+    assert!(fs::read_to_string(&file).unwrap().contains("hunter2"));
+    assert_eq!(fs::metadata(file).unwrap().mode() & 0o777, 0o600);
+}

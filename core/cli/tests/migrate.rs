@@ -1,5 +1,8 @@
 //! Tests migration from etcd and from snapshot files.
 
+#[allow(dead_code, reason = "these tests only delay requests")]
+#[path = "../../client/tests/support/proxy.rs"]
+mod proxy;
 mod support;
 
 use support::*;
@@ -187,5 +190,34 @@ fn invalid_sources_are_rejected() {
         to.fails(&["migrate", "--from", &unreachable, "--timeout", "0.3"])
             .0,
         3
+    );
+}
+
+#[test]
+fn leases_outlive_a_slow_copy() {
+    let (from, to) = (Server::etcd(), Server::etcd());
+    for batch in 0..16 {
+        let puts: String = (0..100)
+            .map(|key| format!("put k/{batch}/{key} value-{key:02}\n"))
+            .collect();
+        run_txn(&from, &format!("\n{puts}\n\n"));
+    }
+    let lease = grant(&from, "6");
+    let (mut keeper, mut renewals) = from.start_reading(&["lease", "keep-alive", &lease]);
+    line(&mut renewals);
+    for key in ["a", "z"] {
+        from.etcdctl(&["put", key, "v", "--lease", &lease]);
+    }
+    // At least 8 seconds pass between the first key and the last.
+    let slow = proxy::Proxy::start(to.endpoint.rsplit_once(':').unwrap().1.parse().unwrap());
+    slow.delay_requests(b"value-50", std::time::Duration::from_millis(500));
+    let target = format!("http://127.0.0.1:{}", slow.port());
+    let output = to.run(&["--endpoints", &target, "migrate", "--from", &from.endpoint]);
+    keeper.kill().unwrap();
+    keeper.wait().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(
+        output.stdout.starts_with(b"copied 1602 keys and 1 leases"),
+        "{output:?}"
     );
 }

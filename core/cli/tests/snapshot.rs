@@ -174,7 +174,7 @@ async fn a_restored_member_has_the_data_of_etcd() {
 
     let member = Member::open(config(&data_dir, "a", &[("a", url)])).await.unwrap();
     let state = member.state();
-    assert_eq!(format!("{:x}", member.status().group_id), restored["cluster_id"]);
+    assert_eq!(format!("{:x}", member.status().group_id), restored["group_id"]);
     assert_eq!(
         (state.revision(), state.get(b"k").unwrap().value()),
         (4, &b"2"[..])
@@ -232,7 +232,7 @@ fn ids_are_those_that_etcdctl_computes() {
         .unwrap();
     let text = format!("{output:?}");
     assert!(output.status.success(), "{text}");
-    for id in ["cluster_id", "member_id"] {
+    for id in ["group_id", "member_id"] {
         assert!(text.contains(restored[id].as_str().unwrap()), "{restored} {text}");
     }
 
@@ -255,4 +255,19 @@ fn ids_are_those_that_etcdctl_computes() {
         "{unlisted:?}"
     );
     assert!(!other.exists());
+}
+
+#[test]
+fn restore_prints_the_cluster_id_that_clients_see() {
+    let etcd = Server::etcd();
+    etcd.ok(&["put", "k", "v"]);
+    let dir = tempfile::tempdir().unwrap();
+    let (file, store) = (dir.path().join("backup.db"), dir.path().join("store"));
+    let (file, store) = (file.to_str().unwrap(), store.to_str().unwrap());
+    etcd.ok(&["snapshot", "save", file]);
+    let printed = json(&etcd.ok(&["snapshot", "restore", file, "--data-dir", store, "--json"]));
+    let restored = Server::cfgstored_in(dir, &free_url());
+    let status = json(&restored.ok(&["endpoint", "status", "--json"]));
+    assert_eq!(printed["cluster_id"], status["cluster_id"]);
+    assert_ne!(printed["cluster_id"], printed["group_id"]);
 }

@@ -41,7 +41,7 @@ pub struct InitialMember {
 
 impl InitialMember {
     /// Adds a peer URL to the member with this name. Appends the member if it is not in the list.
-    pub fn add(members: &mut Vec<InitialMember>, name: &str, peer_url: String) {
+    pub(crate) fn add(members: &mut Vec<InitialMember>, name: &str, peer_url: String) {
         match members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.peer_urls.push(peer_url),
             None => members.push(InitialMember {

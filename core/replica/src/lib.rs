@@ -37,6 +37,7 @@ mod disk;
 mod error;
 mod fatal;
 mod identity;
+pub mod initial_cluster;
 mod leadership;
 mod lease;
 mod maintenance;
@@ -67,6 +68,7 @@ pub use error::{BootstrapError, ConfigError, Damage, OpenError, ProposeError, Re
 pub use fatal::FatalHook;
 pub use leadership::Mandate;
 pub use member::{Applied, Member};
+pub use raft::network::ALREADY_LOGGED;
 pub use restore::{RestoredMember, restore};
 pub use stats::{Histogram, MemberStats, PeerStats, TransferStats};
 pub use status::{DiskUsage, MemberStatus};

@@ -34,7 +34,7 @@ const RESTORED: LogId = LogId {
 /// The ids of a restored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredMember {
-    /// Id of the new cluster.
+    /// Id of the new Raft group. Clients see a different id, the cluster id.
     pub group_id: u64,
     /// Id of the member.
     pub member_id: u64,

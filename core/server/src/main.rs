@@ -2,15 +2,18 @@
 
 use std::convert::Infallible;
 use std::error::Error;
+use std::fmt::Debug;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_server::{Agent, AgentConfig, Config, Flags, Hook, Hooks, Logging, Server};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tracing::field::Field;
+use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
-use tracing_subscriber::layer::{Layer, SubscriberExt};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
@@ -124,8 +127,27 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         true => lines.json().flatten_event(true).boxed(),
         false => lines.boxed(),
     };
-    tracing_subscriber::registry().with(lines).with(filter).init();
+    tracing_subscriber::registry()
+        .with(lines)
+        .with(SkipRepeatedOutages)
+        .with(filter)
+        .init();
     Ok(())
+}
+
+/// Drops openraft's message about each failed call to a member that is known to be unreachable.
+struct SkipRepeatedOutages;
+
+impl<S: Subscriber> Layer<S> for SkipRepeatedOutages {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let mut repeated = false;
+        if event.metadata().target().starts_with("openraft") {
+            event.record(&mut |_: &Field, value: &dyn Debug| {
+                repeated |= format!("{value:?}").contains(cfgstore_replica::ALREADY_LOGGED);
+            });
+        }
+        !repeated
+    }
 }
 
 /// Prints the line on stdout that signals readiness to the parent process.

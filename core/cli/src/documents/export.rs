@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -37,8 +38,14 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
         ));
     }
     fs::create_dir_all(dir).map_err(|error| unwritable(dir, &error))?;
+    // With a keyring, any file may hold a decrypted secret.
+    let mode = if client.options().keyring.is_some() {
+        0o600
+    } else {
+        0o666
+    };
     for (path, text) in &files {
-        write(dir, path, text).map_err(|error| unwritable(&dir.join(path), &error))?;
+        write(dir, path, text, mode).map_err(|error| unwritable(&dir.join(path), &error))?;
     }
     let revision = arguments.revision.unwrap_or(found.revision);
     let text = format!(
@@ -66,7 +73,7 @@ fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
 }
 
 /// Writes a file atomically. Links are not followed, so nothing outside `root` is modified.
-fn write(root: &Path, path: &str, text: &str) -> io::Result<()> {
+fn write(root: &Path, path: &str, text: &str, mode: u32) -> io::Result<()> {
     let mut dir = root.to_owned();
     let (dirs, name) = path
         .rsplit_once('/')
@@ -83,6 +90,7 @@ fn write(root: &Path, path: &str, text: &str) -> io::Result<()> {
     let written = OpenOptions::new()
         .write(true)
         .create_new(true)
+        .mode(mode)
         .open(&temporary)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .and_then(|()| fs::rename(&temporary, dir.join(name)));

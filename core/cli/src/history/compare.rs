@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, KeyDifference};
 use serde::Serialize;
 
-use super::{check_prefix, range};
+use super::{check_prefix, range, warn_if_unknown};
 use crate::arguments::{Diff, Rollback};
 use crate::documents::{JsonDifference, Style, counts};
 use crate::failure::Failure;
@@ -76,6 +76,9 @@ pub async fn rollback(
     }
     let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
     let differences = &done.changes;
+    if differences.is_empty() {
+        warn_if_unknown(client, keys).await;
+    }
     if output.is_json() {
         output.json(&RolledBack {
             revision: done.revision,

@@ -3,7 +3,7 @@
 use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDifference, Range};
 use serde::Serialize;
 
-use super::{JsonAuthor, author_text, range};
+use super::{JsonAuthor, author_text, range, warn_if_unknown};
 use crate::arguments::{History, Log};
 use crate::documents::{JsonDifference, Style};
 use crate::failure::Failure;
@@ -37,7 +37,11 @@ pub async fn history(client: &Client, arguments: &History, output: &mut Output) 
         Some(Since::Time(time)) => query.from_time_unix_ms = time.0,
         None => {}
     }
-    print_all(&client.history(&query).await?, output)
+    let changes = client.history(&query).await?;
+    if changes.is_empty() {
+        warn_if_unknown(client, &arguments.keys).await;
+    }
+    print_all(&changes, output)
 }
 
 pub async fn log(client: &Client, arguments: &Log, output: &mut Output) -> Result<(), Failure> {

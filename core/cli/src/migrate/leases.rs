@@ -10,7 +10,7 @@ use super::source::Source;
 use crate::arguments::Migrate;
 use crate::failure::Failure;
 
-/// Maximum interval between lease renewals while following changes.
+/// Maximum interval between lease renewals.
 const MAX_RENEW_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Recreates the source's leases at the target, keeping their ids where possible.
@@ -131,6 +131,11 @@ impl<'a> Leases<'a> {
         self.next = self.next.min(Instant::now() + self.interval);
     }
 
+    /// Returns whether a renewal is due. A dry run has no leases to renew.
+    pub fn is_due(&self) -> bool {
+        !self.dry_run && Instant::now() >= self.next
+    }
+
     /// Waits until the next renewal is due.
     pub async fn wait(&self) {
         sleep_until(self.next).await;
@@ -138,13 +143,9 @@ impl<'a> Leases<'a> {
 
     /// Renews each lease that still exists at the source. The others expire, together with their keys.
     pub async fn keep_alive(&mut self) -> Result<(), Failure> {
-        self.next = Instant::now() + self.interval;
-        let Source::Server { client, .. } = self.source else {
-            return Ok(());
-        };
         let mut expired = Vec::new();
         for (&id, &copied) in &self.copied {
-            if client.lease_time(id, false).await?.is_none() {
+            if self.ttl(id).await?.is_none() {
                 expired.push(id);
             } else {
                 self.target.lease_renew(copied).await?;
@@ -153,6 +154,8 @@ impl<'a> Leases<'a> {
         for id in expired {
             self.copied.remove(&id);
         }
+        // Count from the end, so that slow renewals still leave time for copying.
+        self.next = Instant::now() + self.interval;
         Ok(())
     }
 }

@@ -6,6 +6,7 @@
 //! [`WINDOW_BYTES`] in flight, which bounds the delay of a ping.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ struct Shared {
 /// One other member.
 pub(crate) struct Peer {
     id: u64,
+    /// Whether the last heartbeat or vote request failed to reach the peer.
+    unreachable: AtomicBool,
     pub(crate) counters: Arc<PeerCounters>,
     /// URLs from Raft's membership, which may be newer than the applied membership.
     urls: Mutex<Vec<String>>,
@@ -69,6 +72,26 @@ pub(crate) struct Peer {
     pub(crate) leader: Link,
     /// Proposals to the leader.
     pub(crate) proposals: Link,
+}
+
+impl Peer {
+    /// Records a response, and logs the end of an outage.
+    pub(crate) fn mark_reachable(&self) {
+        if self.unreachable.swap(false, Relaxed) {
+            tracing::info!("member {:016x} is reachable again", self.id);
+        }
+    }
+
+    /// Records a missing response, and logs the start of an outage.
+    pub(crate) fn mark_unreachable(&self, status: &Status) {
+        if !self.unreachable.swap(true, Relaxed) {
+            tracing::warn!("member {:016x} is unreachable: {}", self.id, status.message());
+        }
+    }
+
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.unreachable.load(Relaxed)
+    }
 }
 
 /// A connection that is reopened after a failure.
@@ -137,6 +160,7 @@ impl Peers {
                     id,
                     counters: self.0.counters.peer(id),
                     urls: Mutex::default(),
+                    unreachable: AtomicBool::new(false),
                     raft: Link::new(false),
                     log: Link::new(true),
                     snapshots: Link::new(true),

@@ -37,6 +37,10 @@ const IN_FLIGHT_REQUESTS: usize = 64;
 /// Maximum size of the entries in flight to one member. A single request may exceed it.
 const IN_FLIGHT_BYTES: usize = 16 << 20;
 
+/// Marks the errors of calls to a member whose outage has been logged. openraft logs every failed call, many
+/// times per second, so a program should drop log messages that contain this text.
+pub const ALREADY_LOGGED: &str = "(outage already logged)";
+
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 type BoxFuture<'s, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 's>>;
 type BoxStream<'s, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 's>>;
@@ -105,6 +109,14 @@ fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
 }
 
 impl PeerNetwork {
+    /// Adds [`ALREADY_LOGGED`] to an error that only repeats that the peer is unreachable.
+    fn mark_repeated(&self, status: Status) -> Status {
+        if status.code() == tonic::Code::Unavailable && self.peer.is_unreachable() {
+            return Status::unavailable(format!("{} {ALREADY_LOGGED}", status.message()));
+        }
+        status
+    }
+
     /// Makes a call on the connection for heartbeats and votes. A timeout does not mark the connection as
     /// failed.
     async fn call<M, T, F>(
@@ -122,6 +134,7 @@ impl PeerNetwork {
         let status = match timeout(limit, call(client(channel), peers.request(peer, message))).await {
             Ok(Ok(response)) => {
                 peer.counters.succeeded();
+                peer.mark_reachable();
                 return Ok(response.into_inner());
             }
             Ok(Err(status)) => {
@@ -131,7 +144,10 @@ impl PeerNetwork {
             Err(_) => Status::unavailable(format!("no response within {limit:?}")),
         };
         peer.counters.failed();
-        Err(rpc_error(&status))
+        if status.code() == tonic::Code::Unavailable {
+            peer.mark_unreachable(&status);
+        }
+        Err(rpc_error(&self.mark_repeated(status)))
     }
 
     async fn append_once(
@@ -174,7 +190,7 @@ impl PeerNetwork {
             }),
             Err(status) => {
                 peers.failed(&peer.log, generation, &status);
-                Err(status)
+                Err(self.mark_repeated(status))
             }
         }
     }
@@ -271,7 +287,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         // `Unreachable` makes openraft retry after a backoff.
         sent.map(SnapshotResponse::new)
-            .map_err(|status| Unreachable::from_string(status.message()).into())
+            .map_err(|status| Unreachable::from_string(self.mark_repeated(status).message()).into())
     }
 
     async fn transfer_leader(

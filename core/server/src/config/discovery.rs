@@ -9,11 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::{Client, KeyValue, Options, PutOptions, Range, WatchOptions};
-use cfgstore_replica::{Discovery, InitialMember};
+use cfgstore_replica::{Discovery, InitialMember, initial_cluster};
 use futures_util::FutureExt;
 use thiserror::Error;
-
-use crate::config::initial_cluster;
 
 const REGISTRY: &str = "/_etcd/registry";
 const SIZE: &str = "/_config/size";

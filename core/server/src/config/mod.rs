@@ -6,7 +6,6 @@
 
 pub(crate) mod discovery;
 pub(crate) mod duration;
-pub(crate) mod initial_cluster;
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};

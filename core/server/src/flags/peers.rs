@@ -3,11 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use cfgstore_replica::{Bootstrap, InitialMember};
+use cfgstore_replica::{Bootstrap, InitialMember, initial_cluster};
 
 use super::Flags;
 use crate::config::ListenAddress;
-use crate::config::initial_cluster;
 use crate::start_error::StartError;
 
 /// etcd's default peer address.

@@ -1,10 +1,10 @@
 //! The list of a cluster's initial members in etcd's syntax: `name=url,name=url`.
 
-use cfgstore_replica::InitialMember;
+use crate::InitialMember;
 
 /// Parses the list. A member with several addresses appears several times. The caller prefixes an error with
 /// the name of the list.
-pub(crate) fn parse(list: &str) -> Result<Vec<InitialMember>, String> {
+pub fn parse(list: &str) -> Result<Vec<InitialMember>, String> {
     let mut members: Vec<InitialMember> = Vec::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let Some((name, url)) = item.split_once('=') else {
@@ -21,7 +21,7 @@ pub(crate) fn parse(list: &str) -> Result<Vec<InitialMember>, String> {
 }
 
 /// Checks the syntax of a peer URL. Host names are allowed, because peers resolve them when they connect.
-pub(crate) fn check_peer_url(url: &str) -> Result<(), String> {
+pub fn check_peer_url(url: &str) -> Result<(), String> {
     if url.starts_with("https://") {
         return Err(format!(
             "{url:?} asks for TLS, which this version does not serve; use http://"
@@ -41,5 +41,27 @@ pub(crate) fn check_peer_url(url: &str) -> Result<(), String> {
         None => Err(format!(
             "{url:?} is not of the form http://host:port or unix://path"
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_are_listed_by_name() {
+        let members = parse("a=http://x:1/, b=http://y:1,a=http://z:1").unwrap();
+        assert_eq!(members.len(), 2);
+        assert_eq!(members[0].peer_urls, ["http://x:1", "http://z:1"]);
+        for bad in [
+            "a",
+            "a=",
+            "a=x:1",
+            "=https://x:1",
+            "a=http://x",
+            "a=http://x:1,b=http://x:1",
+        ] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
     }
 }
