@@ -56,6 +56,8 @@ pub struct Source {
     mirror_path: PathBuf,
     reader: Option<Reader>,
     snapshot: Option<Arc<Snapshot>>,
+    /// Whether to keep `snapshot` when a restarted agent publishes an older seed or copy from disk.
+    pub(crate) skips_older_copies: bool,
     view: u64,
     next_check_ms: u64,
     stale_ms: u64,
@@ -150,6 +152,7 @@ impl Source {
             mirror_path,
             reader: None,
             snapshot: None,
+            skips_older_copies: false,
             view: 0,
             next_check_ms: 0,
             stale_ms: 0,

@@ -109,8 +109,8 @@ impl Store {
 
     #[cold]
     fn advance(&self) -> Result<Arc<State>> {
-        while self.is_pinned() {
-            let old = self.pin.state.load_full();
+        // Load before checking the flag, so that a concurrent `unpin` always discards the state installed here.
+        while let (old, true) = (self.pin.state.load_full(), self.is_pinned()) {
             if old.pinned_at.is_some() {
                 return Ok(old);
             }
@@ -145,10 +145,12 @@ impl Store {
     ///
     /// A write, a conflict, a lock, [`Store::refresh`] and [`Store::sync`] move the pin forward.
     pub fn pin(&self) -> Result<i64> {
+        let old = self.pin.state.load_full();
         if self.is_pinned() {
             return self.revision();
         }
-        self.move_pin();
+        // If another thread has set the pin meanwhile, it must not move.
+        self.pin.state.compare_and_swap(&old, Arc::default());
         self.pin.is_set.store(true, Ordering::SeqCst);
         self.revision().inspect_err(|_| self.unpin())
     }
@@ -181,7 +183,7 @@ impl Store {
     /// Ensures that later reads see at least the server's current revision.
     fn catch_up(&self) -> Result<()> {
         if self.shared.state.load().source.is_some() {
-            self.shared.require(self.shared.server_position()?);
+            self.shared.require_server_position()?;
         }
         self.move_pin();
         Ok(())

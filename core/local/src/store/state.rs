@@ -12,7 +12,7 @@ use cfgstore_mirror::Snapshot;
 use super::ReadOptions;
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;
-use crate::{MinRevision, Source};
+use crate::{MinRevision, Source, View};
 
 /// How long a read waits for the mirror to show a required revision before it uses the server.
 const LAG_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,6 +39,14 @@ impl Position {
     }
 }
 
+/// The lower bound for the next snapshot.
+#[derive(Clone, Copy)]
+enum Required {
+    Position(Position),
+    /// Responses came from two stores, possibly out of order. Only the server knows which store is current.
+    ServerPosition,
+}
+
 #[derive(Clone, Default)]
 pub(super) struct State {
     /// `None` if the store never uses a mirror. It holds no connection, because a guard may outlive the store.
@@ -53,11 +61,26 @@ pub(super) struct State {
     pub pinned_at: Option<Position>,
     generation_word: u64,
     check_at_ms: u64,
-    /// The revision that the next snapshot must include.
-    required: Option<Position>,
+    required: Option<Required>,
 }
 
 impl State {
+    fn with_required(&self, required: Option<Required>) -> Arc<State> {
+        let mut state = State {
+            required,
+            ..self.clone()
+        };
+        // Reads from the server meet every bound, so they keep their time for retrying the mirror.
+        if state.snapshot.is_some() {
+            state.check_at_ms = 0;
+        }
+        Arc::new(state)
+    }
+
+    fn snapshot_position(&self) -> Option<Position> {
+        self.snapshot.as_deref().map(Position::of)
+    }
+
     #[inline]
     pub fn is_newest(&self) -> bool {
         self.source.as_ref().is_none_or(|source| {
@@ -88,7 +111,9 @@ impl Shared {
                 keyring: None,
                 ..client.options().clone()
             };
-            state.source = Some(Arc::new(Source::with_options(options, client.mode())?));
+            let mut source = Source::with_options(options, client.mode())?;
+            source.skips_older_copies = true;
+            state.source = Some(Arc::new(source));
         }
         Ok(Shared {
             prefix: client.options().prefix.clone(),
@@ -103,39 +128,70 @@ impl Shared {
 
     /// Returns a state that was the newest at some moment during this call.
     pub fn newest(&self) -> Result<Arc<State>> {
-        let old = self.state.load_full();
-        let mut source = match &old.source {
-            Some(source) if !old.is_newest() => Source::clone(source),
-            _ => return Ok(old),
-        };
+        loop {
+            let old = self.state.load_full();
+            let source = match &old.source {
+                Some(source) if !old.is_newest() => Source::clone(source),
+                _ => return Ok(old),
+            };
+            let (new, freshness) = self.next_state(&old, source)?;
+            if self.install(&old, &new) {
+                if let Some(position) = new.snapshot_position() {
+                    self.record_seen(position);
+                }
+                return freshness.map(|()| new);
+            }
+        }
+    }
+
+    /// Replaces `old` with `new`, unless another thread has advanced it first. Returns whether a read may use
+    /// `new`, which is the case if later reads cannot see anything older.
+    fn install(&self, old: &Arc<State>, new: &Arc<State>) -> bool {
+        let has_old_source =
+            |state: &State| state.source.as_ref().map(Arc::as_ptr) == old.source.as_ref().map(Arc::as_ptr);
+        let found = self.state.rcu(|current| {
+            if Arc::ptr_eq(current, old) {
+                new.clone()
+            } else if has_old_source(current) {
+                // Only the bound has changed. If this discarded `new`, a thread that writes often would make
+                // every read repeat the work, including the wait for a mirror that has stopped.
+                new.with_required(current.required)
+            } else {
+                current.clone()
+            }
+        });
+        has_old_source(&found)
+            || new.snapshot_position().is_none_or(|ours| {
+                found
+                    .snapshot_position()
+                    .is_some_and(|theirs| theirs.includes(ours))
+            })
+    }
+
+    /// Returns the successor of `old`, and the result of checking it against the maximum staleness.
+    fn next_state(&self, old: &State, mut source: Source) -> Result<(Arc<State>, Result<()>)> {
         let call_timeout = self.client.options().call_timeout;
-        let shown = source.snapshot().map(|snapshot| snapshot.cluster_id());
-        let timeout = match (&old.fallback_reason, shown) {
+        let timeout = match (&old.fallback_reason, source.snapshot()) {
             (Some(_), _) => call_timeout.min(RETRY_TIMEOUT),
             (None, Some(_)) => call_timeout.min(LAG_TIMEOUT),
             (None, None) => call_timeout,
         };
-        let required = old.required.unwrap_or_default();
-        let at_least = MinRevision {
-            revision: required.revision,
-            cluster_id: required.cluster_id,
-            replaced_cluster_id: shown.filter(|&id| id != required.cluster_id).unwrap_or(0),
+        let required = match old.required {
+            Some(Required::Position(position)) => Some(position),
+            Some(Required::ServerPosition) => Some(self.server_position()?),
+            None => None,
         };
 
         let began = Instant::now();
         let mut new = State::default();
         let mut freshness = Ok(());
-        match source.advance(coarse_now_ms(), at_least, timeout) {
+        match follow(&mut source, required, timeout) {
             Ok(view) => {
                 freshness = self.check_staleness(view.stale_ms);
                 new.check_at_ms = if freshness.is_ok() { view.check_at_ms } else { 0 };
                 new.generation_word = view.seen;
                 new.snapshot = source.snapshot().cloned();
                 new.keyring = self.client.keyring()?.and_then(|keyring| keyring.for_reading());
-                self.record_seen(Position {
-                    cluster_id: view.cluster_id,
-                    revision: view.revision,
-                });
             }
             Err(error) if error.kind == ErrorKind::Canceled => return Err(error),
             Err(error) if source.snapshot().is_none() && began.elapsed() >= call_timeout => {
@@ -144,18 +200,16 @@ impl Shared {
             Err(error) => {
                 // If the store was restored from a backup, the required revision may never come. The server's
                 // revision includes every write that still exists.
-                new.required = old.required.map(|_| self.server_position()).transpose()?;
+                if required.is_some() {
+                    new.required = Some(Required::Position(self.server_position()?));
+                }
                 new.fallback_reason = Some(error.message);
                 new.check_at_ms = coarse_now_ms() + CHECK_EVERY_MS;
             }
         }
         source.disconnect();
         new.source = Some(Arc::new(source));
-        let new = Arc::new(new);
-        // If another thread was faster, its state stays. Ours is still valid for this read, and the next read
-        // checks the other one against the generation word.
-        self.state.compare_and_swap(&old, new.clone());
-        freshness.map(|()| new)
+        Ok((Arc::new(new), freshness))
     }
 
     fn check_staleness(&self, stale_ms: u64) -> Result<()> {
@@ -177,35 +231,43 @@ impl Shared {
     /// Ensures that later reads include `position`. This does not block; the next read waits if necessary.
     pub fn require(&self, position: Position) {
         self.record_seen(position);
+        if self.state.load().source.is_none() {
+            return;
+        }
+        // The last snapshot cannot prove that the bound is met. Since it was taken, the store's data directory may
+        // have been replaced by an older copy, which has the same cluster id.
         self.state.rcu(|old| {
-            let promised = old.required.or(old.snapshot.as_deref().map(Position::of));
-            if old.source.is_none() || promised.is_some_and(|promised| promised.includes(position)) {
-                return old.clone();
-            }
-            Arc::new(State {
-                required: Some(position),
-                check_at_ms: if old.snapshot.is_some() {
-                    0
-                } else {
-                    old.check_at_ms
-                },
-                ..State::clone(old)
-            })
+            old.with_required(Some(match old.required {
+                None => Required::Position(position),
+                Some(Required::Position(pending)) if pending.includes(position) => return old.clone(),
+                Some(Required::Position(pending)) if position.includes(pending) => {
+                    Required::Position(position)
+                }
+                Some(_) => Required::ServerPosition,
+            }))
         });
     }
 
     fn record_seen(&self, position: Position) {
-        self.last_seen
-            .rcu(|old| if old.includes(position) { **old } else { position });
+        // Check first, because the cost of an update grows with the number of threads.
+        if !self.last_seen.load().includes(position) {
+            self.last_seen
+                .rcu(|old| if old.includes(position) { **old } else { position });
+        }
     }
 
     /// Returns the revision that reads of `state` see.
     pub fn position(&self, state: &State) -> Result<Position> {
-        let known = state.pinned_at.or(state.snapshot.as_deref().map(Position::of));
-        known.map_or_else(|| self.server_position(), Ok)
+        let known = state.pinned_at.or(state.snapshot_position());
+        known.map_or_else(|| self.require_server_position(), Ok)
     }
 
-    pub fn server_position(&self) -> Result<Position> {
+    /// Returns the server's current revision, and ensures that later reads include it.
+    pub fn require_server_position(&self) -> Result<Position> {
+        self.server_position().inspect(|&position| self.require(position))
+    }
+
+    fn server_position(&self) -> Result<Position> {
         // Every response carries the revision, and a key that does not exist is the cheapest to read.
         let RangeResult {
             cluster_id, revision, ..
@@ -224,4 +286,29 @@ impl Shared {
         });
         Ok(found)
     }
+}
+
+/// Moves `source` to the newest snapshot. Fails if that is unreadable or does not include `required` in time.
+fn follow(source: &mut Source, required: Option<Position>, timeout: Duration) -> Result<View> {
+    if required.is_some() {
+        source.reopen_if_replaced()?;
+    }
+    let mut view = source.advance(coarse_now_ms(), MinRevision::default(), timeout)?;
+    if let Some(Position { cluster_id, revision }) = required {
+        // Cluster ids have no order, so no snapshot of another store meets the bound.
+        while view.revision < revision || (cluster_id != 0 && view.cluster_id != cluster_id) {
+            let at_least = MinRevision {
+                revision,
+                cluster_id,
+                replaced_cluster_id: if view.cluster_id == cluster_id {
+                    0
+                } else {
+                    view.cluster_id
+                },
+            };
+            view = source.advance(coarse_now_ms(), at_least, timeout)?;
+        }
+    }
+    source.check_readable()?;
+    Ok(view)
 }

@@ -24,10 +24,14 @@ fn open(reads: ReadOptions) -> (TempDir, Publisher, Store) {
 
 /// Publishes one key whose value is the revision.
 fn publish(publisher: &mut Publisher, cluster_id: u64, revision: i64) {
+    publish_copy(publisher, cluster_id, revision, false);
+}
+
+fn publish_copy(publisher: &mut Publisher, cluster_id: u64, revision: i64, restored: bool) {
     let origin = Origin {
         cluster_id,
         revision,
-        restored: false,
+        restored,
     };
     let entry = Entry {
         key: b"/app/k",
@@ -37,6 +41,17 @@ fn publish(publisher: &mut Publisher, cluster_id: u64, revision: i64) {
         version: 1,
     };
     publisher.publish_full(origin, [entry]).unwrap();
+}
+
+/// Removes the mirror without retiring it, and creates an empty one.
+fn replace_mirror(dir: &TempDir) -> Publisher {
+    let path = dir.path().join("mirror");
+    std::fs::remove_dir_all(&path).unwrap();
+    Publisher::open(PublisherOptions::folder(path)).unwrap()
+}
+
+fn require(store: &Store, cluster_id: u64, revision: i64) {
+    store.shared.require(Position { cluster_id, revision });
 }
 
 fn value(store: &Store) -> Result<i64> {
@@ -115,4 +130,67 @@ fn reads_fail_only_while_the_mirror_is_too_stale() {
         value(&store).is_ok()
     });
     assert!(recovers);
+}
+
+#[test]
+fn the_first_read_after_a_write_rejects_another_store() {
+    let (_dir, mut publisher, store) = open(ReadOptions::default());
+    require(&store, 2, 3);
+    assert!(value(&store).unwrap_err().retryable());
+    publish(&mut publisher, 2, 3);
+    assert_eq!(value(&store), Ok(3));
+}
+
+#[test]
+fn a_late_response_from_the_old_store_does_not_hide_a_write() {
+    let (_dir, _publisher, store) = open(ReadOptions::default());
+    assert_eq!(value(&store), Ok(10));
+    require(&store, 2, 3);
+    require(&store, 1, 9);
+    assert!(value(&store).unwrap_err().retryable());
+}
+
+#[test]
+fn a_write_is_read_after_the_store_went_back_to_an_older_revision() {
+    let (dir, _publisher, store) = open(ReadOptions::default());
+    assert_eq!(value(&store), Ok(10));
+    let mut publisher = replace_mirror(&dir);
+    publish(&mut publisher, 1, 5);
+    require(&store, 1, 6);
+    assert!(value(&store).unwrap_err().retryable());
+    publish(&mut publisher, 1, 6);
+    assert_eq!(value(&store), Ok(6));
+}
+
+#[test]
+fn reads_do_not_go_back_to_an_unconfirmed_copy() {
+    let (_dir, mut publisher, store) = open(ReadOptions::default());
+    assert_eq!(value(&store), Ok(10));
+    for (cluster_id, revision, expected) in [(2, 20, 10), (1, 5, 10), (1, 11, 11)] {
+        publish_copy(&mut publisher, cluster_id, revision, true);
+        assert_eq!(value(&store), Ok(expected));
+    }
+}
+
+#[test]
+fn reads_use_the_server_if_the_newest_generation_is_unreadable() {
+    let (dir, mut publisher, store) = open(ReadOptions::default());
+    publisher.heartbeat(boot_ms(), true).unwrap();
+    assert_eq!(value(&store), Ok(10));
+    publish(&mut publisher, 1, 11);
+    publisher.heartbeat(boot_ms(), true).unwrap();
+    std::fs::remove_dir_all(dir.path().join("mirror")).unwrap();
+    assert_eq!(store.read().unwrap().snapshot_id(), None);
+}
+
+#[test]
+fn reads_use_the_server_if_the_next_mirror_is_unreadable() {
+    let (dir, publisher, store) = open(ReadOptions::default());
+    assert_eq!(value(&store), Ok(10));
+    let control = dir.path().join("mirror/control");
+    publisher.retire();
+    std::fs::create_dir_all(control.parent().unwrap()).unwrap();
+    let _ = std::fs::remove_file(&control);
+    std::fs::write(control, "another format").unwrap();
+    assert_eq!(store.read().unwrap().snapshot_id(), None);
 }

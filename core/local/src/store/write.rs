@@ -65,9 +65,7 @@ impl Store {
             let pinned_at = self.pin.state.load().pinned_at.filter(|_| self.is_pinned());
             pinned_at.unwrap_or(**self.shared.last_seen.load())
         } else {
-            let now = self.shared.server_position()?;
-            self.shared.require(now);
-            now
+            self.shared.require_server_position()?
         };
         let from_revision = from_revision.unwrap_or(seen.revision + 1);
         let mut options = options.from_revision(from_revision);
