@@ -57,7 +57,7 @@ def measure_c(directory, address, port):
 
 def measure_python(**names):
     print("Python")
-    names.update(document=DOCUMENT, nested=NESTED, copy=copy, json=json, text=json.dumps(DOCUMENT))
+    names.update(document=DOCUMENT, nested=NESTED, copy=copy, json=json, document_json=json.dumps(DOCUMENT))
 
     def measure(statement, target_ns=None, count=20_000, clock=time.thread_time):
         seconds = statistics.median(timeit.repeat(statement, timer=clock, repeat=21, number=count, globals=names))
@@ -70,8 +70,9 @@ def measure_python(**names):
     measure("config.get('document', frozen=True)", 300)
     # A mutable document costs one look-up and one copy.
     measure("config.get('document')", 300 + measure("document.copy()"))
+    measure("copy.deepcopy(document)", count=100)
+    measure("json.loads(document_json)", count=500)
     measure("config.get('nested')", measure("copy.deepcopy(nested)", count=100))
-    measure("json.loads(text)", count=500)
     measure("linearizable.get('scalar')", count=100, clock=time.perf_counter)
     measure(r"redis.send(b'GET scalar\r\n'); redis.recv(64)", count=100, clock=time.perf_counter)
 

@@ -22,7 +22,7 @@ pub(crate) struct Cache(Mutex<Slots>);
 
 #[derive(Default)]
 struct Slots {
-    by_key: HashMap<Box<[u8]>, Slot>,
+    by_key: HashMap<Box<[u8]>, Slot, foldhash::fast::RandomState>,
     size_bytes: usize,
 }
 

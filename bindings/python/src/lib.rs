@@ -142,6 +142,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", cfgstore_client::VERSION)?;
     module.add_function(wrap_pyfunction!(open, module)?)?;
     errors::add_to(module)?;
+    value::initialize(py)?;
     module.add_class::<Client>()?;
     module.add_class::<Entry>()?;
     module.add_class::<status::Status>()?;

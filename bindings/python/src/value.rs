@@ -49,14 +49,27 @@ pub(crate) fn decode<'py>(py: Python<'py>, value: &[u8]) -> PyResult<Bound<'py, 
         return Ok(PyBytes::new(py, value).into_any());
     };
     let text = PyString::new(py, text);
-    match decoder(py)?.call1((&text,)) {
-        Err(error) if error.is_instance_of::<PyValueError>(py) => Ok(text.into_any()),
+    let parse = || decoder(py)?.call1((&text,));
+    match parse() {
+        // The error may come from a signal handler instead of the decoder, and valid JSON must not be cached as
+        // text. Only an error of the decoder repeats.
+        Err(error) if error.is_instance_of::<PyValueError>(py) => match parse() {
+            Ok(_) => Err(error),
+            Err(again) if again.is_instance_of::<PyValueError>(py) => Ok(text.into_any()),
+            Err(other) => Err(other),
+        },
         Err(error) if error.is_instance_of::<PyRecursionError>(py) => {
             let message = "the value is JSON nested too deeply for Python; get_bytes() reads it as it is";
             Err(raised(py, &Error::new(ErrorKind::TooLarge, message)))
         }
         decoded => decoded,
     }
+}
+
+/// Creates the encoder and the decoder. That runs Python code under a lock, so on first use it would deadlock
+/// with a finalizer, a signal handler or a forked child that also reads.
+pub(crate) fn initialize(py: Python<'_>) -> PyResult<()> {
+    encoder(py).and(decoder(py)).map(drop)
 }
 
 fn encoder(py: Python<'_>) -> PyResult<&Bound<'_, PyAny>> {

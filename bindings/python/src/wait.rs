@@ -24,6 +24,10 @@ pub(crate) fn waiting<T: Send>(
 }
 
 fn should_continue() -> bool {
+    // A call may ignore the cancellation of an optional step and wait again. The exception must survive that.
+    if RAISED.with_borrow(Option::is_some) {
+        return false;
+    }
     let handled = Python::attach(|py| py.check_signals());
     let should_continue = handled.is_ok();
     RAISED.set(handled.err());

@@ -4,6 +4,7 @@ import concurrent.futures
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -45,6 +46,33 @@ class Cache(StoreTest):
         self.config.put_bytes("k", b"[" * 300 + b"]" * 300)
         self.assertIsInstance(self.config.get("k"), list)
         self.assertRaises(cfgstore.TooLarge, self.config.get, "k", frozen=True)
+
+    def test_an_interrupted_decoding_is_not_cached_as_text(self):
+        def interrupt(_frame, _event, _argument):
+            raise ValueError("raised inside the decoder, as a signal handler can")
+
+        self.config.put("k", [1])
+        self.assertEqual(self.config.all(), {"k": [1]})
+        with self.assertRaisesRegex(ValueError, "inside the decoder"):
+            sys.settrace(interrupt)
+            self.config.get("k")
+        self.assertEqual(self.config.get("k"), [1])
+
+    def test_the_garbage_collector_may_read_during_the_first_read(self):
+        self.config.put("k", [[1]])
+        program = """if True:
+            import cfgstore, gc, sys
+            config = cfgstore.open(sys.argv[1])
+            def read(*_):
+                if sys._getframe(1).f_globals is not globals():
+                    config.get("k")
+            gc.callbacks.append(read)
+            gc.set_threshold(1)
+            assert config.get("k") == [[1]]
+            gc.callbacks.clear()
+        """
+        socket = self.address.replace("embedded:", "unix://") + "/cfgstore.sock"
+        subprocess.run([sys.executable, "-c", program, socket], check=True, timeout=TIMEOUT)
 
     def count_cached(self, count):
         values = [self.config.get(str(n)) for n in range(count)] + [object()]
@@ -186,13 +214,38 @@ class Failures(StoreTest):
         os.chmod(mirror, mode)
         wait_until(lambda: self.config["k"] == 1 and self.config.mirror_status().synced)
 
-    def test_own_writes_are_read_from_the_server_if_the_mirror_never_shows_them(self):
+    def open_with_stopped_mirror(self):
         self.config.put("k", "mirror")
         directory = new_directory(self)
         os.symlink(self.config.status().mirror_dir, directory + "/mirror")
         os.symlink(ServerProcess(self).socket.removeprefix("unix://"), directory + "/cfgstore.sock")
         config = self.open(f"unix://{directory}/cfgstore.sock")
         self.assertEqual(config["k"], "mirror")
+        return config
+
+    def test_writes_of_another_thread_do_not_prevent_the_switch_to_the_server(self):
+        config = self.open_with_stopped_mirror()
+        config.put("k", 1)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            read = pool.submit(config.get, "k")
+            wait_until(lambda: config.put("other", 1) and read.done())
+        self.assertEqual((read.result(), config.mirror_status().synced), (1, False))
+
+    def test_a_signal_cancels_a_read_that_checks_a_hung_agent(self):
+        config = self.open("", data_dir=new_directory(self), call_timeout=TIMEOUT)
+        config.revision()
+        pid = config.status().agent_pid
+        self.addCleanup(stop_process, pid, signal.SIGKILL)
+        os.kill(pid, signal.SIGSTOP)
+        wait_until(lambda: not config.mirror_status().agent_alive)
+        self.raise_on_alarm(ZeroDivisionError())
+        with self.assertRaises(ZeroDivisionError):
+            signal.setitimer(signal.ITIMER_REAL, 0.05)
+            # This waits twice: for the agent's status, and then for the key.
+            config.entry("/_cfgstore/k")
+
+    def test_own_writes_are_read_from_the_server_if_the_mirror_never_shows_them(self):
+        config = self.open_with_stopped_mirror()
         for n in range(3):
             config.put("k", n)
             self.assertEqual(config["k"], n)
