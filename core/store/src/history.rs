@@ -24,8 +24,10 @@ impl State {
     pub(crate) fn skip_after(&self, prev: Option<&Record>) -> Skip {
         let Some(prev) = prev else { return Skip::default() };
         let depth = prev.skip().depth.wrapping_add(1);
-        let seq = self
-            .superseded(prev.skip().seq)
+        // A longer skip spans two earlier ones, so it needs at least three earlier records.
+        let seq = (depth >= 3)
+            .then(|| self.superseded(prev.skip().seq))
+            .flatten()
             .and_then(|second| {
                 let third = self.superseded(second.skip().seq)?;
                 let first_length = prev.skip().depth.wrapping_sub(second.skip().depth);
@@ -41,7 +43,9 @@ impl State {
         assert!(revision >= self.compact_revision);
         let mut record = newest;
         while record.mod_revision() > revision {
-            record = match self.superseded(record.skip().seq) {
+            // About half of all skips lead to the predecessor, which then needs no second lookup.
+            let further = Some(record.skip().seq).filter(|seq| *seq != record.prev_seq());
+            record = match further.and_then(|seq| self.superseded(seq)) {
                 Some(skipped_to) if skipped_to.mod_revision() > revision => skipped_to,
                 // A missing predecessor is a compacted tombstone, so the key did not exist.
                 _ => self.superseded(record.prev_seq())?,

@@ -60,27 +60,32 @@ impl Log {
     }
 
     pub fn push(&mut self, record: Record) {
-        let seq = self.next_seq;
-        assert_eq!(
-            record.seq(),
-            seq,
-            "records are appended in order of their numbers"
-        );
-        match self.chunks.get_mut(&(seq / CHUNK)) {
-            Some(chunk) => Arc::make_mut(chunk).records.push(record),
-            None => {
-                let mut records = Vec::with_capacity(CHUNK as usize);
-                records.push(record);
-                self.chunks.insert(
-                    seq / CHUNK,
-                    Arc::new(Chunk {
-                        first_seq: seq,
-                        records,
-                    }),
+        self.extend([record].into_iter());
+    }
+
+    /// Appends records, with one map search per chunk.
+    pub fn extend(&mut self, mut records: impl ExactSizeIterator<Item = Record>) {
+        while records.len() > 0 {
+            let number = self.next_seq / CHUNK;
+            let Some(chunk) = self.chunks.get_mut(&number) else {
+                let chunk = Chunk {
+                    first_seq: self.next_seq,
+                    records: Vec::with_capacity(CHUNK as usize),
+                };
+                self.chunks.insert(number, Arc::new(chunk));
+                continue;
+            };
+            let chunk = Arc::make_mut(chunk);
+            for record in records.by_ref().take((CHUNK - self.next_seq % CHUNK) as usize) {
+                assert_eq!(
+                    record.seq(),
+                    self.next_seq,
+                    "records are appended in order of their numbers"
                 );
+                chunk.records.push(record);
+                self.next_seq += 1;
             }
         }
-        self.next_seq += 1;
     }
 
     pub fn get(&self, seq: u64) -> Option<&Record> {

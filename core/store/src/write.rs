@@ -80,7 +80,8 @@ impl<'a> Writer<'a> {
         let (live, tombstones) = (self.state.live.clone(), self.state.tombstones.clone());
         let (mut live, mut tombstones) = (live.finder(), tombstones.finder());
         self.install_all(old, |writer, offset, old| {
-            let before = live.get(old.key()).or_else(|| tombstones.get(old.key()));
+            let key = old.shared_key();
+            let before = live.get(key).or_else(|| tombstones.get(key));
             writer.next_put(offset, old.key(), old.value(), 0, before.cloned())
         });
     }
@@ -185,8 +186,8 @@ impl<'a> Writer<'a> {
         change_log.push(&self.state.live, next, commit);
         for NextRecord { record, .. } in next {
             self.state.written.count(record);
-            self.state.log.push(record.clone());
         }
+        self.state.log.extend(next.iter().map(|next| next.record.clone()));
     }
 }
 

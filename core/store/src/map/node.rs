@@ -89,7 +89,7 @@ impl<K: Clone, V> Child<K, V> {
 }
 
 /// Returns the index of the child that would contain `key`.
-fn child_of<K: Borrow<Q>, V, Q: Ord + ?Sized>(branch: &Branch<K, V>, key: &Q) -> usize {
+pub(super) fn child_of<K: Borrow<Q>, V, Q: Ord + ?Sized>(branch: &Branch<K, V>, key: &Q) -> usize {
     search(&branch[1..], |child| child.least.borrow().cmp(key)).map_or_else(|at| at, |at| at + 1)
 }
 
@@ -140,7 +140,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 
     /// Returns the leaf that would contain `key`.
-    pub fn leaf_of<Q: Ord + ?Sized>(&self, key: &Q) -> &Leaf<K, V>
+    fn leaf_of<Q: Ord + ?Sized>(&self, key: &Q) -> &Leaf<K, V>
     where
         K: Borrow<Q>,
     {
