@@ -3,7 +3,7 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 
-.PHONY: help setup setup-test build demo demo-stop test test-php-debug soak bench-php bench-languages bench-cluster bench fmt clean
+.PHONY: help setup setup-test build demo demo-stop check test test-php-debug soak bench-php bench-languages bench-cluster bench fmt clean
 
 help:
 	@echo "make demo       a PHP shop on cfgstore: php-fpm, nginx, a watcher, a lock"
@@ -26,11 +26,15 @@ setup-test:
 build: setup
 	@scripts/build.sh $(BUILD)
 
-demo: build
-	@examples/shop/demo.sh start
+demo: setup
+	@scripts/build-demo.py $(BUILD)/demo
+	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))/demo" examples/shop/demo.sh start
 
 demo-stop:
 	@examples/shop/demo.sh stop
+
+check: setup
+	@scripts/check.sh $(BASE)
 
 test:
 	@scripts/test.sh

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Audits the dependencies in Cargo.lock: where they come from, under which licence, and which known weak ones are there.
+"""Audits the dependencies in Cargo.lock: their origin, their licence, and known advisories.
 
 Runs without a network, so it cannot know of an advisory published since this file was last edited: `cargo audit`
-does, where its database can be reached. What this holds is policy, and it fails when the policy is broken:
-every crate comes from crates.io with a checksum, under a licence on the list, and no crate stands on BANNED.
+does, where its database can be reached. This script enforces the project's policy:
+every crate comes from crates.io with a checksum, under a licence on the list, and no crate is listed in BANNED.
 """
 
 import json

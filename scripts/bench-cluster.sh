@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# One load over three members of cfgstored and three of Debian's etcd, in turns in one run: throughput, latency, the servers'
-# CPU time and memory, and ratios. Figures are of this machine in this minute: compare ratios.
-# usage: bench-cluster.sh [short|full]      short: about a minute and a half; full: about fifteen minutes, a million keys
-# CFGSTORE_BUILD_DIR: folder with a release build of cfgstored; default: build/
+# Runs the same load against three members of cfgstored and three of Debian's etcd, in turns. Prints throughput, latency,
+# and the servers' CPU time and memory. Absolute figures depend on the machine, so compare the ratios.
+# usage: bench-cluster.sh [short|full]      short takes about 90 seconds; full takes about 15 minutes and loads a million keys
+# CFGSTORE_BUILD_DIR is the directory with a release build of cfgstored (default: build/).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 CFGSTORE_BUILD_DIR=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Speed of the parts, each by its own benchmark program. Figures are of this machine in this minute: compare ratios.
+# Runs the benchmarks of the store, the log and the mirror. Absolute figures depend on the machine, so compare ratios.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 for part in store replica mirror; do

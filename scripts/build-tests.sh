@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds every test program, benchmark and example, and the extension and cfgstored, as cargo-checked.sh says.
-# usage: build-tests.sh FOLDER    gets programs.json, for test-package.py, profile.toml, the cargo configuration of this build,
-#                                 and cfgstore.so and cfgstored
+# Builds every test program, benchmark and example, the extension and cfgstored with cargo-checked.sh.
+# usage: build-tests.sh DIRECTORY
+# DIRECTORY receives programs.json (for test-package.py), profile.toml (the cargo configuration), cfgstore.so and cfgstored.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 folder=${1:?usage: build-tests.sh FOLDER}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the release and lays what is shipped into one folder.
-# usage: build.sh FOLDER
+# Builds the release and copies the files that users install into one directory.
+# usage: build.sh DIRECTORY
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-build}

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Cargo for what the tests run: assertions and overflow checks are on in our own packages, and clippy is the compiler, which lints on
-# the way. Lints and documentation apart from it would have cargo check every dependency once more.
-# usage: cargo-checked.sh PROFILE COMMAND ARGUMENT…    PROFILE: what checked-profile.py printed
+# Runs cargo for the tests, with assertions and overflow checks in our own packages. Clippy acts as the compiler, because a
+# separate lint run would make cargo check every dependency again.
+# usage: cargo-checked.sh PROFILE COMMAND ARGUMENT…    PROFILE is a file with the output of checked-profile.py
 set -euo pipefail
 profile=$1 command=$2
 shift 2

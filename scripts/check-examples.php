@@ -6,7 +6,7 @@
 $examples = implode("\n", array_map('php_strip_whitespace', array_slice($argv, 1)));
 $of = ['Client' => '\$config->%s\(', 'Watch' => '\$watch->%s\(', 'Subscription' => '\$changes->%s\(', 'Lock' => '\$lock->%s\(',
     'Transaction' => 'transaction\(\)[^;]*->%s\(', 'ExceptionInterface' => '\$e->%s\('];
-// What is called by the language.
+// PHP calls these methods implicitly.
 $by_syntax = [
     'Client::__construct' => 'new Cfgstore\\\\Client\(', 'Client::offsetGet' => '\$config\[[^]]*\](?! =)', 'Client::offsetExists' => 'isset\(\$config\[',
     'Client::offsetSet' => '\$config\[[^]]*\] = ', 'Client::offsetUnset' => 'unset\(\$config\[',
@@ -16,7 +16,7 @@ $extension = new ReflectionExtension('cfgstore');
 $wanted = array_map(fn ($function) => [$function->name, $function->name . '\('], array_values($extension->getFunctions()));
 foreach ($extension->getClasses() as $class) {
     foreach ($class->getMethods(ReflectionMethod::IS_PUBLIC) as $method) {
-        // Methods of enums and of exceptions are PHP's, but for those of the interface.
+        // Methods of enums and of exceptions are PHP's, except those of the interface.
         if ($method->class !== $class->name || $class->isEnum() || $class->isSubclassOf(Throwable::class) && !$class->isInterface()) {
             continue;
         }

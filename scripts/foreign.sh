@@ -13,7 +13,7 @@ go=$root/scripts/go.sh
 (cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/kubernetes" ./kubernetes)
 (cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)
 
-# fresh FOLDER FILE…: whether the folder was made from these very files
+# fresh FOLDER FILE…: succeeds if the folder was built from the current content of these files
 fresh() {
     local folder=$1
     shift

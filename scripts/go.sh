@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs Go in the version that the go.mod of the current folder asks for.
+# Runs the Go version that go.mod in the current directory requires.
 # usage: go.sh ARGUMENT…
 set -euo pipefail
 
-# Go before 1.21 cannot fetch the version that go.mod asks for by itself; as a module of the proxy it can.
+# Go before 1.21 cannot fetch the version that go.mod requires, but it can download the toolchain as a module.
 go=go
 toolchain=go1.26.8
 minor=$(go env GOVERSION | sed -E 's/^go1\.([0-9]+).*/\1/')

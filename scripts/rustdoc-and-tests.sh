@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# rustdoc as `cargo test --doc` starts it: writes the documentation too, and refuses what it warns of, before it runs the examples.
+# Wraps rustdoc for `cargo test --doc`: builds the documentation with warnings as errors, then runs the examples.
 set -euo pipefail
 documentation=()
 run_tests=0

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# The tests that get better with time: property tests with many more cases, crashes and load for longer.
-# CFGSTORE_SOAK_ROUNDS (default 20) says how often; one round takes some ten minutes on 2 cores. In each, a cluster is simulated for
-# CFGSTORE_SIMULATION_HOURS of its own time (default 10), with seeds that no round had before.
+# Runs the randomised tests with many more cases, and the crash and load tests for longer.
+# CFGSTORE_SOAK_ROUNDS is the number of rounds (default 20); one takes about ten minutes on 2 cores. Each round simulates
+# a cluster with new seeds for CFGSTORE_SIMULATION_HOURS of virtual time (default 10).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export CFGSTORE_BUILD_DIR=$PWD/build PROPTEST_CASES=${PROPTEST_CASES:-20000} CFGSTORE_LOAD_SECONDS=300 CFGSTORE_CHAOS_STEPS=${CFGSTORE_CHAOS_STEPS:-100}
 export CFGSTORE_SIMULATION_HOURS=${CFGSTORE_SIMULATION_HOURS:-10}
 scripts/build.sh build
-# php-fpm's memory and descriptors over half an hour, once; CFGSTORE_SOAK_RATE is its requests per second.
+# Checks php-fpm for leaks of memory and descriptors over half an hour. CFGSTORE_SOAK_RATE sets the requests per second.
 CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --release -p cfgstore-tests --test soak -- --nocapture
 php-ext/run-tests.sh --valgrind tests
 scripts/test-php-debug.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Ends the cfgstored of each data folder, if one serves it, and the agents below it, and waits until they are gone.
+# Stops the cfgstored and the agents of each data directory, and waits until they have exited.
 # usage: stop-store.sh DATA_DIR…
 for data_dir; do
     for folder in "$data_dir" "$data_dir"/agents/*; do

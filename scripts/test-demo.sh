@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The demo runs, runs again without harm, and stops leaving no process behind.
+# Checks that the demo can run twice and leaves no process behind when it is stopped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export CFGSTORE_DEMO_DIR; CFGSTORE_DEMO_DIR=$(mktemp -d)

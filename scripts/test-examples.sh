@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Every example under examples/php runs against a fresh embedded store and ends with status 0, and every public method occurs in one.
+# Runs every example in examples/php against a fresh embedded store, and checks that each public method has an example.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 build=${CFGSTORE_BUILD_DIR:-$PWD/build}

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""Runs the commands of the deployment guide, and holds what they print against what the guide says.
+"""Runs the commands of the deployment guide, and compares their output with the guide.
 
-In deploy/guide.md every ```sh block is run, one after the other in one shell, and a ```text block says what the block before it
-prints: line by line, … for anything. Members get loopback addresses of their own and a fresh folder, and end with the
-run. What else stands in deploy/ is held against the programs: settings, units, the compose file.
+In deploy/guide.md every ```sh block is run, one after the other in one shell, and a ```text block is the expected output of the
+block before it, where … matches anything. Members get loopback addresses of their own and a fresh folder, and stop with the
+run. The settings, units and compose file in deploy/ are checked against the flags of the programs.
 
 CFGSTORE_BUILD_DIR names the folder of the programs (default: build). Arguments, if any, name the parts to run: guide, units, compose.
 """
@@ -25,7 +25,7 @@ LIMIT_SECONDS = 240
 
 
 class Failed(Exception):
-    """What was found, and where."""
+    """A failed check, with its location."""
 
 
 def blocks(text):
@@ -51,7 +51,7 @@ def matches(expected, printed):
 
 def run_guide():
     guide = DEPLOY / "guide.md"
-    steps = []  # line, commands, what they print or None
+    steps = []  # line, commands, expected output or None
     for line, language, text in blocks(guide.read_text()):
         if language == "sh":
             steps.append([line, text, None])
@@ -65,9 +65,9 @@ def run_guide():
     folder = pathlib.Path(tempfile.mkdtemp(prefix="cfgstore-guide-"))
     script = ["set -eu"]
     for number, (_, commands, _) in enumerate(steps):
-        # Not in a subshell: functions and variables live on.
+        # There is no subshell, so later blocks see the functions and variables of earlier ones.
         script += [f"echo {number} >'{folder}/step'", "{", commands, f"}} >'{folder}/{number}.out' 2>&1"]
-    # Any /24 of 127/8 is this machine's: another run, or a server on 127.0.0.1, is not in the way.
+    # A random /24 of the loopback range avoids conflicts with other runs and with servers on 127.0.0.1.
     net = f"127.{random.randint(10, 250)}.{random.randint(0, 250)}"
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "CFGSTORE_"))}
     environment |= {member: f"{net}.{host}" for host, member in enumerate("ABCDE", 1)}
@@ -79,7 +79,7 @@ def run_guide():
         try:
             status = shell.wait(timeout=LIMIT_SECONDS)
         except subprocess.TimeoutExpired:
-            status = f"no end within {LIMIT_SECONDS} s"
+            status = f"a timeout after {LIMIT_SECONDS} s"
         last = int((folder / "step").read_text())
         for number, (line, commands, expected) in enumerate(steps[: last + 1]):
             printed = (folder / f"{number}.out").read_text()
@@ -155,7 +155,7 @@ def check_compose():
         check_command(service["command"], where, flags)
         check_variables(service["environment"], where, flags)
         if service["healthcheck"]["test"][1] != "curl" or "http://127.0.0.1:2379/readyz" not in service["healthcheck"]["test"]:
-            raise Failed(f"{where}: its health is not what /readyz says")
+            raise Failed(f"{where}: the health check does not use /readyz")
         for volume in service["volumes"]:
             if volume.split(":")[0] not in compose["volumes"]:
                 raise Failed(f"{where}: no volume {volume}")

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Runs the test programs of one package as the build of the whole workspace made them.
+"""Runs the test programs of one package from a build of the whole workspace.
 
 `cargo test -p` would choose other features of the dependencies, and compile many of them again.
 usage: test-package.py [--except] PACKAGE [[--without] TARGET…] [-- ARGUMENT…]
-  --except                 of all packages but this one
-  --without                all targets but these
-  CFGSTORE_TEST_PROGRAMS   what the build said, as `cargo test --message-format=json` prints it; without it, it is asked, which
+  --except                 run the tests of all other packages
+  --without                run all targets except these
+  CFGSTORE_TEST_PROGRAMS   a file with the output of `cargo test --message-format=json`; if unset, this script runs cargo, which
                            waits for every other cargo in the same target folder
 """
 import json

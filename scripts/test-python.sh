@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Python module's tests and its example, against the built module.
+# Runs the Python module's tests and its example against the built module.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 build=${CFGSTORE_BUILD_DIR:-$PWD/build}

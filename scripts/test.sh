@@ -11,14 +11,14 @@ fi
 scripts/setup.sh test || exit 1
 export CARGO_TERM_COLOR=never CFGSTORE_BUILD_DIR=$PWD/build CFGSTORE_FOREIGN_DIR=$PWD/target/foreign
 target=${CARGO_TARGET_DIR:-$PWD/target}
-# Shorter to build, for once.
+# A single build is faster without incremental compilation.
 export CARGO_INCREMENTAL=0
 logs=$target/test-logs checked=$target/checked
 export CFGSTORE_TEST_PROGRAMS=$checked/programs.json
 mkdir -p "$logs"
 passed=0 failed=0 started=$SECONDS
 
-# report NAME OK SECONDS: counts what the test runners in its output count; a step without a runner counts as one test
+# report NAME OK SECONDS: adds up the counts that test runners printed; a step without a runner counts as one test
 report() {
     local name=$1 ok=$2 seconds=$3 log="$logs/${1// /-}.log" p f
     read -r p f < <(awk '
@@ -32,7 +32,7 @@ report() {
         printf ' ok    %4d passed  %4ds\n' "$p" "$seconds"
     else
         printf ' FAILED  %d passed, %d failed  %ds, %s:\n' "$p" "$f" "$seconds" "$log"
-        # what failed, wherever it is in the log, then its end
+        # Print the failures in the log, then its last lines.
         { grep -aE -A12 '(^|\t)(FAIL|---- |error(\[|:)|thread .* panicked|.*\.\.\. FAILED)' "$log" | head -n 60; echo …; tail -n 15 "$log"; } | sed 's/^/    /'
     fi
 }
@@ -47,8 +47,8 @@ step() {
 }
 
 # beside AFTER NAME COMMAND…: the same in the background, at lower priority, once the background step AFTER has ended (-: at once).
-# The machine's cores are never idle so, and what runs in the foreground hardly notices. `join` waits and reports. The priority is
-# not the lowest: beside other busy programs these steps would not end.
+# This keeps the cores busy and hardly slows the foreground step. `join` waits and reports. The priority is
+# not the lowest, because other busy programs would then starve these steps.
 declare -A beside_pid
 beside() {
     local after=$1 name=$2 log="$logs/${2// /-}.log"
@@ -71,7 +71,7 @@ join() {
     report "$name" "$ok" "$(cat "$logs/${name// /-}.log.seconds")"
 }
 
-# no_warnings LOG: whether the compiler, which is clippy, had nothing to say
+# no_warnings LOG: succeeds if clippy, which compiled the tests, printed no warning
 no_warnings() { ! grep -A12 '^warning' "$1"; }
 
 # Whole-system tests that take all of both cores and expect to get them.
@@ -81,11 +81,11 @@ step "format"                      cargo fmt --all --check
 step "dependency audit"            python3 scripts/audit.py
 step "release build"               scripts/build.sh build
 
-# Everything below is of the release profile, so that dependencies are compiled once.
-# Cargo locks its target folder, so what uses it goes one after the other, and what runs in the foreground does without cargo.
+# Everything below uses the release profile, so that dependencies are compiled once.
+# Cargo locks its target folder, so the steps that use it run in sequence, and foreground steps do not use cargo.
 beside - "build of the tests"      scripts/build-tests.sh "$checked"
 beside "build of the tests" "build of foreign clients" scripts/foreign.sh "$CFGSTORE_FOREIGN_DIR"
-# What is shipped is tested below; under valgrind, with assertions on.
+# Valgrind runs the build with assertions. The release build is tested below.
 beside "build of the tests" "extension tests under valgrind" env CFGSTORE_BUILD_DIR="$checked" php-ext/run-tests.sh --valgrind
 beside "build of foreign clients" "documentation and its examples" \
     env RUSTDOC="$PWD/scripts/rustdoc-and-tests.sh" scripts/cargo-checked.sh "$checked/profile.toml" test --doc
