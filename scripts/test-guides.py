@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""Runs the commands of the deployment guide, and compares their output with the guide.
+"""Runs the examples of README.md and the commands of the deployment guide, and checks their output.
 
 In deploy/guide.md every ```sh block is run, one after the other in one shell, and a ```text block is the expected output of the
 block before it, where … matches anything. Members get loopback addresses of their own and a fresh folder, and stop with the
 run. The settings, units and compose file in deploy/ are checked against the flags of the programs.
 
-CFGSTORE_BUILD_DIR names the folder of the programs (default: build). Arguments, if any, name the parts to run: guide, units, compose.
+CFGSTORE_BUILD_DIR names the folder of the programs (default: build). Arguments, if any, name the parts to run: readme, guide, units, compose.
 """
 
 import os
@@ -107,6 +107,30 @@ def run_guide():
     return f"guide.md: {len(steps)} blocks"
 
 
+def run_readme():
+    """Runs the PHP, Python and C examples of README.md in order, against one fresh store."""
+    examples = {language: text for _, language, text in blocks((ROOT / "README.md").read_text())}
+    checks = {
+        "php": ('php8.2 -d extension="$BUILD/cfgstore.so" -d cfgstore.data_dir="$CFGSTORE_DATA_DIR"', "db1\n5432\nfeatures changed"),
+        "python": ('PYTHONPATH="$BUILD/python" python3', "db1"),
+        "c": ('cc -Wall -Werror -xc - -I"$BUILD" -L"$BUILD" -lcfgstore -Wl,-rpath,"$BUILD" && ./a.out', '{"host":"db1","port":5432}'),
+    }
+    with tempfile.TemporaryDirectory() as directory:
+        store = f"{directory}/store"
+        environment = os.environ | {"BUILD": str(BUILD), "CFGSTORE_DATA_DIR": store}
+        try:
+            for language, (command, expected) in checks.items():
+                run = subprocess.run(
+                    command, shell=True, input=examples[language], cwd=directory, env=environment,
+                    capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False,
+                )
+                if run.returncode != 0 or not matches(expected, run.stdout):
+                    raise Failed(f"the {language} example of README.md printed:\n{run.stdout}{run.stderr}")
+        finally:
+            subprocess.run([ROOT / "scripts/stop-store.sh", store], check=False)
+    return f"{len(checks)} examples"
+
+
 def known_flags():
     text = subprocess.run([BUILD / "cfgstored", "--help"], capture_output=True, text=True, check=True).stdout
     return set(re.findall(r"^\s+(?:-\w, )?--([a-z0-9-]+)", text, re.MULTILINE))
@@ -163,7 +187,7 @@ def check_compose():
 
 
 def main():
-    parts = {"units": check_units, "compose": check_compose, "guide": run_guide}
+    parts = {"readme": run_readme, "units": check_units, "compose": check_compose, "guide": run_guide}
     passed = failed = 0
     for name in sys.argv[1:] or parts:
         try:

@@ -74,7 +74,7 @@ join() {
 # no_warnings LOG: succeeds if clippy, which compiled the tests, printed no warning
 no_warnings() { ! grep -A12 '^warning' "$1"; }
 
-# Whole-system tests that take all of both cores and expect to get them.
+# These whole-system tests keep both cores busy, so they run last, when nothing runs in the background.
 loaded="agent_kills apache fpm lock mirror_in_php soak stored_copy"
 
 step "format"                      cargo fmt --all --check
@@ -92,7 +92,7 @@ beside "build of foreign clients" "documentation and its examples" \
 step "extension tests"             php-ext/run-tests.sh
 step "php examples"                scripts/test-examples.sh
 step "python tests"                scripts/test-python.sh
-step "deployment guide"            scripts/test-guides.py
+step "README and deployment guide" scripts/test-guides.py
 step "demo"                        scripts/test-demo.sh
 step "demo against an etcd"        scripts/test-demo-endpoints.sh
 
