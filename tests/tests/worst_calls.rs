@@ -1,5 +1,7 @@
-//! Each call with the most work that it may ask for, on a store with 300,000 keys, while another client writes and reads: nobody
-//! waits for somebody else's work.
+//! Sends each call its most expensive allowed request on a store with 300,000 keys, while a probe writes and reads.
+//!
+//! The test fails if a call or the probe fails. It prints the probe's longest wait but does not assert it, because
+//! that depends on the machine. `docs/reliability.md` has the target and the measured values.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,14 +22,15 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 const KEYS: usize = 300_000;
+const MAX_MESSAGE_BYTES: usize = 1 << 30;
 const LEASE: i64 = 7;
 const PREFIX: &[u8] = b"many/";
 const PREFIX_END: &[u8] = b"many0";
-/// Transactions that are under way at once while the keys are written.
-const AT_ONCE: usize = 32;
+/// Number of concurrent transactions while the keys are written.
+const CONCURRENT_TXNS: usize = 32;
 const KEYS_PER_TXN: usize = 128;
-/// For the call that does the work.
-const WORK: Duration = Duration::from_secs(120);
+/// Time limit of each expensive call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn bytes(text: &'static [u8]) -> Bytes {
     Bytes::from_static(text)
@@ -73,7 +76,7 @@ fn all_older_than(revision: i64) -> pb::Compare {
     }
 }
 
-/// Writes the keys that the calls are about, and as many that are attached to a lease.
+/// Writes the keys that the calls work on, and as many that are attached to a lease.
 async fn load(channel: &Channel) {
     let mut leases = LeaseClient::new(channel.clone());
     let lease = pb::LeaseGrantRequest {
@@ -95,7 +98,7 @@ async fn load(channel: &Channel) {
     let mut writing = tokio::task::JoinSet::new();
     for (prefix, lease) in [("leased/", LEASE), ("many/", 0)] {
         for first in (0..KEYS).step_by(KEYS_PER_TXN) {
-            if writing.len() == AT_ONCE {
+            if writing.len() == CONCURRENT_TXNS {
                 writing.join_next().await.expect("one").expect("a task");
             }
             let puts = (first..KEYS.min(first + KEYS_PER_TXN)).map(|number| {
@@ -119,8 +122,8 @@ async fn load(channel: &Channel) {
     }
 }
 
-/// Reads a stream to its end, or up to the first message that `is_last` says is the last.
-async fn drain<T>(mut stream: Streaming<T>, is_last: impl Fn(&T) -> bool) -> Result<(), Status> {
+/// Reads a stream to its end, or up to the first message for which `is_last` is true.
+async fn drain<T>(mut stream: Streaming<T>, mut is_last: impl FnMut(&T) -> bool) -> Result<(), Status> {
     while let Some(message) = stream.next().await {
         if is_last(&message?) {
             break;
@@ -141,7 +144,7 @@ const CALLS: &[&str] = &[
     "Txn, comparisons that cover a million keys",
     "Txn, comparisons that cover more",
     "Txn, a put and reads that cover a million keys",
-    "Watch, all changes with what was before",
+    "Watch, all changes with previous values",
     "LeaseTimeToLive with keys",
     "Lock below all keys",
     "Campaign below all keys",
@@ -155,15 +158,16 @@ const CALLS: &[&str] = &[
     "Schemas.Bind, dry",
     "Txn, a put and a deletion that covers all keys",
     "History.Rollback",
+    "Watch, two revisions that change all keys",
     "LeaseRevoke",
     "Compact",
 ];
 
 async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status> {
-    const MAX: usize = 1 << 30;
-    let mut kv = KvClient::new(channel.clone()).max_decoding_message_size(MAX);
-    let mut history = HistoryClient::new(channel.clone()).max_decoding_message_size(MAX);
-    let mut maintenance = MaintenanceClient::new(channel.clone()).max_decoding_message_size(MAX);
+    let mut kv = KvClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let mut history = HistoryClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let mut maintenance =
+        MaintenanceClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let reads = |count| vec![op(Request::RequestRange(sorted())); count];
     let txn = |success: Vec<_>| pb::TxnRequest {
         success,
@@ -208,28 +212,10 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
             let ops = [vec![op(put(b"put"))], reads(3)].concat();
             drop(kv.txn(txn(ops)).await?);
         }
-        "Watch, all changes with what was before" => {
-            let create = pb::WatchCreateRequest {
-                key: bytes(PREFIX),
-                range_end: bytes(PREFIX_END),
-                start_revision: 1,
-                prev_kv: true,
-                ..Default::default()
-            };
-            let create = pb::WatchRequest {
-                request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
-            };
-            let requests = tokio_stream::iter([create]).chain(tokio_stream::pending());
-            let mut watch = WatchClient::new(channel).max_decoding_message_size(MAX);
-            let changes = watch.watch(requests).await?.into_inner();
-            let is_last = |message: &pb::WatchResponse| {
-                let last = message.events.last().and_then(|event| event.kv.as_ref());
-                last.is_some_and(|kv| kv.mod_revision >= loaded_at)
-            };
-            drain(changes, is_last).await?;
-        }
+        "Watch, all changes with previous values" => watch(channel, 1, KEYS).await?,
+        "Watch, two revisions that change all keys" => watch(channel, loaded_at + 1, 2 * KEYS).await?,
         "LeaseTimeToLive with keys" => {
-            let mut leases = LeaseClient::new(channel).max_decoding_message_size(MAX);
+            let mut leases = LeaseClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
             let request = pb::LeaseTimeToLiveRequest {
                 id: LEASE,
                 keys: true,
@@ -323,18 +309,44 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
             let request = pb::LeaseRevokeRequest { id: LEASE };
             drop(LeaseClient::new(channel).lease_revoke(request).await?);
         }
-        other => panic!("what is {other}?"),
+        other => panic!("unknown call {other}"),
     }
     Ok(())
 }
 
-fn refused(answer: Result<tonic::Response<pb::TxnResponse>, Status>) {
-    let refusal = answer.expect_err("it asks for too much");
+/// Watches all keys until `count` events have arrived. The request stream stays open, so the server keeps
+/// the watch during the following calls.
+async fn watch(channel: Channel, start_revision: i64, count: usize) -> Result<(), Status> {
+    let create = pb::WatchCreateRequest {
+        key: bytes(PREFIX),
+        range_end: bytes(PREFIX_END),
+        start_revision,
+        prev_kv: true,
+        ..Default::default()
+    };
+    let create = pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+    };
+    let requests = tokio_stream::iter([create]).chain(tokio_stream::pending());
+    let mut watch = WatchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let changes = watch.watch(requests).await?.into_inner();
+    let mut received = 0;
+    let is_last = |message: &pb::WatchResponse| {
+        received += message.events.len();
+        received >= count
+    };
+    drain(changes, is_last).await?;
+    assert!(received >= count, "the watch ended after {received} events");
+    Ok(())
+}
+
+fn refused(response: Result<tonic::Response<pb::TxnResponse>, Status>) {
+    let refusal = response.expect_err("it asks for too much");
     assert!(refusal.message().contains("cover more than"), "{refusal}");
 }
 
-/// Writes and reads until told to stop; answers the longest that a call took. It has a thread of its own, as those who make the other
-/// calls have much to read.
+/// Writes and reads until `done` is set, and returns the longest duration of a call. The probe has its own thread,
+/// because decoding the large responses keeps the other one busy.
 fn probe(url: &str, done: &AtomicBool) -> Duration {
     let client = MemberClient::new(url);
     let mut longest = Duration::ZERO;
@@ -351,37 +363,42 @@ fn probe(url: &str, done: &AtomicBool) -> Duration {
 }
 
 #[test]
-fn nobody_waits_for_the_work_of_another() {
+fn expensive_calls_do_not_stop_other_clients() {
     let cluster = Cluster::start(1, Kind::under_test());
     let url = cluster.endpoints().remove(0);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let channel = {
         let _entered = runtime.enter();
-        Calls::new(&url, WORK).channel()
+        Calls::new(&url, CALL_TIMEOUT).channel()
     };
     runtime.block_on(load(&channel));
     let loaded_at = cluster.client(0).get(b"probe", false).expect("a read").revision;
-    println!("{:<50} {:>10} {:>22}", "call", "took", "another waited at most");
+    println!("{:<50} {:>10} {:>22}", "call", "took", "longest wait of probe");
     for name in CALLS {
         let done = AtomicBool::new(false);
-        let (answer, took, longest) = std::thread::scope(|scope| {
+        let (response, took, longest) = std::thread::scope(|scope| {
             let probing = scope.spawn(|| probe(&url, &done));
             let began = Instant::now();
-            let work = async { tokio::time::timeout(WORK, call(name, channel.clone(), loaded_at)).await };
-            // Also after a panic, which would else wait for the other thread.
-            let answer = catch_unwind(AssertUnwindSafe(|| runtime.block_on(work)));
+            let work =
+                async { tokio::time::timeout(CALL_TIMEOUT, call(name, channel.clone(), loaded_at)).await };
+            // A panic must also stop the probe, or the scope would wait for it forever.
+            let response = catch_unwind(AssertUnwindSafe(|| runtime.block_on(work)));
             let took = began.elapsed();
             done.store(true, Ordering::Relaxed);
-            let longest = probing.join().expect("nobody else fails");
-            (answer.unwrap_or_else(|panic| resume_unwind(panic)), took, longest)
+            let longest = probing.join().expect("the probe succeeds");
+            (
+                response.unwrap_or_else(|panic| resume_unwind(panic)),
+                took,
+                longest,
+            )
         });
         println!(
             "{name:<50} {:>7} ms {:>19} ms",
             took.as_millis(),
             longest.as_millis()
         );
-        answer
-            .unwrap_or_else(|_| panic!("{name} does not end"))
+        response
+            .unwrap_or_else(|_| panic!("{name} timed out"))
             .unwrap_or_else(|error| panic!("{name}: {error}"));
     }
 }

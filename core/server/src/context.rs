@@ -51,6 +51,9 @@ pub(crate) struct Context {
     pub short_work: Workers,
     /// Threads for work that takes seconds.
     pub long_work: Workers,
+    /// Builds the watch responses for very large revisions. Each watch of such a revision needs a turn, so these
+    /// threads are not shared with other calls.
+    pub watch_work: Workers,
     /// Memory budget for large responses.
     pub response_budget: MemoryBudget,
     /// Limits the number of snapshots being sent.
@@ -84,6 +87,7 @@ impl Context {
             compaction_hashes,
             short_work,
             long_work,
+            watch_work: Workers::for_long_work(),
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
             quota_compaction: Mutex::new(()),
             member_id: status.member_id,

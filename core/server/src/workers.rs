@@ -8,7 +8,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
 use crate::errors;
@@ -78,13 +78,30 @@ impl Workers {
         // Cancelling the call drops this future, and `waiting` with it.
         let waiting = Arc::new(());
         let cancellation = Cancellation(Arc::downgrade(&waiting));
-        let result = tokio::task::spawn_blocking(move || {
-            // The permit is held until the work ends, even if the call was cancelled.
-            let _thread = thread;
-            work(&cancellation)
-        });
-        result.await.map_err(|_| errors::stopped())
+        run_with(thread, move || work(&cancellation)).await
     }
+
+    /// Like [`run`](Workers::run), but waits for a thread without a time limit. This is for work that must not be
+    /// rejected, such as the response to a write that is already applied.
+    pub async fn run_when_free<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let thread = self.threads.clone().acquire_owned().await;
+        run_with(thread.map_err(|_| errors::stopped())?, work).await
+    }
+}
+
+async fn run_with<T: Send + 'static>(
+    thread: OwnedSemaphorePermit,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let result = tokio::task::spawn_blocking(move || {
+        // The permit is held until the work ends, even if the call was cancelled.
+        let _thread = thread;
+        work()
+    });
+    result.await.map_err(|_| errors::stopped())
 }
 
 fn cores() -> usize {

@@ -16,6 +16,7 @@ use tonic::Status;
 use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 
+use super::encoding::{EncodingBody, LargeMessageSignal};
 use super::unread::{DeadlineBody, Finite, LargeMessage};
 use crate::context::Context;
 use crate::errors;
@@ -74,9 +75,9 @@ impl<S, R, B> Service<Request<R>> for Gate<S>
 where
     S: Service<Request<Counted<R>>, Response = Response<B>>,
     S::Future: Send + 'static,
-    B: Body<Data = Bytes> + Send + Unpin + 'static,
+    B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    type Response = Response<Interruptible<DeadlineBody<B>>>;
+    type Response = Response<Interruptible<DeadlineBody<EncodingBody<B>>>>;
     type Error = S::Error;
     type Future = Either<
         std::future::Ready<Result<Self::Response, S::Error>>,
@@ -109,7 +110,7 @@ where
         });
         let response = self.inner.call(request);
         let idle_timeout = self.ctx.config.unread_response_timeout;
-        let budget = self.ctx.response_budget.clone();
+        let ctx = self.ctx.clone();
         Either::Right(Box::pin(async move {
             // The request is charged to the budget until the service responds.
             let _share = share;
@@ -123,14 +124,20 @@ where
             };
             let large = response.extensions_mut().remove::<LargeMessage>();
             let taken = match large
-                .map(|large| large.reserve(&budget, peer.responses))
+                .map(|large| large.reserve(&ctx.response_budget, peer.responses))
                 .transpose()
             {
                 Ok(taken) => taken,
                 Err(status) => return Ok(status.into_http()),
             };
             let finite = response.extensions_mut().remove::<Finite>();
+            let signal = if large.is_some() {
+                Some(LargeMessageSignal::new(ctx.short_work.clone())).inspect(LargeMessageSignal::raise)
+            } else {
+                response.extensions_mut().remove::<LargeMessageSignal>()
+            };
             Ok(response
+                .map(|body| EncodingBody::new(body, signal))
                 .map(|body| Interruptible::new(DeadlineBody::new(body, taken, finite, idle_timeout), lost)))
         }))
     }

@@ -10,6 +10,7 @@ use cfgstore_store::{Command, Key, LeaseRevoke, Outcome};
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::bounded;
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::net::caller;
@@ -137,9 +138,11 @@ impl lease_server::Lease for Leases {
         // A lease can have any number of keys, so copy them on a worker.
         let lease = lease.clone();
         let copy = |key: &Key| Bytes::copy_from_slice(key.as_bytes());
-        let keys = self.0.short_work.run(move || lease.keys().map(copy).collect());
-        let keys = keys.await?;
-        Ok(Response::new(pb::LeaseTimeToLiveResponse { keys, ..response }))
+        let list = move || {
+            let keys = lease.keys().map(copy).collect();
+            bounded(pb::LeaseTimeToLiveResponse { keys, ..response }, true)
+        };
+        self.0.short_work.run(list).await?
     }
 
     async fn lease_leases(

@@ -12,6 +12,7 @@ mod auth;
 mod cluster;
 pub(crate) mod convert;
 mod election;
+mod encoding;
 mod gate;
 pub(crate) mod hash_kv;
 mod health;
@@ -49,6 +50,7 @@ use prost::Message;
 use tonic::service::Routes;
 use tonic::{Response, Status};
 
+pub(crate) use encoding::LargeMessageSignal;
 pub(crate) use gate::CALL_TIMEOUT;
 pub(crate) use kv::mismatch;
 pub(crate) use maintenance::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};

@@ -17,6 +17,8 @@ const MAX_BYTES: usize = 256 << 10;
 /// Maximum total size of previous values in one response. Further events omit them. Clients must handle that
 /// anyway after a compaction, and could not receive a message of unbounded size.
 const MAX_PREVIOUS_BYTES: usize = 64 << 20;
+/// A response that grows beyond this size within one revision is built on a worker thread.
+const LARGE_BYTES: usize = 1 << 20;
 /// Maximum number of records scanned in one step.
 const MAX_SCANNED: usize = 8_192;
 
@@ -25,6 +27,8 @@ pub(super) struct Reader {
     next_revision: i64,
     /// Set while the reader is paused within a revision.
     walk: Option<Walk>,
+    /// Set from [`Step::Large`] until the next step.
+    is_large: bool,
 }
 
 /// The result of one step.
@@ -33,6 +37,8 @@ pub(super) enum Step {
     Read { events: Vec<Event>, next_revision: i64 },
     /// The step paused within a revision.
     Unfinished,
+    /// The response is very large. The next step builds all of it, and must not run on the runtime thread.
+    Large,
     /// The next revision of the watch was compacted. History starts at `compact_revision`.
     Compacted { compact_revision: i64 },
 }
@@ -55,7 +61,13 @@ impl Reader {
         Reader {
             next_revision,
             walk: None,
+            is_large: false,
         }
+    }
+
+    /// Returns whether the last step returned [`Step::Large`].
+    pub fn is_large(&self) -> bool {
+        self.is_large
     }
 
     /// Reads complete revisions until history ends or one response is full.
@@ -71,7 +83,9 @@ impl Reader {
                 Err(_) => return self.end(Vec::new(), self.next_revision),
             },
         };
-        for _ in 0..MAX_SCANNED {
+        let is_large = std::mem::take(&mut self.is_large);
+        let max_scanned = if is_large { usize::MAX } else { MAX_SCANNED };
+        for _ in 0..max_scanned {
             if let Some(next) = walk.next_revision()
                 && walk.is_full()
             {
@@ -81,6 +95,13 @@ impl Reader {
                 let next = self.next_revision.max(walk.state.revision() + 1);
                 return self.end(walk.events, next);
             };
+            if !is_large && walk.bytes > LARGE_BYTES {
+                // Start again later, so that watches hold no events while they wait for a worker. Keeping the state
+                // protects the revision from compaction.
+                self.walk = walk.state.changes(self.next_revision).ok().map(Walk::new);
+                self.is_large = true;
+                return Step::Large;
+            }
             walk.visit(&record, spec);
         }
         match walk.next_revision() {

@@ -232,6 +232,40 @@ fn previous_values_count_towards_a_response() {
 }
 
 #[test]
+fn a_large_revision_is_announced_and_then_read_whole_despite_a_compaction() {
+    let mut store = Store::new();
+    for number in 0..20_000 {
+        put_value(&mut store, &format!("k{number:05}"), 0);
+    }
+    let delete = DeleteRange {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: false,
+    };
+    apply(&mut store, Command::DeleteRange(delete));
+    let deleted_at = store.state().revision();
+    put_value(&mut store, "k", 0);
+    let spec = Spec::new(&WatchCreateRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        ..Default::default()
+    });
+    let mut reader = Reader::new(deleted_at);
+    assert!(matches!(reader.step(&store.state(), &spec), Step::Large));
+    let revision = deleted_at + 1;
+    apply(&mut store, Command::Compact(Compact { revision }));
+    let Step::Read {
+        events,
+        next_revision,
+    } = reader.step(&store.state(), &spec)
+    else {
+        panic!("the step after the announcement completes the response");
+    };
+    assert_eq!((events.len(), next_revision), (20_000, revision));
+    assert!(!reader.is_large());
+}
+
+#[test]
 fn a_revision_of_many_records_is_dispatched_in_steps() {
     let mut store = Store::new();
     for number in 0..20_000 {
@@ -381,7 +415,7 @@ impl Follower {
         let mut reader = Reader::new(self.next);
         while self.behind && self.compacted.is_none() {
             match reader.step(state, &self.watch.spec) {
-                Step::Unfinished => {}
+                Step::Unfinished | Step::Large => {}
                 Step::Read {
                     events,
                     next_revision,

@@ -10,6 +10,7 @@ use super::queue::Queue;
 use super::stream::WatchStream;
 use crate::context::Context;
 use crate::net::caller;
+use crate::service::LargeMessageSignal;
 
 pub(crate) struct WatchService(pub Arc<Context>);
 
@@ -26,11 +27,15 @@ impl watch_server::Watch for WatchService {
             connection: caller::peer_of(&request).waiting,
             member: self.0.hub.waiting().clone(),
         };
-        Ok(Response::new(WatchStream::new(
+        let signal = LargeMessageSignal::new(self.0.watch_work.clone());
+        let mut response = Response::new(WatchStream::new(
             self.0.clone(),
             caller,
             Queue::new(backlog),
             request.into_inner(),
-        )))
+            signal.clone(),
+        ));
+        response.extensions_mut().insert(signal);
+        Ok(response)
     }
 }

@@ -4,7 +4,7 @@
 //! client therefore costs no more than its bounded queue.
 
 use std::collections::{HashMap, VecDeque};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
@@ -25,6 +25,7 @@ use super::queue::{Item, Queue};
 use super::spec::Spec;
 use crate::context::Context;
 use crate::errors;
+use crate::service::LargeMessageSignal;
 use crate::tasks::ticks;
 
 /// The watch id in responses that reject a watch or apply to all watches.
@@ -46,6 +47,7 @@ pub(crate) struct WatchStream {
     turn_of_behind: bool,
     /// The unsent fragments of the current response.
     fragments: VecDeque<WatchResponse>,
+    large_message: LargeMessageSignal,
     next_watch_id: i64,
     progress: Option<Interval>,
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -67,6 +69,7 @@ impl WatchStream {
         caller: Caller,
         queue: Queue,
         requests: Streaming<WatchRequest>,
+        large_message: LargeMessageSignal,
     ) -> WatchStream {
         WatchStream {
             stopped: Box::pin(ctx.stop.stopped()),
@@ -79,6 +82,7 @@ impl WatchStream {
             behind: VecDeque::new(),
             turn_of_behind: false,
             fragments: VecDeque::new(),
+            large_message,
             next_watch_id: 0,
             progress: None,
             ended: false,
@@ -299,8 +303,14 @@ impl WatchStream {
         let watch = self.watches.get_mut(&watch_id)?;
         let state = self.ctx.member.state();
         match watch.reader.step(&state, &watch.spec) {
+            // The watch keeps its turn, so that a stream holds at most one incomplete response.
             Step::Unfinished => {
-                self.behind.push_back(watch_id);
+                self.behind.push_front(watch_id);
+                None
+            }
+            Step::Large => {
+                self.behind.push_front(watch_id);
+                self.large_message.raise();
                 None
             }
             Step::Compacted { compact_revision } => {
@@ -372,6 +382,13 @@ impl WatchStream {
         if let Some(fragment) = self.fragments.pop_front() {
             return Poll::Ready(Ok(fragment));
         }
+        // The previous poll announced a large response, so this one runs on a worker thread.
+        let first_behind = self.behind.front().and_then(|id| self.watches.get(id));
+        if first_behind.is_some_and(|watch| watch.reader.is_large())
+            && let Some(response) = self.take_from_history()
+        {
+            return Poll::Ready(Ok(response));
+        }
         self.poll_progress(cx);
         loop {
             // Handle one request per turn, so that requests and events cannot starve each other.
@@ -386,8 +403,9 @@ impl WatchStream {
                 return Poll::Ready(Ok(response));
             }
             if self.turn_of_behind {
-                // This step through history produced no response. Yield before the next one.
-                cx.waker().wake_by_ref();
+                // This step through history produced no response. Unlike an immediate wake-up, `yield_now` lets
+                // the runtime poll its sockets before the next step.
+                let _ = pin!(tokio::task::yield_now()).poll(cx);
                 return Poll::Pending;
             }
             if !had_request && self.behind.is_empty() && self.queue.wait(cx.waker()) {

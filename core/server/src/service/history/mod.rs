@@ -108,7 +108,7 @@ impl HistoryService {
         caller: Caller,
         dry_run: bool,
         plan: impl Fn(&State) -> Result<Edit, Status> + Send + Sync + 'static,
-    ) -> Result<pb::ApplyResponse, Status> {
+    ) -> Result<Response<pb::ApplyResponse>, Status> {
         const ATTEMPTS: usize = 10;
         let plan = Arc::new(plan);
         for _ in 0..ATTEMPTS {
@@ -120,7 +120,9 @@ impl HistoryService {
                 self.ctx.validator.allow(&state, edit.command()).await?;
             }
             if dry_run || edit.is_empty() {
-                return Ok(edit.into_response(self.ctx.header(state.revision())));
+                let header = self.ctx.header(state.revision());
+                let respond = move || bounded(edit.into_response(header), true);
+                return self.ctx.short_work.run(respond).await?;
             }
             self.ctx.check_quota(edit.cost_bytes()).await?;
             let done = self
@@ -136,7 +138,12 @@ impl HistoryService {
                 if let Some(mirror) = &self.mirror {
                     wait_until_mirrored(mirror, &done.header).await;
                 }
-                return Ok(edit.into_response(done.header));
+                // `state` may be the last owner of the replaced index nodes, so the worker frees it too.
+                let respond = move || {
+                    drop(state);
+                    bounded(edit.into_response(done.header), false)
+                };
+                return self.ctx.short_work.run_when_free(respond).await?;
             }
         }
         Err(Status::aborted(format!(
@@ -194,7 +201,7 @@ impl history_server::History for HistoryService {
             return Err(Status::invalid_argument(text));
         }
         let response = self.edit(caller, request.dry_run, move |state| edit::apply(state, &request));
-        response.await.map(Response::new)
+        response.await
     }
 
     async fn rollback(
@@ -209,7 +216,7 @@ impl history_server::History for HistoryService {
         let response = self.edit(caller, request.dry_run, move |state| {
             edit::rollback(state, &request)
         });
-        response.await.map(Response::new)
+        response.await
     }
 
     async fn set_retention(
