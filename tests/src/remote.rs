@@ -6,7 +6,7 @@ use crate::host::{Host, client_of, etcdctl_command};
 use crate::process::Process;
 use cfgstore_client::Address;
 use cfgstore_client::blocking::Client;
-use cfgstore_client::host::agent_folder;
+use cfgstore_client::host::agent_dir;
 use std::path::PathBuf;
 
 /// A member and a host that uses it.
@@ -103,7 +103,7 @@ impl Remote {
         let Ok(Address::Members(members)) = Address::parse(&self.url()) else {
             panic!("{} is an address of a member", self.url());
         };
-        agent_folder(&self.host.data_dir(), &members)
+        agent_dir(&self.host.data_dir(), &members)
     }
 
     /// Returns the command line of PHP, with the member.

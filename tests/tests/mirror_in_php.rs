@@ -29,7 +29,7 @@ fn values(n: i64) -> [(&'static str, String); 3] {
 fn readers_of_both_kinds_see_whole_generations() {
     let host = Host::new();
     let directory = host.path("mirror");
-    let mut publisher = Publisher::open(PublisherOptions::folder(&directory)).expect("publisher");
+    let mut publisher = Publisher::open(PublisherOptions::directory(&directory)).expect("publisher");
     let padding: Vec<String> = (0..PADDING_KEYS).map(|n| format!("padding/{n}")).collect();
     let first = values(1);
     let entries = padding

@@ -16,7 +16,7 @@ pub enum Address {
     /// Members of a cfgstore or etcd cluster. The list is never empty.
     Members(Vec<MemberAddress>),
     /// Members reached through an agent on this host, which is started on demand and has its socket in
-    /// [`agent_folder`](crate::host::agent_folder). The list is never empty.
+    /// [`agent_dir`](crate::host::agent_dir). The list is never empty.
     Agent(Vec<MemberAddress>),
 }
 

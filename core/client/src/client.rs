@@ -52,9 +52,9 @@ impl Client {
 
     /// Like [`Client::new`], but treats servers outside `cluster` as unreachable. A call fails immediately if
     /// no member is reachable, so the caller must retry.
-    pub fn staying_with(options: Options, cluster: ClusterPin) -> Result<Client> {
+    pub fn pinned_to(options: Options, cluster: ClusterPin) -> Result<Client> {
         let connections = Connections::new(&options, true)
-            .staying_with(cluster)
+            .pinned_to(cluster)
             .without_retries();
         Client::with_connections(options, connections, true)
     }

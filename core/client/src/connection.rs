@@ -30,7 +30,7 @@ use crate::fork::SocketFd;
 use crate::interrupt;
 use crate::options::Options;
 use crate::pin::ClusterPin;
-use crate::trust::Planted;
+use crate::trust::UntrustedPath;
 
 /// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]
@@ -249,7 +249,7 @@ impl Connections {
     }
 
     /// Treats endpoints of other clusters as unreachable.
-    pub fn staying_with(mut self, cluster: ClusterPin) -> Connections {
+    pub fn pinned_to(mut self, cluster: ClusterPin) -> Connections {
         self.cluster = Some(cluster);
         self
     }
@@ -399,7 +399,10 @@ impl Connections {
 /// Returns an error if retrying the connection cannot help.
 fn permanent_error(endpoint: &Endpoint, error: &std::io::Error) -> Option<Error> {
     use std::io::ErrorKind as Io;
-    if let Some(untrusted) = error.get_ref().and_then(|cause| cause.downcast_ref::<Planted>()) {
+    if let Some(untrusted) = error
+        .get_ref()
+        .and_then(|cause| cause.downcast_ref::<UntrustedPath>())
+    {
         return Some(Error::new(
             ErrorKind::Denied,
             format!("{endpoint} is not trusted: {untrusted}"),

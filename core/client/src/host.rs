@@ -42,20 +42,15 @@ fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool
 /// Returns the data directory of the agent for `members`: `data_dir/agents/` followed by 16 hexadecimal
 /// digits. The digits are a hash of the sorted addresses, so programs that use the same members share one
 /// agent.
-pub fn agent_folder(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
+pub fn agent_dir(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
     let mut names: Vec<String> = members
         .iter()
         .map(|member| member.authority().to_ascii_lowercase())
         .collect();
     names.sort_unstable();
     names.dedup();
-    // FNV-1a: the name must be the same in every version and language.
-    let hash = names
-        .join(",")
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-        });
+    // The name must be the same in every version and language.
+    let hash = cfgstore_common::fnv1a(names.join(",").as_bytes());
     data_dir.join("agents").join(format!("{hash:016x}"))
 }
 
@@ -116,7 +111,7 @@ mod tests {
     #[test]
     fn the_agent_directory_does_not_depend_on_member_order() {
         let directory = |text: &str| match crate::Address::parse(text).unwrap() {
-            crate::Address::Agent(members) => agent_folder(Path::new("/d"), &members),
+            crate::Address::Agent(members) => agent_dir(Path::new("/d"), &members),
             other => panic!("{other:?}"),
         };
         assert_eq!(directory("agent:a:1"), Path::new("/d/agents/e661e41904a09e69"));

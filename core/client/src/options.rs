@@ -69,7 +69,7 @@ impl Options {
     pub fn host_paths(&self) -> HostPaths {
         let data_dir = self.data_dir.clone().unwrap_or_else(host::default_data_dir);
         match &self.address {
-            Address::Agent(members) => HostPaths::new(host::agent_folder(&data_dir, members)),
+            Address::Agent(members) => HostPaths::new(host::agent_dir(&data_dir, members)),
             Address::Embedded | Address::Unix(_) | Address::Members(_) => HostPaths::new(data_dir),
         }
     }

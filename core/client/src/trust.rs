@@ -22,14 +22,14 @@ const MAX_LINKS: usize = 40;
 
 /// An entry of a world-writable directory that belongs to an untrusted user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Planted {
+pub struct UntrustedPath {
     /// Path of the entry.
     pub path: PathBuf,
     /// User id of its owner.
     pub owner: u32,
 }
 
-impl fmt::Display for Planted {
+impl fmt::Display for UntrustedPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -41,10 +41,10 @@ impl fmt::Display for Planted {
     }
 }
 
-impl std::error::Error for Planted {}
+impl std::error::Error for UntrustedPath {}
 
-impl From<Planted> for io::Error {
-    fn from(untrusted: Planted) -> io::Error {
+impl From<UntrustedPath> for io::Error {
+    fn from(untrusted: UntrustedPath) -> io::Error {
         io::Error::new(io::ErrorKind::PermissionDenied, untrusted)
     }
 }
@@ -54,7 +54,7 @@ impl From<Planted> for io::Error {
 ///
 /// # Errors
 /// Returns the first untrusted component.
-pub fn check(path: &Path) -> Result<(), Planted> {
+pub fn check(path: &Path) -> Result<(), UntrustedPath> {
     Walk::new(path).run()
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
         let owner = stream.peer_cred()?.uid();
         if ![0, sys::effective_user_id()].contains(&owner) {
             let path = path.to_path_buf();
-            return Err(Planted { path, owner }.into());
+            return Err(UntrustedPath { path, owner }.into());
         }
     }
     Ok(stream)
@@ -115,7 +115,7 @@ impl Walk {
         }
     }
 
-    fn run(mut self) -> Result<(), Planted> {
+    fn run(mut self) -> Result<(), UntrustedPath> {
         while let Some(name) = self.rest.pop() {
             if name == ".." {
                 self.resolved.pop();
@@ -130,7 +130,7 @@ impl Walk {
             };
             let (open, owner) = (is_world_writable(&dir), found.uid());
             if open && ![Some(0), Some(sys::effective_user_id()), self.link_owner].contains(&Some(owner)) {
-                return Err(Planted { path, owner });
+                return Err(UntrustedPath { path, owner });
             }
             if !found.is_symlink() {
                 self.resolved = path;
@@ -198,7 +198,7 @@ mod tests {
         }
         let untrusted = open.join("untrusted");
         create_dir_as(&untrusted, OTHER);
-        let refused = Planted {
+        let refused = UntrustedPath {
             path: untrusted.clone(),
             owner: OTHER,
         };
@@ -245,6 +245,6 @@ mod tests {
         std::os::unix::fs::lchown(&path, Some(OTHER), None).unwrap();
         let error = connect(&path).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
-        assert!(error.get_ref().unwrap().is::<Planted>(), "{error}");
+        assert!(error.get_ref().unwrap().is::<UntrustedPath>(), "{error}");
     }
 }

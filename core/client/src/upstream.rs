@@ -49,7 +49,7 @@ impl Forwarder {
         let connections = || {
             Connections::new(options, true)
                 .for_slow_readers()
-                .staying_with(cluster.clone())
+                .pinned_to(cluster.clone())
                 .without_retries()
         };
         Forwarder {

@@ -258,11 +258,7 @@ fn cycles_and_giant_pages_are_refused() {
     let mut giant = good[..good.len() - TRAILER_BYTES as usize].to_vec();
     for meta in [0, PAGE] {
         set(&mut giant, meta + 56, &(1u64 << 24).to_le_bytes());
-        let checksum = giant[meta + 16..meta + 72]
-            .iter()
-            .fold(0xcbf2_9ce4_8422_2325u64, |hash, byte| {
-                (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-            });
+        let checksum = cfgstore_common::fnv1a(&giant[meta + 16..meta + 72]);
         set(&mut giant, meta + 72, &checksum.to_le_bytes());
     }
     set(&mut giant, 3 * PAGE + 12, &(1u32 << 20).to_le_bytes());

@@ -28,7 +28,7 @@ fn main() {
 fn bench(title: &str, keys: usize, value_size: usize, publishes: usize) {
     println!("{title}");
     let dir = tempfile::tempdir_in("/dev/shm").expect("/dev/shm is writable");
-    let mut publisher = Publisher::open(PublisherOptions::folder(dir.path().join("m"))).expect("opens");
+    let mut publisher = Publisher::open(PublisherOptions::directory(dir.path().join("m"))).expect("opens");
     let names: Vec<Vec<u8>> = (0..keys)
         .map(|i| format!("/shop/prod/section-{}/setting-{i:06}", i % 97).into_bytes())
         .collect();

@@ -9,7 +9,7 @@ use crate::control::{CONTROL_NAME, Control, FileId, Fixed};
 use crate::recent::is_arena_name;
 use crate::sys::{self, LockedFile};
 use crate::trust::{self, Directory};
-use crate::{Place, PublishError, PublisherOptions, ReadError};
+use crate::{Location, PublishError, PublisherOptions, ReadError};
 
 pub(crate) const LOCK_NAME: &str = "lock";
 /// Temporary name of a generation file while it is written.
@@ -32,12 +32,12 @@ pub(crate) struct Claimed {
 
 /// Opens and locks the mirror's directory, creating it if necessary.
 pub(crate) fn claim(options: &PublisherOptions) -> Result<Claimed, PublishError> {
-    match &options.place {
-        Place::Directory(dir) => {
+    match &options.location {
+        Location::Directory(dir) => {
             create_dir(dir, options)?;
             claim_dir(dir, dir, None, options)
         }
-        Place::Linked { link, root } => claim_linked(link, root, options),
+        Location::Linked { link, root } => claim_linked(link, root, options),
     }
 }
 
@@ -370,7 +370,7 @@ fn remove_arenas(dir: &Path) {
 
 /// Returns whether the file system of `path` has `bytes` of free space. `path` need not exist. Use this cheap
 /// check after [`PublishError::NoSpace`] before building the generation again.
-pub fn has_room(path: &Path, bytes: u64) -> bool {
+pub fn has_free_space(path: &Path, bytes: u64) -> bool {
     let free = path.ancestors().find_map(|path| File::open(path).ok());
     let free = free.and_then(|directory| sys::free_bytes(&directory).ok());
     free.is_some_and(|free| free.is_none_or(|free| free >= bytes))

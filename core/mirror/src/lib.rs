@@ -30,9 +30,9 @@ mod sweep;
 mod sys;
 mod trust;
 
-pub use directory::has_room;
+pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};
-pub use options::{Change, FileKind, Origin, Place, Published, PublisherOptions, RewritePolicy};
+pub use options::{Change, FileKind, Location, Origin, Published, PublisherOptions, RewritePolicy};
 pub use publisher::Publisher;
 pub use reader::Reader;
 pub use snapshot::{Entries, Entry, Snapshot};

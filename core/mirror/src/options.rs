@@ -6,7 +6,7 @@ use crate::Entry;
 
 /// The location of a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Location {
     /// A randomly named directory under `root` (a tmpfs), found through the symbolic link `link`. A publisher
     /// reuses the link's target unless it is missing or belongs to another user or link. If `link` is a real
     /// directory, it is used directly.
@@ -46,11 +46,11 @@ impl Default for RewritePolicy {
     }
 }
 
-/// Publisher settings. Start from [`PublisherOptions::linked`] or [`PublisherOptions::folder`].
+/// Publisher settings. Start from [`PublisherOptions::linked`] or [`PublisherOptions::directory`].
 #[derive(Clone, Debug)]
 pub struct PublisherOptions {
     /// Location of the mirror.
-    pub place: Place,
+    pub location: Location,
     /// Mode of the mirror's files. Default 0640, because configuration holds secrets. Only the owner may have
     /// write permission.
     pub file_mode: u32,
@@ -68,20 +68,20 @@ pub struct PublisherOptions {
 impl PublisherOptions {
     /// Returns options for a directory under `/dev/shm` that is found through `link`.
     pub fn linked(link: impl Into<PathBuf>) -> Self {
-        Self::at(Place::Linked {
+        Self::at(Location::Linked {
             link: link.into(),
             root: PathBuf::from("/dev/shm"),
         })
     }
 
     /// Returns options for a fixed directory.
-    pub fn folder(dir: impl Into<PathBuf>) -> Self {
-        Self::at(Place::Directory(dir.into()))
+    pub fn directory(dir: impl Into<PathBuf>) -> Self {
+        Self::at(Location::Directory(dir.into()))
     }
 
-    fn at(place: Place) -> Self {
+    fn at(location: Location) -> Self {
         PublisherOptions {
-            place,
+            location,
             file_mode: 0o640,
             dir_mode: 0o750,
             gid: None,

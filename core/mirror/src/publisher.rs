@@ -15,7 +15,7 @@ use crate::format::{FLAG_DELTA, FLAG_RESTORED};
 use crate::recent::CopyWriter;
 use crate::snapshot::generation_path;
 use crate::{
-    Change, Entry, FileKind, Origin, Place, PublishError, Published, PublisherOptions, ReadError, Snapshot,
+    Change, Entry, FileKind, Location, Origin, PublishError, Published, PublisherOptions, ReadError, Snapshot,
 };
 
 /// The single writer of a mirror. It holds the directory's lock until it is dropped.
@@ -42,14 +42,14 @@ impl Publisher {
     /// Opens or creates the mirror, continuing after the last published generation.
     ///
     /// Removes files left by a crashed publisher, and replaces and retires an unreadable control page. When
-    /// it creates a directory for [`Place::Linked`], it also removes this user's abandoned mirrors under the
+    /// it creates a directory for [`Location::Linked`], it also removes this user's abandoned mirrors under the
     /// same root.
     ///
     /// # Errors
     /// `Locked` if the mirror has a publisher; `Unusable`, `NotAMirror`, `Denied`, `NoSpace`, `Io`.
     pub fn open(options: PublisherOptions) -> Result<Publisher, PublishError> {
         if (options.file_mode | options.dir_mode) & 0o022 != 0 {
-            let (Place::Linked { link: path, .. } | Place::Directory(path)) = &options.place;
+            let (Location::Linked { link: path, .. } | Location::Directory(path)) = &options.location;
             let why = "its modes give write permission to the group or to others, so readers would reject it";
             return Err(PublishError::Unusable {
                 path: path.clone(),

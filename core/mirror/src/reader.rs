@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn follows_a_generation_that_was_removed_meanwhile() {
         let dir = tempfile::tempdir().unwrap();
-        let mut publisher = Publisher::open(PublisherOptions::folder(dir.path().join("m"))).unwrap();
+        let mut publisher = Publisher::open(PublisherOptions::directory(dir.path().join("m"))).unwrap();
         let mut reader = Reader::open(publisher.dir()).unwrap();
         for revision in 2..7 {
             publisher

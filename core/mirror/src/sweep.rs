@@ -101,17 +101,17 @@ fn remove_unless_used(dir: &Path, metadata: &Metadata, candidate: &Candidate) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Place, Publisher, PublisherOptions};
+    use crate::{Location, Publisher, PublisherOptions};
 
     /// Returns a publisher whose directory has no link yet, with the directory's path and metadata.
     fn new_dir(root: &Path) -> (Publisher, std::path::PathBuf, Metadata) {
         let link = root.join("link");
-        let place = Place::Linked {
+        let location = Location::Linked {
             link: link.clone(),
             root: root.to_path_buf(),
         };
         let publisher = Publisher::open(PublisherOptions {
-            place,
+            location,
             ..PublisherOptions::linked("")
         })
         .unwrap();

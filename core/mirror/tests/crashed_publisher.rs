@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use cfgstore_mirror::{Place, PublishError, Publisher, PublisherOptions, ReadError, Reader};
+use cfgstore_mirror::{Location, PublishError, Publisher, PublisherOptions, ReadError, Reader};
 use support::*;
 
 fn published(dir: &Path) -> Publisher {
@@ -265,12 +265,12 @@ fn an_externally_removed_generation_file_is_an_error() {
 }
 
 fn linked(dir: &Path) -> PublisherOptions {
-    let place = Place::Linked {
+    let location = Location::Linked {
         link: dir.join("data/mirror"),
         root: dir.join("shm"),
     };
     PublisherOptions {
-        place,
+        location,
         ..PublisherOptions::linked("")
     }
 }
@@ -320,12 +320,12 @@ fn a_copied_link_gets_its_own_mirror() {
     let copy_of_link = |name: &str| {
         let link = dir.path().join(name);
         std::os::unix::fs::symlink(&directory, &link).unwrap();
-        let place = Place::Linked {
+        let location = Location::Linked {
             link,
             root: dir.path().join("shm"),
         };
         PublisherOptions {
-            place,
+            location,
             ..PublisherOptions::linked("")
         }
     };
@@ -345,12 +345,12 @@ fn a_copied_link_gets_its_own_mirror() {
     // A different path to the same link reuses the mirror.
     drop(original);
     std::os::unix::fs::symlink(dir.path().join("data"), dir.path().join("alias")).unwrap();
-    let place = Place::Linked {
+    let location = Location::Linked {
         link: dir.path().join("alias/mirror"),
         root: dir.path().join("shm"),
     };
     let same = Publisher::open(PublisherOptions {
-        place,
+        location,
         ..PublisherOptions::linked("")
     })
     .unwrap();
@@ -409,12 +409,12 @@ fn abandoned_mirrors_are_removed_and_others_are_not() {
     fs::rename(dir.path().join("data"), dir.path().join("data-gone")).unwrap();
     fs::create_dir(dir.path().join("data")).unwrap();
     // This mirror has no publisher, but its link still exists.
-    let place = Place::Linked {
+    let location = Location::Linked {
         link: dir.path().join("other"),
         root: shm.clone(),
     };
     let kept = Publisher::open(PublisherOptions {
-        place,
+        location,
         ..PublisherOptions::linked("")
     })
     .unwrap();

@@ -1,7 +1,7 @@
 //! Change notifications for webhooks, Slack and e-mail.
 //!
 //! An operator configures a [`Rule`]. A [`Message`] contains the changes of one revision that match it.
-//! [`Sender`] makes one delivery attempt, and [`Course`] orders and retries the attempts.
+//! [`Sender`] makes one delivery attempt, and [`Schedule`] orders and retries the attempts.
 //!
 //! There is no queue. The caller reads pending changes from the change log and records each rule's progress
 //! in the replicated state. A leader change therefore loses no notification, and an unreachable target uses
@@ -11,13 +11,13 @@
 //! secret or the path of a target's URL. Rules cannot run commands; hooks that do are configured on each
 //! host's own command line.
 
-mod course;
 mod email;
 mod failure;
 mod http;
 mod message;
 mod redact;
 mod rule;
+mod schedule;
 mod secret;
 mod send;
 mod slack;
@@ -27,11 +27,11 @@ mod time;
 mod validate;
 mod webhook;
 
-pub use course::{Course, DeadLetter, Found, LOST, Policy, Progress, Step};
 pub use failure::Failure;
 pub use message::{Author, Change, MAX_CHANGES, Message};
-pub use redact::Told;
+pub use redact::RedactedValue;
 pub use rule::{Email, Kind, Rule, Slack, Target, Webhook};
+pub use schedule::{DeadLetter, Found, LOST, Policy, Progress, Schedule, Step};
 pub use secret::{ENV_PREFIX, SecretRef, Secrets};
 pub use send::{SEND_TIMEOUT, Sender};
 pub use validate::{InvalidRule, MAX_NAME_BYTES, MAX_RECIPIENTS, MAX_RULE_BYTES};

@@ -10,18 +10,18 @@ const SEALED: &str = "$sealed";
 
 /// A value in the form in which a message includes it.
 #[derive(Debug)]
-pub enum Told {
+pub enum RedactedValue {
     /// JSON, unchanged except for redaction, or other text as a JSON string.
     Json(Box<RawValue>),
     /// Binary data in base64.
     Base64(String),
 }
 
-impl Told {
+impl RedactedValue {
     /// Converts a stored value, redacting all sealed parts.
-    pub fn of(value: &[u8]) -> Told {
+    pub fn of(value: &[u8]) -> RedactedValue {
         let Ok(text) = std::str::from_utf8(value) else {
-            return Told::Base64(Told::base64(value));
+            return RedactedValue::Base64(RedactedValue::base64(value));
         };
         // JSON that is too deep to inspect is also sent as a string. Few receivers could parse it.
         let (Ok(mut parsed), Ok(raw)) = (
@@ -29,10 +29,10 @@ impl Told {
             serde_json::from_str::<Box<RawValue>>(text),
         ) else {
             let text = if text.contains(SEALED) { "(sealed)" } else { text };
-            return Told::Json(raw_string(text));
+            return RedactedValue::Json(raw_string(text));
         };
         // Prefer the original text, which preserves the digits of numbers.
-        Told::Json(match hide_sealed(&mut parsed) {
+        RedactedValue::Json(match hide_sealed(&mut parsed) {
             true => to_raw_value(&parsed).expect("a parsed value can be written"),
             false => raw,
         })
@@ -46,8 +46,8 @@ impl Told {
     /// Returns the value as text for display.
     pub fn line(&self) -> &str {
         match self {
-            Told::Json(raw) => raw.get(),
-            Told::Base64(_) => "(binary)",
+            RedactedValue::Json(raw) => raw.get(),
+            RedactedValue::Base64(_) => "(binary)",
         }
     }
 }
@@ -92,9 +92,9 @@ mod tests {
     use super::*;
 
     fn redacted(value: &[u8]) -> String {
-        match Told::of(value) {
-            Told::Json(raw) => raw.get().to_owned(),
-            Told::Base64(text) => format!("base64 {text}"),
+        match RedactedValue::of(value) {
+            RedactedValue::Json(raw) => raw.get().to_owned(),
+            RedactedValue::Base64(text) => format!("base64 {text}"),
         }
     }
 

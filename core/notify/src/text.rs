@@ -1,7 +1,7 @@
 //! Formats messages as human-readable text.
 
 use crate::message::{Change, Message};
-use crate::redact::Told;
+use crate::redact::RedactedValue;
 use crate::rule::Kind;
 use crate::time::rfc3339;
 
@@ -53,7 +53,7 @@ fn change_line(change: &Change, max_value_chars: usize) -> String {
     let value = |value: &Option<bytes::Bytes>| {
         value
             .as_ref()
-            .map(|value| one_line(Told::of(value).line(), max_value_chars))
+            .map(|value| one_line(RedactedValue::of(value).line(), max_value_chars))
     };
     let what = format!("{} {}", verb(change), key(change, 500));
     match (value(&change.previous_value), value(&change.value)) {

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use sha2::Sha256;
 
 use crate::message::{Change, Message};
-use crate::redact::Told;
+use crate::redact::RedactedValue;
 use crate::rule::Kind;
 use crate::time::rfc3339;
 
@@ -108,12 +108,16 @@ fn write(message: &Message, listed: &[Change], values: bool) -> Vec<u8> {
 fn change_body(change: &Change, values: bool) -> ChangeBody<'_> {
     let (key, key_base64) = match std::str::from_utf8(&change.key) {
         Ok(key) => (Some(key), None),
-        Err(_) => (None, Some(Told::base64(&change.key))),
+        Err(_) => (None, Some(RedactedValue::base64(&change.key))),
     };
-    let encode = |value: &Option<bytes::Bytes>| match value.as_ref().filter(|_| values).map(|v| Told::of(v)) {
+    let encode = |value: &Option<bytes::Bytes>| match value
+        .as_ref()
+        .filter(|_| values)
+        .map(|v| RedactedValue::of(v))
+    {
         None => (None, None),
-        Some(Told::Json(raw)) => (Some(raw), None),
-        Some(Told::Base64(text)) => (None, Some(text)),
+        Some(RedactedValue::Json(raw)) => (Some(raw), None),
+        Some(RedactedValue::Base64(text)) => (None, Some(text)),
     };
     let (value, value_base64) = encode(&change.value);
     let (previous_value, previous_value_base64) = encode(&change.previous_value);

@@ -123,7 +123,7 @@ impl Schemas {
     }
 
     /// Validates a put. Returns one entry per violated rule, so an empty result means success.
-    pub fn judge(&self, key: &[u8], value: &[u8], steps: &mut Steps) -> Vec<Refusal> {
+    pub fn validate(&self, key: &[u8], value: &[u8], steps: &mut Steps) -> Vec<Refusal> {
         let mut parsed = None;
         self.of(key)
             .filter_map(|bound| {

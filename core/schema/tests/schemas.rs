@@ -15,7 +15,7 @@ fn schemas(rules: &[Rule<'_>]) -> Schemas {
 }
 
 fn validate(schemas: &Schemas, key: &str, value: &str) -> Vec<Refusal> {
-    schemas.judge(
+    schemas.validate(
         key.as_bytes(),
         value.as_bytes(),
         &mut Steps::new(Steps::PER_WRITE),
@@ -117,16 +117,16 @@ fn ten_thousand_rules_are_as_quick_as_one() {
         let key = format!("/app/{at}/x");
         assert!(
             schemas
-                .judge(key.as_bytes(), at.to_string().as_bytes(), &mut steps)
+                .validate(key.as_bytes(), at.to_string().as_bytes(), &mut steps)
                 .is_empty()
         );
-        assert_eq!(schemas.judge(key.as_bytes(), b"-1", &mut steps).len(), 1);
+        assert_eq!(schemas.validate(key.as_bytes(), b"-1", &mut steps).len(), 1);
     }
     // The cost of validation does not depend on the number of rules.
     let of_one = Schemas::new([rules[0]].into_iter(), &Schemas::default());
     let spent = |schemas: &Schemas| {
         let mut steps = Steps::new(1000);
-        schemas.judge(b"/app/0/x", b"1", &mut steps);
+        schemas.validate(b"/app/0/x", b"1", &mut steps);
         1000 - steps.left()
     };
     assert_eq!(spent(&schemas), spent(&of_one));

@@ -41,7 +41,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         E::SchemasChanged { .. } | E::ValuesChanged => return cfgstore_error(Code::Aborted, &error),
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
         E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
-        E::NotJudgeable => return cfgstore_error(Code::Internal, &error),
+        E::NothingToValidate => return cfgstore_error(Code::Internal, &error),
         E::NoSpace => return no_space(),
         E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
         E::TooManyAlarms { .. } => return too_many_requests(),

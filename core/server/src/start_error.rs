@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::trust::Planted;
+use cfgstore_client::trust::UntrustedPath;
 use cfgstore_mirror::PublishError;
 use cfgstore_replica::OpenError;
 use thiserror::Error;
@@ -57,7 +57,7 @@ pub enum StartError {
     },
     /// An untrusted user may have created the data directory or a component of its path.
     #[error("the data directory is not trusted: {0}")]
-    Untrusted(#[source] Planted),
+    Untrusted(#[source] UntrustedPath),
     /// The disk is full.
     #[error("no space left to {action} {}: free space on its file system", .path.display())]
     DiskFull {

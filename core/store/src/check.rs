@@ -44,11 +44,11 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         Command::DeleteRange(delete) => check_delete_range(delete),
         Command::Txn(txn) => check_txn(txn, limits),
         Command::LeaseGrant(grant) => check_lease_grant(grant),
-        Command::Judged(validated) => match &*validated.command {
+        Command::Validated(validated) => match &*validated.command {
             command @ (Command::Put(_) | Command::Txn(_) | Command::Rollback(_)) if command.has_puts() => {
                 check(command, limits)
             }
-            _ => Err(CommandError::NotJudgeable),
+            _ => Err(CommandError::NothingToValidate),
         },
         Command::Rollback(rollback) => check_not_empty(&rollback.key),
         Command::SetSchema(set) => check_not_empty(&set.pattern),

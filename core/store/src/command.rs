@@ -51,7 +51,7 @@ pub enum Command {
     /// Raises or lowers an alarm.
     Alarm(AlarmChange),
     /// Runs a command whose values were validated against the schemas.
-    Judged(Judged),
+    Validated(Validated),
     /// Binds a schema, or unbinds it.
     SetSchema(SetSchema),
     /// Sets or removes a retention rule.
@@ -70,7 +70,7 @@ pub enum Command {
 /// could disagree, and a slow schema would block all of them. The store only checks that the schemas are
 /// unchanged and that no put that would run has a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judged {
+pub struct Validated {
     /// The [`State::schema_revision`](crate::State::schema_revision) at the time of validation.
     pub schema_revision: i64,
     /// The puts whose values violate a schema, sorted by index.
@@ -147,7 +147,7 @@ impl Command {
         match self {
             Command::Put(_) => true,
             Command::Txn(txn) => txn.has_puts(),
-            Command::Judged(validated) => validated.command.has_puts(),
+            Command::Validated(validated) => validated.command.has_puts(),
             Command::Rollback(_) => true,
             _ => false,
         }

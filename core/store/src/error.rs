@@ -149,7 +149,7 @@ pub enum CommandError {
     },
     /// A validation result wraps a command without puts, or another validation result.
     #[error("only a put or a transaction with puts can carry a validation result")]
-    NotJudgeable,
+    NothingToValidate,
     /// A transaction with writes was given to [`State::read_txn`](crate::State::read_txn); propose it
     /// instead.
     #[error("the transaction writes; it has to be proposed as a command")]

@@ -56,14 +56,14 @@ mod written;
 pub use alarm::{Alarm, AlarmKind, MAX_ALARMS};
 pub use budget::MAX_TXN_KEYS;
 pub use change_log::{
-    ChangeFilter, ChangeLogNumbers, Commit, DEFAULT_RETENTION_COUNT, LoggedChange, MAX_CHANGE_LOG_BYTES,
-    MAX_RETENTION_RULES, Retention, StoreTime,
+    ChangeFilter, Commit, DEFAULT_RETENTION_COUNT, LoggedChange, MAX_CHANGE_LOG_BYTES, MAX_RETENTION_RULES,
+    PruningProgress, Retention, StoreTime,
 };
 pub use check::{CheckLimits, MAX_LEASE_TTL_SECS, MAX_TXN_DEPTH, check};
 pub use command::{
-    AlarmChange, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Judged,
-    LeaseGrant, LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification,
-    SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp,
+    AlarmChange, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
+    LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification, SetRetention,
+    SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 pub use error::CommandError;
 pub use events::{Changes, Event, Events};

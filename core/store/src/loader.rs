@@ -339,7 +339,7 @@ impl StateLoader {
             ..
         } = self;
         // Any change up to this revision may have been pruned before the snapshot was written.
-        state.change_log.forgotten_upto = header.revision;
+        state.change_log.pruned_through = header.revision;
         if !has_numbers {
             state.change_log.retention.raise_floors(header.revision);
             let has_schemas = state.schemas().next().is_some();

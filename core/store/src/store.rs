@@ -64,7 +64,7 @@ impl Store {
         self.check_alarms(command)?;
         let by = Origin { time_unix_ms, caller };
         match command {
-            Command::Judged(validated) => {
+            Command::Validated(validated) => {
                 self.check_schema_revision(validated.schema_revision)?;
                 self.write(by, &validated.command, &validated.violations)
             }
@@ -141,7 +141,7 @@ impl Store {
                 self.state.roll_back(by, rollback)?;
                 Ok(Outcome::Rollback)
             }
-            _ => Err(CommandError::NotJudgeable),
+            _ => Err(CommandError::NothingToValidate),
         }
     }
 

@@ -336,7 +336,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         validated.prop_map(|(schema_revision, violations, command)| {
             let violation = |(put, report)| PutViolation { put, report };
-            Command::Judged(Judged {
+            Command::Validated(Validated {
                 schema_revision,
                 violations: violations.into_iter().map(violation).collect(),
                 command: Box::new(command),

@@ -26,7 +26,7 @@ fn bind(pattern: &str, checked_revision: i64) -> Command {
 }
 
 fn validated(schema_revision: i64, violations: &[u32], command: Command) -> Command {
-    Command::Judged(Judged {
+    Command::Validated(Validated {
         schema_revision,
         violations: violations
             .iter()
@@ -69,7 +69,7 @@ fn puts_must_be_validated_by_the_schemas_that_are_bound() {
     );
     assert_eq!(store.state().revision(), 4, "refused commands create no revision");
     let nothing = validated(2, &[], Command::Compact(Compact { revision: 2 }));
-    assert_eq!(apply(&mut store, nothing), Err(CommandError::NotJudgeable));
+    assert_eq!(apply(&mut store, nothing), Err(CommandError::NothingToValidate));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::page::{Page, PageHeader, take_u32, take_u64};
-use super::{FLAG_META, MAGIC, META_CHECKSUM, PAGE_HEADER_BYTES, VERSION, fnv1a};
+use super::{FLAG_META, MAGIC, META_CHECKSUM, PAGE_HEADER_BYTES, VERSION};
 use crate::error::SnapshotError;
 
 /// Supported page sizes, as powers of two. Each is tried as the offset of the second meta page.
@@ -47,7 +47,7 @@ impl Meta {
             Err("it does not begin with a bbolt meta page")
         } else if version != VERSION {
             Err("its format version is not 2")
-        } else if checksum != fnv1a(&bytes[PAGE_HEADER_BYTES..META_CHECKSUM]) {
+        } else if checksum != cfgstore_common::fnv1a(&bytes[PAGE_HEADER_BYTES..META_CHECKSUM]) {
             Err("both of its meta pages are damaged")
         } else if !PAGE_SIZES
             .map(|bits| 1 << bits)

@@ -42,10 +42,3 @@ pub(crate) const FLAG_META: u16 = 0x04;
 pub(crate) const FLAG_FREELIST: u16 = 0x10;
 /// Marks a leaf element whose value is a bucket.
 pub(crate) const ELEMENT_IS_BUCKET: u32 = 1;
-
-/// FNV-1a, 64 bits.
-pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
-}

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 
 use super::{
     BUCKET_BYTES, ELEMENT_BYTES, ELEMENT_IS_BUCKET, FLAG_BRANCH, FLAG_FREELIST, FLAG_LEAF, FLAG_META, MAGIC,
-    META_CHECKSUM, PAGE_HEADER_BYTES, VERSION, fnv1a,
+    META_CHECKSUM, PAGE_HEADER_BYTES, VERSION,
 };
 
 /// The page size that bbolt uses on machines with 4 KiB memory pages. The reader also accepts others.
@@ -108,7 +108,7 @@ fn meta_page(number: u64, layout: &Layout) -> Vec<u8> {
     for field in [layout.root, 0, FREELIST_PAGE, layout.pages, number] {
         page.extend_from_slice(&field.to_le_bytes());
     }
-    let checksum = fnv1a(&page[PAGE_HEADER_BYTES..META_CHECKSUM]);
+    let checksum = cfgstore_common::fnv1a(&page[PAGE_HEADER_BYTES..META_CHECKSUM]);
     page.extend_from_slice(&checksum.to_le_bytes());
     page.resize(PAGE_BYTES, 0);
     page

@@ -36,7 +36,7 @@ fn mirror() -> (TempDir, Publisher, Source) {
 }
 
 fn publisher(dir: &TempDir) -> Publisher {
-    Publisher::open(PublisherOptions::folder(dir.path().join("mirror"))).unwrap()
+    Publisher::open(PublisherOptions::directory(dir.path().join("mirror"))).unwrap()
 }
 
 fn publish(publisher: &mut Publisher, cluster_id: u64, revision: i64) {

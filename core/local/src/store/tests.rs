@@ -10,7 +10,7 @@ use super::*;
 
 fn open(reads: ReadOptions) -> (TempDir, Publisher, Store) {
     let dir = tempfile::tempdir().unwrap();
-    let mut publisher = Publisher::open(PublisherOptions::folder(dir.path().join("mirror"))).unwrap();
+    let mut publisher = Publisher::open(PublisherOptions::directory(dir.path().join("mirror"))).unwrap();
     publish(&mut publisher, 1, 10);
     let options = Options {
         address: Address::Unix(dir.path().join("no-agent.sock")),

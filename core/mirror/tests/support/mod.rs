@@ -18,7 +18,7 @@ pub fn shm_dir() -> TempDir {
 }
 
 pub fn options(dir: &Path) -> PublisherOptions {
-    PublisherOptions::folder(dir.join("m"))
+    PublisherOptions::directory(dir.join("m"))
 }
 
 /// Returns a policy that writes a delta unless it would be larger than its base.

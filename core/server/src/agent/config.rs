@@ -105,7 +105,7 @@ impl AgentConfig {
 
     /// Creates a client that accepts only members of the pinned cluster. Does not connect yet.
     pub(super) fn client(&self, cluster: &ClusterPin) -> Result<Client, StartError> {
-        Client::staying_with(self.options(), cluster.clone()).map_err(|error| StartError::Config {
+        Client::pinned_to(self.options(), cluster.clone()).map_err(|error| StartError::Config {
             setting: "--endpoints",
             reason: error.message,
         })

@@ -241,7 +241,7 @@ impl Flags {
         }
         let data_dir = match &self.data_dir {
             Some(data_dir) => data_dir.clone(),
-            None => host::agent_folder(&host::default_data_dir(), &members),
+            None => host::agent_dir(&host::default_data_dir(), &members),
         };
         let mut config = AgentConfig::new(data_dir, members);
         config.socket = self.socket.clone();

@@ -4,7 +4,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use cfgstore_client::{Change, ChangeKind};
-use cfgstore_notify::{ENV_PREFIX, Told};
+use cfgstore_notify::{ENV_PREFIX, RedactedValue};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -148,13 +148,13 @@ impl Serialize for JsonChange<'_> {
         members.serialize_entry("kind", kind)?;
         match std::str::from_utf8(&change.key) {
             Ok(key) => members.serialize_entry("key", key)?,
-            Err(_) => members.serialize_entry("key_base64", &Told::base64(&change.key))?,
+            Err(_) => members.serialize_entry("key_base64", &RedactedValue::base64(&change.key))?,
         }
         members.serialize_entry("revision", &change.revision)?;
         members.serialize_entry("version", &change.version)?;
-        let mut add_value = |name: &str, value: &[u8]| match Told::of(value) {
-            Told::Json(raw) => members.serialize_entry(name, &raw),
-            Told::Base64(text) => members.serialize_entry(&format!("{name}_base64"), &text),
+        let mut add_value = |name: &str, value: &[u8]| match RedactedValue::of(value) {
+            RedactedValue::Json(raw) => members.serialize_entry(name, &raw),
+            RedactedValue::Base64(text) => members.serialize_entry(&format!("{name}_base64"), &text),
         };
         if change.kind == ChangeKind::Put {
             add_value("value", &change.value)?;

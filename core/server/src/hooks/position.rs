@@ -1,7 +1,6 @@
 //! Saves the progress of a hook in the data directory.
 
 use std::fs::File;
-use std::hash::Hasher;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -24,26 +23,9 @@ pub(super) fn path(data_dir: &Path, hook: &Hook) -> PathBuf {
         bytes.push(0);
         bytes.extend(part.as_bytes());
     }
-    let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
-    hash.write(&bytes);
     data_dir
         .join("hooks")
-        .join(format!("{:016x}.json", hash.finish()))
-}
-
-/// FNV-1a: the standard library's hash may differ from one version to the next.
-struct Fnv(u64);
-
-impl Hasher for Fnv {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    }
+        .join(format!("{:016x}.json", cfgstore_common::fnv1a(&bytes)))
 }
 
 /// Reads a position. `NotFound` means that the hook is new. After any other error, its progress is unknown.

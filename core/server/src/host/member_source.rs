@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn changes_are_never_put_on_the_copy_of_another_store() {
         let dir = tempfile::tempdir().unwrap();
-        let mut publisher = Publisher::open(PublisherOptions::folder(dir.path().join("mirror"))).unwrap();
+        let mut publisher = Publisher::open(PublisherOptions::directory(dir.path().join("mirror"))).unwrap();
         let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
         publish(&mut publisher, 1, &old.state(), None).unwrap().unwrap();
         let published = old.state().revision();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::RESERVED_PREFIX;
 use cfgstore_client::host::HostPaths;
-use cfgstore_mirror::{Place, PublishError, Published, Publisher, PublisherOptions, Snapshot};
+use cfgstore_mirror::{Location, PublishError, Published, Publisher, PublisherOptions, Snapshot};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::sync::watch;
 
@@ -65,7 +65,7 @@ pub(crate) async fn wait_until_mirrored(
 /// Returns the options for a mirror in `mirror_dir`, or else in a private directory in shared memory.
 pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) -> PublisherOptions {
     if let Some(dir) = mirror_dir {
-        return PublisherOptions::folder(dir);
+        return PublisherOptions::directory(dir);
     }
     let mut options = PublisherOptions::linked(paths.mirror_link());
     if !Path::new(TMPFS).is_dir() {
@@ -73,7 +73,7 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
             tmpfs = TMPFS,
             "the tmpfs is missing, so the mirror is kept in the data directory"
         );
-        options.place = Place::Linked {
+        options.location = Location::Linked {
             link: paths.mirror_link(),
             root: paths.data_dir().to_path_buf(),
         };
@@ -162,8 +162,9 @@ impl MirrorWriter {
     /// Returns `false` during the backoff after a failure. This check is cheap.
     pub fn may_try(&self) -> bool {
         self.failure.as_ref().is_none_or(|failure| {
-            let has_room = |(directory, bytes): &(PathBuf, u64)| cfgstore_mirror::has_room(directory, *bytes);
-            Instant::now() >= failure.next_try || failure.missing_space.as_ref().is_some_and(has_room)
+            let has_free_space =
+                |(directory, bytes): &(PathBuf, u64)| cfgstore_mirror::has_free_space(directory, *bytes);
+            Instant::now() >= failure.next_try || failure.missing_space.as_ref().is_some_and(has_free_space)
         })
     }
 
@@ -249,7 +250,7 @@ impl MirrorWriter {
         let missing_space = match &error {
             // If the file system reports enough space, another limit was hit and only the backoff applies.
             PublishError::NoSpace { path, needed_bytes }
-                if !cfgstore_mirror::has_room(path, *needed_bytes) =>
+                if !cfgstore_mirror::has_free_space(path, *needed_bytes) =>
             {
                 Some((path.clone(), *needed_bytes))
             }
@@ -338,7 +339,7 @@ mod tests {
     fn a_removed_directory_is_reported_until_it_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("mirror");
-        let mut writer = writer(PublisherOptions::folder(&directory));
+        let mut writer = writer(PublisherOptions::directory(&directory));
         assert!(publish(&mut writer, b"") && writer.heartbeat(true));
         std::fs::remove_dir_all(&directory).unwrap();
         // A busy caller may ignore the first reports.
@@ -353,7 +354,7 @@ mod tests {
     fn an_error_that_a_full_copy_fixes_is_not_a_publish_failure() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("mirror");
-        let mut options = PublisherOptions::folder(&directory);
+        let mut options = PublisherOptions::directory(&directory);
         options.max_bytes = 10_000;
         let mut writer = writer(options);
         let state = |writer: &MirrorWriter| {
@@ -374,7 +375,7 @@ mod tests {
     fn an_outdated_copy_is_not_marked_as_current() {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("mirror");
-        let mut options = PublisherOptions::folder(&directory);
+        let mut options = PublisherOptions::directory(&directory);
         options.max_bytes = 10_000;
         let mut writer = writer(options);
         let reader = Reader::open(&directory).unwrap();

@@ -72,7 +72,7 @@ impl Kv {
             return Err(mismatch(&outcome));
         };
         let response = move || bounded(convert::txn_response(header, &outcome), false);
-        build_write_response(keys > INLINE_KEYS, response).await
+        self.build_write_response(keys > INLINE_KEYS, response).await
     }
 
     /// Runs `read`, on another thread if it is long.
@@ -87,20 +87,19 @@ impl Kv {
             read()
         }
     }
-}
 
-/// Builds the response to a write, on another thread if `is_long`. Unlike a read, it waits for a thread
-/// without a timeout, because a rejection would imply that nothing was written.
-async fn build_write_response<T: Send + 'static>(
-    is_long: bool,
-    response: impl FnOnce() -> Result<T, Status> + Send + 'static,
-) -> Result<T, Status> {
-    if !is_long {
-        return response();
+    /// Builds the response to a write, on another thread if `is_long`. Unlike a read, it waits for a thread
+    /// without a timeout, because a rejection would imply that nothing was written.
+    async fn build_write_response<T: Send + 'static>(
+        &self,
+        is_long: bool,
+        response: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        if !is_long {
+            return response();
+        }
+        self.ctx.short_work.run_when_free(response).await?
     }
-    tokio::task::spawn_blocking(response)
-        .await
-        .map_err(|_| errors::stopped())?
 }
 
 /// Returns the maximum quota cost of a transaction, which is that of its more expensive branch.
@@ -217,7 +216,7 @@ impl kv_server::Kv for Kv {
         };
         let is_long = outcome.prev.len() > INLINE_KEYS;
         let response = move || bounded(convert::delete_response(header, &outcome), false);
-        build_write_response(is_long, response).await
+        self.build_write_response(is_long, response).await
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {

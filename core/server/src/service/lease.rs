@@ -153,12 +153,12 @@ impl lease_server::Lease for Leases {
         let state = self.0.member.state();
         let header = Some(self.0.header(state.revision()));
         let list = move || {
-            state
+            let leases = state
                 .leases()
                 .map(|lease| pb::LeaseStatus { id: lease.id })
-                .collect()
+                .collect();
+            bounded(pb::LeaseLeasesResponse { header, leases }, true)
         };
-        let leases = self.0.short_work.run(list).await?;
-        Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
+        self.0.short_work.run(list).await?
     }
 }

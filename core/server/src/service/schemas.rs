@@ -183,7 +183,7 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
             return Err(Status::cancelled("the client has disconnected"));
         }
         let mut steps = Steps::new(Steps::PER_WRITE);
-        let refusals = schemas.judge(record.key(), record.value(), &mut steps);
+        let refusals = schemas.validate(record.key(), record.value(), &mut steps);
         let of_value = validation::violations(record.key(), refusals);
         all.count += of_value.count;
         let capacity = MAX_VIOLATIONS - all.violations.len();

@@ -13,7 +13,7 @@ use cfgstore_client::RESERVED_PREFIX;
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Refusal, Rule, Schemas, Steps};
-use cfgstore_store::{Command, Judged, KeyRange, Put, PutViolation, Rollback, State, Txn, TxnOp};
+use cfgstore_store::{Command, KeyRange, Put, PutViolation, Rollback, State, Txn, TxnOp, Validated};
 use prost::Message;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -81,7 +81,7 @@ impl Validator {
                 }
             }
         };
-        Ok(Command::Judged(Judged {
+        Ok(Command::Validated(Validated {
             schema_revision,
             violations,
             command: Box::new(command),
@@ -90,7 +90,7 @@ impl Validator {
 
     /// Fails if any put in `command` violates a schema. Does not propose the command.
     pub async fn allow(&self, state: &State, command: Command) -> Result<(), Status> {
-        let Command::Judged(validated) = self.validated(state, command).await? else {
+        let Command::Validated(validated) = self.validated(state, command).await? else {
             return Ok(());
         };
         match validated.violations.into_iter().next() {
@@ -105,7 +105,7 @@ impl Validator {
         let validate = move || {
             let refusals = compiled
                 .schemas
-                .judge(&key, &value, &mut Steps::new(Steps::PER_WRITE));
+                .validate(&key, &value, &mut Steps::new(Steps::PER_WRITE));
             violations(&key, refusals)
         };
         self.short_work.run(validate).await
@@ -228,7 +228,7 @@ fn validate_put(
     (key, value): (&[u8], &[u8]),
     steps: &mut Steps,
 ) -> Option<PutViolation> {
-    let refusals = schemas.judge(key, value, steps);
+    let refusals = schemas.validate(key, value, steps);
     (!refusals.is_empty()).then(|| PutViolation {
         put,
         report: report(violations(key, refusals)),

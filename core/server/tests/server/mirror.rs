@@ -155,7 +155,7 @@ async fn a_restarted_member_keeps_its_newer_mirror_until_it_has_a_leader() {
     .await;
     servers.into_iter().for_each(ServerThread::shutdown);
     // The mirror is now newer than the state that the member opens with.
-    let mut publisher = Publisher::open(PublisherOptions::folder(&mirror)).unwrap();
+    let mut publisher = Publisher::open(PublisherOptions::directory(&mirror)).unwrap();
     let revision = publisher.current().unwrap().revision() + 1;
     let newer = Entry {
         key: b"k",

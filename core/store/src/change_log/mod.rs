@@ -77,7 +77,7 @@ impl LoggedChange {
 
 /// The pruning progress. Snapshots include it so that all members prune the same changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ChangeLogNumbers {
+pub struct PruningProgress {
     /// The store's current time.
     pub time: StoreTime,
     /// Revision and sub-revision of the last change that the pruning sweep checked.
@@ -112,12 +112,12 @@ pub(crate) struct ChangeLog {
     pub retention: RetentionRules,
     size_bytes: u64,
     pub time: StoreTime,
-    /// See [`ChangeLogNumbers::swept`].
+    /// See [`PruningProgress::swept`].
     swept: Position,
-    /// See [`ChangeLogNumbers::surplus`].
+    /// See [`PruningProgress::surplus`].
     surplus: u64,
     /// No change after this revision has been pruned. This is local to a member and not in snapshots.
-    pub forgotten_upto: i64,
+    pub pruned_through: i64,
     /// The most recent caller, cached because consecutive commits usually have the same one.
     caller: Arc<Caller>,
 }
@@ -136,7 +136,7 @@ impl ChangeLog {
             time: StoreTime::default(),
             swept: (0, 0),
             surplus: 0,
-            forgotten_upto: 0,
+            pruned_through: 0,
             caller: Arc::default(),
         }
     }
@@ -359,7 +359,7 @@ impl ChangeLog {
     fn account_for_pruned(&mut self, change: &LoggedChange, is_last: bool) {
         self.size_bytes -= change.cost_bytes();
         let revision = change.record.mod_revision();
-        self.forgotten_upto = self.forgotten_upto.max(revision);
+        self.pruned_through = self.pruned_through.max(revision);
         // For a deleted or leased key, only the floor will show that some history is missing.
         if is_last || change.record.lease() != 0 {
             self.retention.raise_floor(change.record.key(), revision);
@@ -367,15 +367,15 @@ impl ChangeLog {
     }
 
     /// Returns the pruning progress, for a snapshot.
-    pub fn numbers(&self) -> ChangeLogNumbers {
-        ChangeLogNumbers {
+    pub fn numbers(&self) -> PruningProgress {
+        PruningProgress {
             time: self.time,
             swept: self.swept,
             surplus: self.surplus,
         }
     }
 
-    pub fn set_numbers(&mut self, numbers: ChangeLogNumbers) {
+    pub fn set_numbers(&mut self, numbers: PruningProgress) {
         self.time = numbers.time;
         self.swept = numbers.swept;
         self.surplus = numbers.surplus;

@@ -172,8 +172,8 @@ impl State {
     }
 
     /// Returns a revision after which no change has been pruned. Earlier changes may or may not be retained.
-    pub fn forgotten_upto(&self) -> i64 {
-        self.change_log.forgotten_upto
+    pub fn pruned_through(&self) -> i64 {
+        self.change_log.pruned_through
     }
 
     /// Returns the mod revisions above `after` of live keys whose newest change is not in the log, for

@@ -9,9 +9,9 @@ use crate::alarm::{Alarm, AlarmKind};
 use crate::change_log::Retention;
 use crate::check::MAX_TXN_DEPTH;
 use crate::command::{
-    AlarmChange, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Judged,
-    LeaseGrant, LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification,
-    SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp,
+    AlarmChange, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
+    LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification, SetRetention,
+    SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 use crate::rules::SchemaRule;
 
@@ -83,7 +83,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             out.push(change.alarm.kind as u8);
             out.extend_from_slice(&change.alarm.member_id.to_le_bytes());
         }
-        Command::Judged(validated) => {
+        Command::Validated(validated) => {
             out.push(KIND_VALIDATED);
             put_i64(out, validated.schema_revision);
             put_count(out, validated.violations.len());
@@ -258,7 +258,7 @@ impl Decoder<'_> {
             }),
             KIND_ALARM => Command::Alarm(self.alarm()?),
             // Validated commands cannot be nested, which bounds the recursion.
-            KIND_VALIDATED if !validated => Command::Judged(self.validated()?),
+            KIND_VALIDATED if !validated => Command::Validated(self.validated()?),
             KIND_SET_SCHEMA => Command::SetSchema(self.set_schema()?),
             KIND_SET_RETENTION => Command::SetRetention(self.set_retention()?),
             KIND_SET_NOTIFICATION => {
@@ -283,8 +283,8 @@ impl Decoder<'_> {
         })
     }
 
-    fn validated(&mut self) -> Result<Judged, DecodeError> {
-        Ok(Judged {
+    fn validated(&mut self) -> Result<Validated, DecodeError> {
+        Ok(Validated {
             schema_revision: self.input.i64()?,
             violations: self.list(|decoder| {
                 Ok(PutViolation {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::input::{DecodeError, Input};
 use super::record::{RecordView, decode_record, encode_record};
 use super::{FORMAT_VERSION, flags, put_bytes, put_i64};
-use crate::change_log::{ChangeLogNumbers, LoggedChange, Retention, StoreTime};
+use crate::change_log::{LoggedChange, PruningProgress, Retention, StoreTime};
 use crate::command::Caller;
 use crate::lineage::Ancestor;
 use crate::rules::{DeadLetter, NotificationRule, SchemaRule};
@@ -120,7 +120,7 @@ pub enum RuleItem {
     /// Counters of the change log and the schemas. A state loaded without them has no known history.
     Numbers {
         /// The pruning progress, without the lag.
-        change_log: ChangeLogNumbers,
+        change_log: PruningProgress,
         /// [`State::schema_revision`].
         schema_revision: i64,
     },
@@ -221,7 +221,7 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
     input.version()?;
     let item = match input.u8()? {
         RULE_NUMBERS => RuleItem::Numbers {
-            change_log: ChangeLogNumbers {
+            change_log: PruningProgress {
                 time: StoreTime {
                     unix_ms: input.i64()?,
                     lag_ms: 0,

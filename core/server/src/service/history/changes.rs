@@ -82,7 +82,7 @@ pub(super) async fn stream(
 
 /// Fails if changes of the requested keys since `from_revision` may have been pruned.
 fn check_kept(state: &State, request: &pb::ChangesRequest, from_revision: i64) -> Result<(), Status> {
-    if state.forgotten_upto() < from_revision {
+    if state.pruned_through() < from_revision {
         return Ok(());
     }
     let pruned_upto = last_pruned(state, request, from_revision);
@@ -261,7 +261,7 @@ impl Follower {
         let records = state.changes(self.next_revision).ok();
         let is_short = records.is_some_and(|records| records.size_hint().0 <= INLINE_RECORDS);
         let (request, from) = (self.request.clone(), self.next_revision);
-        let response = if is_short && state.forgotten_upto() < from {
+        let response = if is_short && state.pruned_through() < from {
             take(&state, &request, from)
         } else {
             let take = move || check_kept(&state, &request, from).map(|()| take(&state, &request, from));

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_notify::{Course, Found, Progress, Rule, Step};
+use cfgstore_notify::{Found, Progress, Rule, Schedule, Step};
 use cfgstore_replica::{Mandate, ProposeError};
 use cfgstore_store::{Command, CommandError, DeadLetter, NotificationProgress};
 use rand::Rng;
@@ -37,7 +37,7 @@ pub(super) async fn run(ctx: Arc<Context>, mandate: Mandate, rule: Rule) {
     };
     let started = Instant::now();
     let task = Task {
-        course: Course::new(ctx.notifier.policy.clone(), done_through, Duration::ZERO),
+        schedule: Schedule::new(ctx.notifier.policy.clone(), done_through, Duration::ZERO),
         rule: Arc::new(rule),
         window: Window::default(),
         started,
@@ -54,7 +54,7 @@ struct Task {
     ctx: Arc<Context>,
     mandate: Mandate,
     rule: Arc<Rule>,
-    course: Course,
+    schedule: Schedule,
     window: Window,
     started: Instant,
     /// Whether the task has caught up at least once.
@@ -69,10 +69,10 @@ impl Task {
     async fn run(mut self) {
         let mut applied = self.ctx.member.applied();
         loop {
-            match self.course.step(self.now()) {
-                Step::Look { after } => {
+            match self.schedule.step(self.now()) {
+                Step::Scan { after } => {
                     let found = self.scan(after, &mut applied).await;
-                    self.course.found(found, self.now());
+                    self.schedule.found(found, self.now());
                 }
                 Step::Send { revision } => self.send(revision).await,
                 Step::Record(progress) => {
@@ -94,7 +94,7 @@ impl Task {
                             Ok(()) => {
                                 self.behind_since.get_or_insert_with(Instant::now);
                                 tokio::time::sleep(BATCH_DELAY).await;
-                                self.course.changed();
+                                self.schedule.changed();
                             }
                             // The member has stopped.
                             Err(_) => return,
@@ -165,7 +165,7 @@ impl Task {
         let notifier = &self.ctx.notifier;
         let outcome = notifier.sender.send(&self.rule, message, now_unix_ms()).await;
         let name = self.rule.name.as_str();
-        match (&outcome, self.course.last_error()) {
+        match (&outcome, self.schedule.last_error()) {
             (Ok(()), Some(_)) => tracing::info!(rule = name, revision, "notifications are delivered again"),
             (Err(failure), None) => {
                 tracing::warn!(rule = name, revision, %failure, "a notification could not be delivered; it will be retried");
@@ -176,12 +176,12 @@ impl Task {
             (Ok(()), None) => tracing::trace!(rule = name, revision, "delivered"),
         }
         let failed = outcome.is_err();
-        self.course.sent(
+        self.schedule.sent(
             outcome,
             self.started.elapsed(),
             rand::rng().random_range(0.0..1.0),
         );
-        let last_error = self.course.last_error().map(str::to_owned);
+        let last_error = self.schedule.last_error().map(str::to_owned);
         notifier.stats.update(name, |stats| {
             stats.deliveries += u64::from(!failed);
             stats.failures += u64::from(failed);
@@ -213,17 +213,17 @@ impl Task {
         });
         match self.ctx.member.propose_as_leader(self.mandate, command).await {
             Ok(applied) => match applied.result {
-                Ok(_) => self.course.recorded(&progress, self.now()),
+                Ok(_) => self.schedule.recorded(&progress, self.now()),
                 Err(CommandError::RuleNotFound { .. }) => return false,
                 Err(error) => {
                     tracing::warn!(rule = %self.rule.name, %error, "cannot record the progress of notifications");
-                    self.course.not_recorded(self.now());
+                    self.schedule.not_recorded(self.now());
                 }
             },
             Err(ProposeError::NoLeader { .. }) => return false,
             Err(error) => {
                 tracing::debug!(rule = %self.rule.name, %error, "cannot record the progress of notifications");
-                self.course.not_recorded(self.now());
+                self.schedule.not_recorded(self.now());
             }
         }
         true

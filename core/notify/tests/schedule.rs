@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cfgstore_notify::{Course, DeadLetter, Failure, Found, LOST, Policy, Progress, Step};
+use cfgstore_notify::{DeadLetter, Failure, Found, LOST, Policy, Progress, Schedule, Step};
 use proptest::prelude::*;
 
 const SEC: Duration = Duration::from_secs(1);
@@ -16,19 +16,19 @@ fn failure(permanent: bool, retry_after: Option<Duration>) -> Result<(), Failure
 }
 
 /// Returns a state in which the first message is about to be sent.
-fn at_first_message(policy: Policy) -> Course {
-    let mut course = Course::new(policy, 10, Duration::ZERO);
-    assert_eq!(course.step(Duration::ZERO), Step::Look { after: 10 });
-    course.found(Found::Message { revision: 12 }, Duration::ZERO);
-    course
+fn at_first_message(policy: Policy) -> Schedule {
+    let mut schedule = Schedule::new(policy, 10, Duration::ZERO);
+    assert_eq!(schedule.step(Duration::ZERO), Step::Scan { after: 10 });
+    schedule.found(Found::Message { revision: 12 }, Duration::ZERO);
+    schedule
 }
 
 fn wait(until: Option<Duration>, or_changes: bool) -> Step {
     Step::Wait { until, or_changes }
 }
 
-fn record(course: &Course, now: Duration) -> Progress {
-    match course.step(now) {
+fn record(schedule: &Schedule, now: Duration) -> Progress {
+    match schedule.step(now) {
         Step::Record(progress) => progress,
         step => panic!("{step:?}"),
     }
@@ -36,99 +36,99 @@ fn record(course: &Course, now: Duration) -> Progress {
 
 #[test]
 fn progress_is_recorded_when_idle() {
-    let mut course = at_first_message(Policy::default());
-    assert_eq!(course.step(SEC), Step::Send { revision: 12 });
+    let mut schedule = at_first_message(Policy::default());
+    assert_eq!(schedule.step(SEC), Step::Send { revision: 12 });
     let now = Duration::from_millis(10);
-    course.sent(Ok(()), now, 0.0);
+    schedule.sent(Ok(()), now, 0.0);
     // Progress was recorded recently, so scanning for more changes comes first.
-    assert_eq!(course.step(now), Step::Look { after: 12 });
+    assert_eq!(schedule.step(now), Step::Scan { after: 12 });
     let (through, is_newest) = (15, true);
-    course.found(Found::Nothing { through, is_newest }, now);
-    let progress = record(&course, now);
+    schedule.found(Found::Nothing { through, is_newest }, now);
+    let progress = record(&schedule, now);
     assert_eq!((progress.done_through, progress.dead_letters.len()), (15, 0));
-    course.recorded(&progress, now);
-    assert_eq!(course.step(now), wait(None, true));
-    course.changed();
-    assert_eq!(course.step(now), Step::Look { after: 15 });
+    schedule.recorded(&progress, now);
+    assert_eq!(schedule.step(now), wait(None, true));
+    schedule.changed();
+    assert_eq!(schedule.step(now), Step::Scan { after: 15 });
 }
 
 #[test]
 fn progress_is_recorded_periodically_under_load() {
-    let mut course = at_first_message(Policy::default());
+    let mut schedule = at_first_message(Policy::default());
     let now = Duration::from_millis(100);
-    course.sent(Ok(()), now, 0.0);
-    let progress = record(&course, now);
+    schedule.sent(Ok(()), now, 0.0);
+    let progress = record(&schedule, now);
     assert_eq!(progress.done_through, 12);
-    course.not_recorded(now);
+    schedule.not_recorded(now);
     // Sending pauses while recording fails, to limit duplicates after a leader change.
-    assert_eq!(course.step(now), wait(Some(now + SEC), false));
-    let progress = record(&course, now + SEC);
-    course.recorded(&progress, now + SEC);
-    assert_eq!(course.step(now + SEC), Step::Look { after: 12 });
+    assert_eq!(schedule.step(now), wait(Some(now + SEC), false));
+    let progress = record(&schedule, now + SEC);
+    schedule.recorded(&progress, now + SEC);
+    assert_eq!(schedule.step(now + SEC), Step::Scan { after: 12 });
 }
 
 #[test]
 fn skipped_revisions_are_recorded_rarely() {
-    let mut course = Course::new(Policy::default(), 10, Duration::ZERO);
+    let mut schedule = Schedule::new(Policy::default(), 10, Duration::ZERO);
     let (through, is_newest) = (1000, true);
-    course.found(Found::Nothing { through, is_newest }, SEC);
-    assert_eq!(course.step(SEC), wait(Some(10 * SEC), true));
-    assert_eq!(record(&course, 10 * SEC).done_through, 1000);
+    schedule.found(Found::Nothing { through, is_newest }, SEC);
+    assert_eq!(schedule.step(SEC), wait(Some(10 * SEC), true));
+    assert_eq!(record(&schedule, 10 * SEC).done_through, 1000);
 }
 
 #[test]
 fn backoff_doubles_up_to_a_limit_with_jitter() {
-    let mut course = at_first_message(Policy::default());
+    let mut schedule = at_first_message(Policy::default());
     let mut now = Duration::ZERO;
     let mut pauses = Vec::new();
     for _ in 0..12 {
-        course.sent(failure(false, None), now, 1.0);
-        assert_eq!(course.last_error(), Some("target returned 500"));
+        schedule.sent(failure(false, None), now, 1.0);
+        assert_eq!(schedule.last_error(), Some("target returned 500"));
         let Step::Wait {
             until: Some(until), ..
-        } = course.step(now)
+        } = schedule.step(now)
         else {
             panic!("it does not wait");
         };
         pauses.push((until - now).as_secs());
         now = until;
-        assert_eq!(course.step(now), Step::Send { revision: 12 });
+        assert_eq!(schedule.step(now), Step::Send { revision: 12 });
     }
     assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
 
-    let mut course = at_first_message(Policy::default());
-    course.sent(failure(false, None), SEC, 0.0);
-    assert_eq!(course.step(SEC), wait(Some(SEC + SEC / 2), false));
-    course.sent(Ok(()), 2 * SEC, 0.0);
-    assert_eq!(course.last_error(), None);
+    let mut schedule = at_first_message(Policy::default());
+    schedule.sent(failure(false, None), SEC, 0.0);
+    assert_eq!(schedule.step(SEC), wait(Some(SEC + SEC / 2), false));
+    schedule.sent(Ok(()), 2 * SEC, 0.0);
+    assert_eq!(schedule.last_error(), None);
 }
 
 #[test]
 fn retry_after_is_honoured_up_to_a_limit() {
     for (asked, given) in [(0, 1), (60, 60), (1_000_000, 3600)] {
-        let mut course = at_first_message(Policy::default());
-        course.sent(failure(false, Some(asked * SEC)), SEC, 1.0);
-        assert_eq!(course.step(SEC), wait(Some(SEC + given * SEC), false));
+        let mut schedule = at_first_message(Policy::default());
+        schedule.sent(failure(false, Some(asked * SEC)), SEC, 1.0);
+        assert_eq!(schedule.step(SEC), wait(Some(SEC + given * SEC), false));
     }
 }
 
 #[test]
 fn permanent_failures_are_abandoned_sooner_than_transient_ones() {
     for (permanent, attempts) in [(true, 5), (false, 300)] {
-        let mut course = at_first_message(Policy::default());
+        let mut schedule = at_first_message(Policy::default());
         let mut now = Duration::ZERO;
         let mut made = 0;
         let letter = loop {
-            match course.step(now) {
+            match schedule.step(now) {
                 Step::Send { revision: 12 } => {
                     made += 1;
-                    course.sent(failure(permanent, None), now, 1.0);
+                    schedule.sent(failure(permanent, None), now, 1.0);
                 }
                 Step::Wait {
                     until: Some(until), ..
                 } => now = until,
                 Step::Record(progress) => {
-                    course.recorded(&progress, now);
+                    schedule.recorded(&progress, now);
                     break progress.dead_letters[0].clone();
                 }
                 step => panic!("{step:?}"),
@@ -145,21 +145,21 @@ fn permanent_failures_are_abandoned_sooner_than_transient_ones() {
             assert!(now >= Policy::default().give_up_after);
         }
         // Delivery continues with the next revision.
-        assert_eq!(course.step(now), Step::Look { after: 12 });
+        assert_eq!(schedule.step(now), Step::Scan { after: 12 });
     }
 }
 
 #[test]
 fn history_that_is_gone_is_a_dead_letter_and_the_rest_is_sent() {
-    let mut course = Course::new(Policy::default(), 10, Duration::ZERO);
-    course.found(Found::Lost { from: 12, to: 99 }, SEC);
-    let progress = record(&course, SEC);
+    let mut schedule = Schedule::new(Policy::default(), 10, Duration::ZERO);
+    schedule.found(Found::Lost { from: 12, to: 99 }, SEC);
+    let progress = record(&schedule, SEC);
     assert_eq!(progress.done_through, 10);
     let letter = &progress.dead_letters[0];
     assert_eq!((letter.from_revision, letter.to_revision), (12, 99));
     assert_eq!(letter.reason, LOST);
-    course.recorded(&progress, SEC);
-    assert_eq!(course.step(SEC), Step::Look { after: 10 });
+    schedule.recorded(&progress, SEC);
+    assert_eq!(schedule.step(SEC), Step::Scan { after: 10 });
 }
 
 /// The progress recorded in the cluster, and the messages that the target received.
@@ -207,15 +207,15 @@ fn run(newest: i64, matching: &[i64], lost: i64, outcomes: Vec<Outcome>, world: 
     };
     let mut outcomes = outcomes.into_iter();
     let mut now = Duration::ZERO;
-    let mut course = Course::new(policy.clone(), world.done_through, now);
+    let mut schedule = Schedule::new(policy.clone(), world.done_through, now);
     loop {
         now += Duration::from_millis(30);
-        match course.step(now) {
+        match schedule.step(now) {
             Step::Wait { until: None, .. } => return,
             Step::Wait {
                 until: Some(until), ..
             } => now = now.max(until),
-            Step::Look { after } => {
+            Step::Scan { after } => {
                 let known = |letter: &DeadLetter| letter.reason == LOST;
                 let found = if after < lost && !world.dead_letters.iter().any(known) {
                     Found::Lost { from: 1, to: lost }
@@ -228,35 +228,35 @@ fn run(newest: i64, matching: &[i64], lost: i64, outcomes: Vec<Outcome>, world: 
                         },
                     }
                 };
-                course.found(found, now);
+                schedule.found(found, now);
             }
             Step::Send { revision } => match outcomes.next().unwrap_or(Outcome::Delivered) {
                 Outcome::Delivered | Outcome::NotRecorded => {
                     world.arrived.push(revision);
-                    course.sent(Ok(()), now, 0.5);
+                    schedule.sent(Ok(()), now, 0.5);
                 }
                 Outcome::ResponseLost => {
                     world.arrived.push(revision);
-                    course.sent(failure(false, None), now, 0.5);
+                    schedule.sent(failure(false, None), now, 0.5);
                 }
-                Outcome::Failed => course.sent(failure(false, None), now, 0.5),
-                Outcome::Refused => course.sent(failure(true, None), now, 0.5),
-                Outcome::Crash => course = Course::new(policy.clone(), world.done_through, now),
+                Outcome::Failed => schedule.sent(failure(false, None), now, 0.5),
+                Outcome::Refused => schedule.sent(failure(true, None), now, 0.5),
+                Outcome::Crash => schedule = Schedule::new(policy.clone(), world.done_through, now),
                 Outcome::CrashAfter => {
                     world.arrived.push(revision);
-                    course = Course::new(policy.clone(), world.done_through, now);
+                    schedule = Schedule::new(policy.clone(), world.done_through, now);
                 }
             },
             Step::Record(progress) => match outcomes.next().unwrap_or(Outcome::Delivered) {
-                Outcome::NotRecorded => course.not_recorded(now),
-                Outcome::Crash => course = Course::new(policy.clone(), world.done_through, now),
+                Outcome::NotRecorded => schedule.not_recorded(now),
+                Outcome::Crash => schedule = Schedule::new(policy.clone(), world.done_through, now),
                 outcome => {
                     assert!(progress.done_through >= world.done_through);
                     world.done_through = progress.done_through;
                     world.dead_letters.extend(progress.dead_letters.iter().cloned());
-                    course.recorded(&progress, now);
+                    schedule.recorded(&progress, now);
                     if matches!(outcome, Outcome::CrashAfter) {
-                        course = Course::new(policy.clone(), world.done_through, now);
+                        schedule = Schedule::new(policy.clone(), world.done_through, now);
                     }
                 }
             },
@@ -298,32 +298,32 @@ proptest! {
 fn an_hour_of_outage_loses_nothing_and_ends_with_the_next_attempt() {
     let end = 3600 * SEC;
     let made: Vec<i64> = (12..32).collect();
-    let mut course = Course::new(Policy::default(), 10, Duration::ZERO);
+    let mut schedule = Schedule::new(Policy::default(), 10, Duration::ZERO);
     let mut now = Duration::ZERO;
     let mut delivered = Vec::new();
     let mut attempts = 0;
     loop {
-        match course.step(now) {
-            Step::Look { after } => {
+        match schedule.step(now) {
+            Step::Scan { after } => {
                 let next = made.iter().find(|&&revision| revision > after);
                 let newest = Found::Nothing {
                     through: 31,
                     is_newest: true,
                 };
-                course.found(next.map_or(newest, |&revision| Found::Message { revision }), now);
+                schedule.found(next.map_or(newest, |&revision| Found::Message { revision }), now);
             }
             Step::Send { revision } if now < end => {
                 assert_eq!(revision, 12, "later messages must wait");
                 attempts += 1;
-                course.sent(failure(false, None), now, 1.0);
+                schedule.sent(failure(false, None), now, 1.0);
             }
             Step::Send { revision } => {
                 delivered.push(revision);
-                course.sent(Ok(()), now, 1.0);
+                schedule.sent(Ok(()), now, 1.0);
             }
             Step::Record(progress) => {
                 assert_eq!(progress.dead_letters, []);
-                course.recorded(&progress, now);
+                schedule.recorded(&progress, now);
             }
             Step::Wait { until: None, .. } => break,
             Step::Wait { until, .. } => now = until.unwrap(),

@@ -1,6 +1,6 @@
 //! The delivery state machine of one rule, which decides when to send, retry or abandon a message.
 //!
-//! It does no I/O. The caller supplies the time and performs the action that [`Course::step`] returns, one at
+//! It does no I/O. The caller supplies the time and performs the action that [`Schedule::step`] returns, one at
 //! a time: scanning the change log, sending a message, or recording progress in the cluster.
 
 use std::time::Duration;
@@ -43,23 +43,23 @@ impl Default for Policy {
 /// The caller's next action. Times refer to the caller's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Scan the change log after this revision for matching changes, then call [`Course::found`].
-    Look {
+    /// Scan the change log after this revision for matching changes, then call [`Schedule::found`].
+    Scan {
         /// The revision.
         after: i64,
     },
-    /// Send the message of this revision, which was found last, and call [`Course::sent`].
+    /// Send the message of this revision, which was found last, and call [`Schedule::sent`].
     Send {
         /// The revision.
         revision: i64,
     },
-    /// Record the progress in the cluster, then call [`Course::recorded`] or [`Course::not_recorded`].
+    /// Record the progress in the cluster, then call [`Schedule::recorded`] or [`Schedule::not_recorded`].
     Record(Progress),
-    /// Wait before calling [`Course::step`] again.
+    /// Wait before calling [`Schedule::step`] again.
     Wait {
         /// The end of the wait. If `None`, only new changes end it.
         until: Option<Duration>,
-        /// Whether new changes also end the wait. Call [`Course::changed`] when they do.
+        /// Whether new changes also end the wait. Call [`Schedule::changed`] when they do.
         or_changes: bool,
     },
 }
@@ -110,7 +110,7 @@ pub struct DeadLetter {
 
 /// The delivery state of one rule. Messages are sent in order, one at a time.
 #[derive(Clone, Debug)]
-pub struct Course {
+pub struct Schedule {
     policy: Policy,
     /// See [`Progress::done_through`].
     done_through: i64,
@@ -145,10 +145,10 @@ pub const LOST: &str = "the history of these revisions is no longer kept";
 /// The delay after a failure to record progress.
 const RECORD_RETRY: Duration = Duration::from_secs(1);
 
-impl Course {
+impl Schedule {
     /// Resumes from the progress that is recorded in the cluster.
-    pub fn new(policy: Policy, done_through: i64, now: Duration) -> Course {
-        Course {
+    pub fn new(policy: Policy, done_through: i64, now: Duration) -> Schedule {
+        Schedule {
             policy,
             done_through,
             recorded_through: done_through,
@@ -201,7 +201,7 @@ impl Course {
                     or_changes: true,
                 }
             }
-            None => Step::Look {
+            None => Step::Scan {
                 after: self.done_through,
             },
         }
@@ -223,7 +223,7 @@ impl Course {
         self.is_at_newest = false;
     }
 
-    /// Reports the result of [`Step::Look`].
+    /// Reports the result of [`Step::Scan`].
     pub fn found(&mut self, found: Found, now: Duration) {
         match found {
             Found::Message { revision } => {
