@@ -358,9 +358,13 @@ impl Counters {
         self.lock().entry(id).or_insert_with(active).clone()
     }
 
-    /// Discards the counters of peers for which `kept` is false, so that removed members do not accumulate.
-    pub(crate) fn keep_peers(&self, kept: impl Fn(u64) -> bool) {
-        self.lock().retain(|id, _| kept(*id));
+    /// Discards the counters of removed members after a change of the membership.
+    ///
+    /// A member that replays old memberships may already have a link to a peer that joins later in the log. Those
+    /// counters stay, because the link would otherwise update a copy that nothing reads.
+    pub(crate) fn prune_peers(&self, was_member: impl Fn(u64) -> bool, is_member: impl Fn(u64) -> bool) {
+        self.lock()
+            .retain(|&id, counters| is_member(id) || (!was_member(id) && Arc::strong_count(counters) > 1));
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<PeerCounters>>> {
@@ -451,7 +455,10 @@ mod tests {
         let stats = counters.read();
         assert_eq!(stats.peers.len(), 2);
         assert_eq!((stats.peers[0].sent_bytes, stats.peers[1].sent_bytes), (5, 0));
-        counters.keep_peers(|id| id == 2);
+        counters.prune_peers(|_| true, |id| id == 2);
         assert_eq!(counters.read().peers.len(), 1);
+        let joins_later = counters.peer(3);
+        counters.prune_peers(|id| id == 2, |id| id == 2);
+        assert!(Arc::ptr_eq(&joins_later, &counters.peer(3)));
     }
 }

@@ -139,7 +139,8 @@ impl Applying {
             EntryPayload::Blank => &[],
             EntryPayload::Membership(membership) => {
                 let is_member = |id| membership.get_node(&id).is_some();
-                self.observers.counters.keep_peers(is_member);
+                let was_member = |id| self.membership.membership().get_node(&id).is_some();
+                self.observers.counters.prune_peers(was_member, is_member);
                 let membership = StoredMembership::new(Some(entry.log_id), membership.clone());
                 self.membership = Arc::new(membership);
                 &[]
