@@ -113,14 +113,6 @@ pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since revision ";
 /// Prefix of a member's error for a revision that is older than its history.
 const NOT_KEPT: &str = "cfgstore: the state at revision ";
 
-/// Prefixes of a member's errors for a request that conflicted with concurrent writes on every attempt and
-/// had no effect.
-const OVERTAKEN: [&str; 3] = [
-    "cfgstore: the keys were changed by others ",
-    "cfgstore: the schemas have changed meanwhile",
-    "cfgstore: values under the pattern have changed meanwhile",
-];
-
 /// Classifies a server's status by its message, or by its code if the message is unknown.
 fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     if let Some((_, kind, effect)) = TEXTS.iter().find(|(known, ..)| *known == text) {
@@ -129,7 +121,8 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     if text.starts_with(NOTHING_SENT) {
         return (ErrorKind::Unavailable, NotDone);
     }
-    if OVERTAKEN.iter().any(|overtaken| text.starts_with(overtaken)) {
+    // Our members abort only a request that conflicted with concurrent writes, and then it had no effect.
+    if code == Code::Aborted && text.starts_with("cfgstore: ") {
         return (ErrorKind::Conflict, Refused);
     }
     if text.starts_with(CHANGED_SINCE) {
@@ -299,6 +292,14 @@ mod tests {
                 "cfgstore: the state at revision 3 is no longer kept; the history is complete from revision 7 on"
             ),
             (ErrorKind::Compacted, Refused)
+        );
+        assert_eq!(
+            of(Code::Aborted, "cfgstore: any wording"),
+            (ErrorKind::Conflict, Refused)
+        );
+        assert_eq!(
+            of(Code::Aborted, "from another server"),
+            (ErrorKind::Unavailable, Unknown)
         );
         let larger = "grpc: received message larger than max (2100000 vs. 2097152)";
         assert_eq!(

@@ -105,8 +105,10 @@ impl<'a> Leases<'a> {
             Err(error) if error.kind == ErrorKind::Conflict => self.ttl_from_earlier_run(id).await?,
             Err(error) => return Err(error.into()),
         };
-        if let Some(remaining) = copied {
-            self.note_ttl(remaining);
+        if let Some(granted) = copied {
+            // The lease may have much less than its granted time left.
+            self.renew(id).await?;
+            self.note_ttl(granted);
             return Ok(id);
         }
         let (other, granted) = self.target.lease_grant_as(0, ttl).await?;
@@ -143,19 +145,32 @@ impl<'a> Leases<'a> {
 
     /// Renews each lease that still exists at the source. The others expire, together with their keys.
     pub async fn keep_alive(&mut self) -> Result<(), Failure> {
+        let started = Instant::now();
         let mut expired = Vec::new();
         for (&id, &copied) in &self.copied {
             if self.ttl(id).await?.is_none() {
                 expired.push(id);
             } else {
-                self.target.lease_renew(copied).await?;
+                self.renew(copied).await?;
             }
         }
         for id in expired {
             self.copied.remove(&id);
         }
-        // Count from the end, so that slow renewals still leave time for copying.
-        self.next = Instant::now() + self.interval;
+        // Slow renewals must still leave some time for copying.
+        self.next = (started + self.interval).max(Instant::now() + self.interval / 4);
         Ok(())
+    }
+
+    /// Renews a target lease. Fails if it has expired, because the target has then deleted copied keys.
+    async fn renew(&self, id: i64) -> Result<(), Failure> {
+        if self.target.lease_renew(id).await?.is_some() {
+            return Ok(());
+        }
+        let message = format!(
+            "lease {id:x} expired at the target during the migration, so its keys are missing there; \
+             run the migration again with --force"
+        );
+        Err(cfgstore_client::Error::new(ErrorKind::Unavailable, message).into())
     }
 }

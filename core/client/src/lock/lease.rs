@@ -115,6 +115,8 @@ impl LeaseHold {
     ) -> Result<Option<Bytes>> {
         let call = Call::read("lock", b"");
         let mut backoff = Duration::from_millis(20);
+        // The queue entries of earlier attempts remain until their leases are revoked.
+        let mut own_leases = vec![self.lease];
         loop {
             let connection = self.client.connections().shared(self.client.deadline()).await?;
             let request = v3lockpb::LockRequest {
@@ -124,7 +126,7 @@ impl LeaseHold {
             let mut service = on!(LockClient, connection.clone());
             let response = tokio::select! {
                 response = timeout_at(wait_deadline, service.lock(request)) => response,
-                Ok(()) = self.another_is_ahead(&key), if options.wait.is_zero() => return Ok(None),
+                Ok(()) = self.another_is_ahead(&key, &own_leases), if options.wait.is_zero() => return Ok(None),
             };
             let failure = match response {
                 Err(_) if options.wait.is_zero() => {
@@ -152,18 +154,19 @@ impl LeaseHold {
                 // A member that notices the broken call may delete this lease's queue entry at any later
                 // time, so the retry needs a new lease.
                 *self = LeaseHold::begin(&self.client, options.ttl).await?;
+                own_leases.push(self.lease);
             }
         }
     }
 
     /// Returns once another client is first in the lock's queue. The Lock service has no call that does not
     /// wait, so only the queue shows whether a late response means a lost race or a slow server.
-    async fn another_is_ahead(&self, name: &Bytes) -> Result<()> {
+    async fn another_is_ahead(&self, name: &Bytes, own_leases: &[i64]) -> Result<()> {
         loop {
             sleep(self.client.options().call_timeout.min(Duration::from_secs(1)) / 4).await;
             if first_in_queue(&self.client, name)
                 .await?
-                .is_some_and(|lease| lease != self.lease)
+                .is_some_and(|lease| !own_leases.contains(&lease))
             {
                 return Ok(());
             }

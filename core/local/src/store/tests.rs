@@ -47,7 +47,7 @@ fn publish_copy(publisher: &mut Publisher, cluster_id: u64, revision: i64, resto
 fn replace_mirror(dir: &TempDir) -> Publisher {
     let path = dir.path().join("mirror");
     std::fs::remove_dir_all(&path).unwrap();
-    Publisher::open(PublisherOptions::folder(path)).unwrap()
+    Publisher::open(PublisherOptions::directory(path)).unwrap()
 }
 
 fn require(store: &Store, cluster_id: u64, revision: i64) {

@@ -98,7 +98,9 @@ where
         if let Some(status) = self.refusal(rpc, wants_leader) {
             return Either::Left(std::future::ready(Ok(status.into_http())));
         }
-        let lost = wants_leader.then(|| self.ctx.leader_loss.lost().map(|()| errors::no_leader()).boxed());
+        // Only long-running calls are interrupted. For a write, "no leader" would claim that it was not applied.
+        let lost = (wants_leader && rpc.long_running)
+            .then(|| self.ctx.leader_loss.lost().map(|()| errors::no_leader()).boxed());
         let peer = request.extensions().get::<Peer>().cloned().unwrap_or_default();
         let share = self.request_budget.share(peer.requests);
         let request = request.map(|body| {

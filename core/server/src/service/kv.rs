@@ -9,16 +9,13 @@ use prost::Message;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::bounded;
 use super::range_stream::{self, RangeStream};
+use super::{INLINE_KEYS, bounded, build_write_response};
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
 use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
 use crate::net::caller;
 use crate::service::convert;
-
-/// Calls that visit more keys run on a worker thread, so that they do not delay other calls.
-const INLINE_KEYS: usize = 4_096;
 
 pub(super) struct Kv {
     pub ctx: Arc<Context>,
@@ -72,7 +69,7 @@ impl Kv {
             return Err(mismatch(&outcome));
         };
         let response = move || bounded(convert::txn_response(header, &outcome), false);
-        self.build_write_response(keys > INLINE_KEYS, response).await
+        build_write_response(&self.ctx, keys, response).await
     }
 
     /// Runs `read`, on another thread if it is long.
@@ -86,19 +83,6 @@ impl Kv {
         } else {
             read()
         }
-    }
-
-    /// Builds the response to a write, on another thread if `is_long`. Unlike a read, it waits for a thread
-    /// without a timeout, because a rejection would imply that nothing was written.
-    async fn build_write_response<T: Send + 'static>(
-        &self,
-        is_long: bool,
-        response: impl FnOnce() -> Result<T, Status> + Send + 'static,
-    ) -> Result<T, Status> {
-        if !is_long {
-            return response();
-        }
-        self.ctx.short_work.run_when_free(response).await?
     }
 }
 
@@ -214,9 +198,9 @@ impl kv_server::Kv for Kv {
         let Outcome::DeleteRange(outcome) = outcome else {
             return Err(mismatch(&outcome));
         };
-        let is_long = outcome.prev.len() > INLINE_KEYS;
+        let keys = outcome.prev.len();
         let response = move || bounded(convert::delete_response(header, &outcome), false);
-        self.build_write_response(is_long, response).await
+        build_write_response(&self.ctx, keys, response).await
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {

@@ -64,6 +64,22 @@ use crate::watch::WatchService;
 /// Maximum size of a single response message.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
+/// Calls that visit more keys run on a worker thread, so that they do not delay other calls.
+const INLINE_KEYS: usize = 4_096;
+
+/// Builds the response to an applied write, on a worker if it covers many keys. Unlike a read, it waits for the
+/// worker without a timeout, because a rejection would imply that nothing was written.
+async fn build_write_response<T: Send + 'static>(
+    ctx: &Context,
+    keys: usize,
+    build: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    if keys <= INLINE_KEYS {
+        return build();
+    }
+    ctx.short_work.run_when_free(build).await?
+}
+
 /// Wraps a message in a response, or fails if it is too large. The gate may still reject a large read; see
 /// [`LargeMessage`].
 fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status> {

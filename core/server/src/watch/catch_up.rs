@@ -53,6 +53,8 @@ struct Walk {
     revisions: usize,
     bytes: usize,
     previous_bytes: usize,
+    /// A walk that was paused ends with its current revision, so that the other watches of the stream get a turn.
+    was_paused: bool,
 }
 
 impl Reader {
@@ -87,7 +89,7 @@ impl Reader {
         let max_scanned = if is_large { usize::MAX } else { MAX_SCANNED };
         for _ in 0..max_scanned {
             if let Some(next) = walk.next_revision()
-                && walk.is_full()
+                && (walk.is_full() || walk.was_paused)
             {
                 return self.end(walk.events, next);
             }
@@ -107,6 +109,7 @@ impl Reader {
         match walk.next_revision() {
             Some(next) => self.end(walk.events, next),
             None => {
+                walk.was_paused = true;
                 self.walk = Some(walk);
                 Step::Unfinished
             }
@@ -132,6 +135,7 @@ impl Walk {
             revisions: 0,
             bytes: 0,
             previous_bytes: 0,
+            was_paused: false,
         }
     }
 

@@ -250,6 +250,16 @@ fn a_large_revision_is_announced_and_then_read_whole_despite_a_compaction() {
         range_end: "l".into(),
         ..Default::default()
     });
+    // A watch of another key finishes its turn with the large revision.
+    let other = Spec::new(&WatchCreateRequest {
+        key: "other".into(),
+        ..Default::default()
+    });
+    let mut reader = Reader::new(deleted_at);
+    let mut steps = std::iter::repeat_with(|| reader.step(&store.state(), &other));
+    let last = steps.find(|step| !matches!(step, Step::Unfinished));
+    assert!(matches!(last, Some(Step::Read { next_revision, .. }) if next_revision == deleted_at + 1));
+
     let mut reader = Reader::new(deleted_at);
     assert!(matches!(reader.step(&store.state(), &spec), Step::Large));
     let revision = deleted_at + 1;

@@ -44,6 +44,10 @@ impl Edit {
         Edit { command, changes }
     }
 
+    pub fn len(&self) -> usize {
+        self.changes.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }

@@ -138,12 +138,13 @@ impl HistoryService {
                 if let Some(mirror) = &self.mirror {
                     wait_until_mirrored(mirror, &done.header).await;
                 }
+                let keys = edit.len();
                 // `state` may be the last owner of the replaced index nodes, so the worker frees it too.
                 let respond = move || {
                     drop(state);
                     bounded(edit.into_response(done.header), false)
                 };
-                return self.ctx.short_work.run_when_free(respond).await?;
+                return super::build_write_response(&self.ctx, keys, respond).await;
             }
         }
         Err(Status::aborted(format!(
