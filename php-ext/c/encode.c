@@ -1,10 +1,11 @@
 /*
- * From PHP values to stored bytes: JSON with the engine's own rules for each leaf.
+ * Encodes PHP values as JSON, with the engine's own rules for each scalar.
  *
- * The walk is ours, because the engine's encoder neither says where in a value it failed nor refuses what has no content
- * to store: a Closure, for instance, becomes {} there.
+ * This file walks arrays and objects itself. The engine's encoder does not report where in a value it failed,
+ * and it accepts objects without content: a Closure, for example, becomes {}.
  */
-#include "php_cfgstore.h"
+#include "value.h"
+#include "zend_exceptions.h"
 #include "zend_enum.h"
 #include "zend_interfaces.h"
 #include "zend_smart_str.h"
@@ -12,17 +13,20 @@
 
 #define LEAF_OPTIONS (PHP_JSON_UNESCAPED_SLASHES | PHP_JSON_UNESCAPED_UNICODE | PHP_JSON_UNESCAPED_LINE_TERMINATORS)
 
-/* Where in the value the walk is, from the inside out. */
+/* Set by Rust when the module starts. */
+zend_class_entry *cfg_encoding_exception;
+
+/* The path to the current value, linked from the innermost step outwards. */
 typedef struct step {
 	const struct step *outer;
-	const zend_string *key; /* NULL: index */
+	const zend_string *key; /* if NULL, `index` applies */
 	zend_ulong index;
 	bool property;
 } step;
 
 static bool encode_value(smart_str *json, zval *value, const step *at, uint32_t depth);
 
-/* In quotes, and readable whatever bytes it has. */
+/* Appends a key in quotes, with invalid UTF-8 replaced. */
 static void append_quoted(smart_str *path, const zend_string *key)
 {
 	zval name;
@@ -51,7 +55,7 @@ static bool refuse(const step *at, const char *why)
 	smart_str_appends(&path, "$value");
 	append_path(&path, at);
 	smart_str_0(&path);
-	cfg_throw_encoding("%s cannot be stored: %s", ZSTR_VAL(path.s), why);
+	zend_throw_exception_ex(cfg_encoding_exception, 0, "%s cannot be stored: %s", ZSTR_VAL(path.s), why);
 	smart_str_free(&path);
 	return false;
 }
@@ -68,7 +72,7 @@ static bool encode_leaf(smart_str *json, zval *value, const step *at)
 	}
 	switch (error) {
 		case PHP_JSON_ERROR_NONE:
-			return false; /* an exception, or memory_limit, which this engine reports when the call is over */
+			return false; /* an exception, or memory_limit, which this engine reports after the call */
 		case PHP_JSON_ERROR_UTF8:
 			return refuse(at, "it is not valid UTF-8; use putBytes() for binary data");
 		case PHP_JSON_ERROR_NON_BACKED_ENUM:
@@ -78,17 +82,17 @@ static bool encode_leaf(smart_str *json, zval *value, const step *at)
 	}
 }
 
-/* The shortest digits that stand for exactly this number. The engine's encoder would cut or pad them as serialize_precision says. */
+/* Writes the shortest exact form. The engine's encoder would round or pad according to serialize_precision. */
 static bool encode_double(smart_str *json, double number, const step *at)
 {
 	if (!zend_finite(number)) {
-		return refuse(at, "INF and NAN are no JSON numbers");
+		return refuse(at, "INF and NAN are not JSON numbers");
 	}
 	char digits[PHP_DOUBLE_MAX_LENGTH];
 	php_gcvt(number, -1, '.', 'e', digits);
 	smart_str_appends(json, digits);
 	if (!strchr(digits, '.')) {
-		smart_str_appends(json, ".0"); /* it stays a float */
+		smart_str_appends(json, ".0"); /* so that it decodes as a float */
 	}
 	return true;
 }
@@ -138,7 +142,7 @@ static bool encode_array(smart_str *json, zval *value, const step *at, uint32_t 
 	if (GC_IS_RECURSIVE(array)) {
 		return refuse(at, "it contains itself");
 	}
-	/* A jsonSerialize() further in may write to the variable that holds this array. */
+	/* A nested jsonSerialize() may write to the variable that holds this array. */
 	GC_TRY_ADDREF(array);
 	GC_TRY_PROTECT_RECURSION(array);
 	bool done = encode_elements(json, array, at, depth);
@@ -204,7 +208,7 @@ static bool encode_serializable(smart_str *json, zval *value, const step *at, ui
 		return false;
 	}
 	bool itself = Z_TYPE(result) == IS_OBJECT && Z_OBJ(result) == Z_OBJ_P(value);
-	/* Counted as a level, for one that always returns another. */
+	/* This counts as a level, which stops an endless chain of JsonSerializable objects. */
 	bool done = itself ? encode_properties(json, &result, at, depth + 1) : encode_value(json, &result, at, depth + 1);
 	zval_ptr_dtor(&result);
 	return done;
@@ -229,16 +233,16 @@ static bool encode_object(smart_str *json, zval *value, const step *at, uint32_t
 		return refuse(at, "it contains itself");
 	}
 	Z_ADDREF_P(value);
-	zval held;
-	ZVAL_OBJ(&held, Z_OBJ_P(value));
-	Z_PROTECT_RECURSION(held);
-	bool done = serializable ? encode_serializable(json, &held, at, depth) : encode_properties(json, &held, at, depth + 1);
-	Z_UNPROTECT_RECURSION(held);
-	zval_ptr_dtor(&held);
+	zval object;
+	ZVAL_OBJ(&object, Z_OBJ_P(value));
+	Z_PROTECT_RECURSION(object);
+	bool done = serializable ? encode_serializable(json, &object, at, depth) : encode_properties(json, &object, at, depth + 1);
+	Z_UNPROTECT_RECURSION(object);
+	zval_ptr_dtor(&object);
 	return done;
 }
 
-/* `depth`: how many arrays and objects are around the value. */
+/* `depth` is the number of arrays and objects that enclose the value. */
 static bool encode_value(smart_str *json, zval *value, const step *at, uint32_t depth)
 {
 	ZVAL_DEREF(value);
@@ -259,10 +263,11 @@ static bool encode_value(smart_str *json, zval *value, const step *at, uint32_t 
 	}
 }
 
+/* Returns the JSON, or NULL after throwing. An EncodingException names the path of the invalid part. */
 zend_string *cfg_encode(zval *value)
 {
 	smart_str json = {0};
-	/* A destructor of what jsonSerialize() returned may have thrown after it was encoded. */
+	/* The destructor of an object that jsonSerialize() returned may have thrown. */
 	if (!encode_value(&json, value, NULL, 0) || EG(exception)) {
 		smart_str_free(&json);
 		return NULL;

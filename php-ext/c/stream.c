@@ -1,12 +1,12 @@
-/* A PHP stream over a descriptor that is only ever waited on: for stream_select() and event loops. */
-#include "php_cfgstore.h"
+/* A PHP stream that only signals readiness, for stream_select() and event loops. */
+#include "php.h"
 #include "php_network.h"
 
 #include <fcntl.h>
 
 #define DESCRIPTOR(stream) ((int) (intptr_t) (stream)->abstract)
 
-/* Changes are taken with Subscription::next(); there is nothing to read, and that is not the end. */
+/* Subscription::next() returns the changes. The stream has no data, but never reports end of file. */
 static ssize_t read_nothing(php_stream *stream, char *buffer, size_t size)
 {
 	return 0;
@@ -45,7 +45,7 @@ static int cast(php_stream *stream, int as, void **result)
 	}
 }
 
-/* Event loops ask for a stream that does not block; this one never does. */
+/* Event loops request non-blocking mode. This stream never blocks. */
 static int set_option(php_stream *stream, int option, int value, void *argument)
 {
 	return option == PHP_STREAM_OPTION_BLOCKING ? PHP_STREAM_OPTION_RETURN_OK : PHP_STREAM_OPTION_RETURN_NOTIMPL;
@@ -55,14 +55,16 @@ static const php_stream_ops operations = {
 	write_nothing, read_nothing, close_descriptor, flush_nothing, "cfgstore", NULL, cast, NULL, set_option,
 };
 
-php_stream *cfg_stream_open(int descriptor)
+/* Returns false and sets errno on failure. */
+bool cfg_stream_open(zval *result, int descriptor)
 {
-	/* One of its own: the program may close the stream before the subscription, or after. */
+	/* The descriptor is duplicated, because the script may close the stream and the subscription in any order. */
 	int own = fcntl(descriptor, F_DUPFD_CLOEXEC, 0);
 	if (own < 0) {
-		return NULL;
+		return false;
 	}
 	php_stream *stream = php_stream_alloc(&operations, (void *) (intptr_t) own, NULL, "r");
 	stream->flags |= PHP_STREAM_FLAG_NO_SEEK | PHP_STREAM_FLAG_NO_BUFFER;
-	return stream;
+	php_stream_to_zval(stream, result);
+	return true;
 }

@@ -1,22 +1,15 @@
 /*
- * From stored bytes to PHP values, and the life of immutable ones.
+ * Decodes stored bytes into PHP values.
  *
- * An immutable value is one malloc'd block laid out as opcache lays out literals: tables flagged immutable with two
- * references, strings flagged interned with their hash in place, and zvals that say "not counted". The engine
- * neither counts nor changes nor frees any of it; writing to such an array in PHP copies it first. Not flagged permanent: for what
- * outlives a request, such as the cache of regular expressions, the engine then copies a string, as it does with a script's literals.
+ * An immutable value is one malloc'd block with the layout of opcache's literals: tables are flagged immutable
+ * and have two references, strings are flagged interned and have their hash, and zvals are not refcounted. The
+ * engine never changes or frees such a value; a script that writes to it gets a copy. Strings are not flagged
+ * permanent, so the engine copies them for data that outlives a request, such as its regular expression cache.
  *
- * That the engine does not count them means that nothing says when the last variable has let go. So a block that the store no
- * longer needs is buried, and freed only at the start of a later request, when no variable of the request that saw it is
- * left. It rests for some time even then: another extension may keep an interned string for longer than that.
+ * src/read/value.rs decides when a block is freed.
  */
 #include "value.h"
 #include "ext/json/php_json.h"
-
-#define REST_MS 60000
-#define REST_VIEWS 2
-/* More than this is not kept for the sake of the rest, and with more than this decoding turns to counted values. */
-#define GRAVEYARD_LIMIT ((size_t) 64 << 20)
 
 #define IS_PACKED(ht) ((HT_FLAGS(ht) & HASH_FLAG_PACKED) != 0)
 #if PHP_VERSION_ID >= 80200
@@ -52,7 +45,7 @@ static zend_string *place_string(char **at, zend_string *from, uint32_t flags)
 {
 	zend_string *string = cfg_place(at, _ZSTR_STRUCT_SIZE(ZSTR_LEN(from)));
 	memcpy(string, from, _ZSTR_STRUCT_SIZE(ZSTR_LEN(from)));
-	cfg_seal_string(string, flags);
+	cfg_freeze_string(string, flags);
 	return string;
 }
 
@@ -91,42 +84,37 @@ static void place_value(char **at, zval *value, const zval *from, uint32_t strin
 			if (bucket->key) {
 				bucket->key = place_string(at, bucket->key, string_flags);
 			}
-			/* Only the value part: the rest of the zval is the chain of the hash. */
+			/* Copy only the value, because the rest of the zval links the hash chain. */
 			zval placed;
 			place_value(at, &placed, &bucket->val, string_flags);
 			ZVAL_COPY_VALUE(&bucket->val, &placed);
 		} ZEND_HASH_FOREACH_END();
 	}
-	cfg_seal_table(value, table);
+	cfg_freeze_table(value, table);
 }
 
-static cfg_block *make_immutable(zval *value, uint32_t string_flags)
+static void make_immutable(zval *value, uint32_t string_flags, cfg_block *block)
 {
-	size_t size = value_size(value);
 	zval placed;
-	if (size == 0) {
-		place_value(NULL, &placed, value, string_flags);
-		ZVAL_COPY_VALUE(value, &placed);
-		return NULL;
-	}
-	char *at;
-	cfg_block *block = cfg_block_new(size, &at);
+	char *at = cfg_block_allocate(block, value_size(value));
 	place_value(&at, &placed, value, string_flags);
-	ZEND_ASSERT(at == (char *) block + block->size);
+	ZEND_ASSERT(block->size == 0 || at == block->memory + block->size);
 	zval_ptr_dtor(value);
 	ZVAL_COPY_VALUE(value, &placed);
-	return block;
 }
 
-bool cfg_decode(zval *value, CoreBytes bytes, bool immutable, cfg_block **block)
+/*
+ * Decodes JSON like json_decode($bytes, true), and anything else as a string. With a `block`, which must be
+ * empty, the value is immutable. Otherwise the caller owns a reference to it.
+ */
+bool cfg_decode(zval *value, const uint8_t *bytes, size_t length, cfg_block *block)
 {
-	*block = NULL;
-	if (immutable && cfg_decode_plain(value, bytes, block)) {
+	if (block && cfg_decode_plain(value, bytes, length, block)) {
 		return true;
 	}
 	/* The engine's scanner needs a zero byte after the text. */
-	zend_string *text = zend_string_init((const char *) bytes.data, bytes.len, 0);
-	/* json_last_error() of the application must not notice. */
+	zend_string *text = zend_string_init((const char *) bytes, length, 0);
+	/* The script's json_last_error() must not change. */
 	php_json_error_code before = JSON_G(error_code);
 	JSON_G(error_code) = PHP_JSON_ERROR_NONE;
 	/* The engine's decoder counts one level more than its encoder. */
@@ -139,67 +127,12 @@ bool cfg_decode(zval *value, CoreBytes bytes, bool immutable, cfg_block **block)
 		ZVAL_STR(value, text);
 	}
 	if (result != SUCCESS && error == PHP_JSON_ERROR_NONE) {
-		/* Nothing is wrong with the text: memory_limit is reached, and this engine says so only when the call is over. */
+		/* The text is valid, but memory_limit was reached. This engine reports that after the call. */
 		ZVAL_NULL(value);
 		return false;
 	}
-	if (immutable) {
-		*block = make_immutable(value, result == SUCCESS ? IS_STR_VALID_UTF8 : 0);
+	if (block) {
+		make_immutable(value, result == SUCCESS ? IS_STR_VALID_UTF8 : 0, block);
 	}
 	return true;
-}
-
-void cfg_block_bury(cfg_block *block)
-{
-	if (!block) {
-		return;
-	}
-	cfg_graveyard *graveyard = &CFG_G(graveyard);
-	block->next = NULL;
-	block->buried_ms = cfg_now_ms();
-	block->buried_views = CFG_G(views);
-	if (graveyard->last) {
-		graveyard->last->next = block;
-	} else {
-		graveyard->first = block;
-	}
-	graveyard->last = block;
-	graveyard->size += block->size;
-}
-
-bool cfg_graveyard_has_room(void)
-{
-	return CFG_G(graveyard).size < GRAVEYARD_LIMIT;
-}
-
-static void free_first(cfg_graveyard *graveyard)
-{
-	cfg_block *block = graveyard->first;
-	graveyard->first = block->next;
-	if (!graveyard->first) {
-		graveyard->last = NULL;
-	}
-	graveyard->size -= block->size;
-	pefree(block, 1);
-}
-
-void cfg_graveyard_sweep(void)
-{
-	cfg_graveyard *graveyard = &CFG_G(graveyard);
-	uint64_t now_ms = cfg_now_ms();
-	while (graveyard->first) {
-		const cfg_block *block = graveyard->first;
-		bool rested = now_ms - block->buried_ms >= REST_MS && CFG_G(views) - block->buried_views >= REST_VIEWS;
-		if (!rested && graveyard->size <= GRAVEYARD_LIMIT) {
-			break;
-		}
-		free_first(graveyard);
-	}
-}
-
-void cfg_graveyard_free(cfg_graveyard *graveyard)
-{
-	while (graveyard->first) {
-		free_first(graveyard);
-	}
 }

@@ -1,30 +1,44 @@
-//! The PHP extension of cfgstore.
+//! The PHP extension of cfgstore, built on ext-php-rs.
 //!
-//! Two parts with one rule between them:
+//! - `api` has the PHP classes. One `#[php_impl]` block per class holds the signatures, and
+//!   `tests/stub.phpt` compares them with `cfgstore.stub.php`.
+//! - `read` finds and caches the values that reads return. It reads the mirror through `cfgstore-local`.
+//! - `engine` adds what ext-php-rs lacks: PHP's own argument rules, typed properties and byte strings.
+//! - `c/` converts between JSON and PHP values, for which the engine offers only macros.
 //!
-//! - `c/` is all that touches the PHP engine: classes, arguments, values, settings, the cycle of a request. It follows the
-//!   engine's own conventions, and it holds no Rust object across a call that can enter the engine except in a PHP
-//!   object's or the module's own memory.
-//! - `src/` is all that touches the world outside: the mirror and the network. It never calls the engine, save that a call that
-//!   waits asks C whether to go on, and C runs signal handlers then (`c/interrupts.c`).
+//! The extension starts no thread, and reads take no lock. In a thread-safe PHP every thread has its own
+//! stores and caches. A forked child discards the connections of its parent and opens its own.
 //!
-//! The engine's `longjmp` (a fatal error, `memory_limit`, `exit`) never crosses a Rust frame: C catches that of a signal handler,
-//! and continues it when the call has returned. A Rust panic never crosses a C frame: every function of [`abi`] catches it.
-//! `c/cfgstore_core.h` is generated from [`abi`], and a test fails when it is stale, so the two sides can't disagree about it.
+//! # Fatal errors and `longjmp`
+//!
+//! On a fatal error, including `memory_limit` and the time limit, the engine *bails out*: it leaves the
+//! current call with `longjmp`, and Rust destructors in the skipped frames do not run. Every engine call that
+//! allocates request memory or runs PHP code can bail out. The process then serves further requests, so:
+//!
+//! 1. **Rust code that owns or borrows a resource makes such calls only inside `engine::protect`.** It turns
+//!    the bailout into the error `Failure::Bailout`, which propagates with `?` and drops everything.
+//! 2. **The closure given to `protect` owns nothing except request memory**, which PHP frees by itself. This
+//!    is why results are converted by reference (`ToPhp`).
+//! 3. **The bailout resumes at the boundary** (`failure::boundary`), when Rust owns nothing any more.
+//!    Arguments are parsed before that boundary is entered, and only borrow from the call frame.
+//! 4. **No `RefCell` is borrowed while PHP code runs.** Signal handlers, destructors and `jsonSerialize()` may
+//!    use the same client, or even construct it again. A call keeps its own reference to its scope.
+//!
+//! A read of a cached value makes no such call and therefore needs no `setjmp`. `tests/bailout.phpt` and
+//! `tests/reentrant.phpt` test these rules.
+//!
+//! # Panics
+//!
+//! No panic enters PHP. The boundary turns it into an `InternalException`, and cleanup callbacks discard it.
 
-pub mod abi;
-mod changes;
-mod readiness;
+mod api;
+mod engine;
+mod failure;
+mod info;
+mod interrupts;
+mod keyring;
+mod module;
+mod read;
+mod settings;
 
-/// What PHP looks up when it loads the module.
-///
-/// A Rust `cdylib` exports only what Rust defines, so this hands on the C part's module entry.
-#[cfg(not(test))]
-#[unsafe(no_mangle)]
-pub extern "C" fn get_module() -> *mut std::ffi::c_void {
-    unsafe extern "C" {
-        fn cfgstore_php_module() -> *mut std::ffi::c_void;
-    }
-    // SAFETY: the C part returns the address of its static module entry and does nothing else.
-    unsafe { cfgstore_php_module() }
-}
+pub use module::get_module;

@@ -1,0 +1,59 @@
+/* Functions around engine macros, which Rust cannot call. src/engine/sys.rs declares them. */
+#include "php.h"
+#include "zend_attributes.h"
+
+#if PHP_VERSION_ID < 80200
+# define zend_atomic_bool_load(flag) (*(flag))
+# define zend_atomic_bool_store(flag, value) (*(flag) = (value))
+#endif
+
+bool cfg_has_exception(void)
+{
+	return EG(exception) != NULL;
+}
+
+bool cfg_is_preloading(void)
+{
+	return (CG(compiler_options) & ZEND_COMPILE_PRELOAD) != 0;
+}
+
+bool cfg_has_interrupt(void)
+{
+	return zend_atomic_bool_load(&EG(vm_interrupt));
+}
+
+/* Runs the handlers of pcntl_async_signals(), or stops the script if its time limit has passed. */
+void cfg_run_interrupt(void)
+{
+	zend_atomic_bool_store(&EG(vm_interrupt), false);
+	if (zend_atomic_bool_load(&EG(timed_out))) {
+		zend_timeout();
+	} else if (zend_interrupt_function) {
+		zend_interrupt_function(EG(current_execute_data));
+	}
+}
+
+/* Adds #[SensitiveParameter], which PHP 8.1 does not have. */
+void cfg_mark_sensitive(zend_function *function, uint32_t index)
+{
+#if PHP_VERSION_ID >= 80200
+	zend_add_parameter_attribute(function, index, ZSTR_KNOWN(ZEND_STR_SENSITIVEPARAMETER), 0);
+#endif
+}
+
+bool cfg_is_true(zval *value)
+{
+	return i_zend_is_true(value);
+}
+
+/* As in PHP code, a key such as "1" is the integer 1 in these two functions. */
+zval *cfg_array_find(HashTable *array, const char *key, size_t length)
+{
+	return zend_symtable_str_find(array, key, length);
+}
+
+void cfg_array_insert(HashTable *array, const char *key, size_t length, zval *value)
+{
+	Z_TRY_ADDREF_P(value);
+	zend_symtable_str_update(array, key, length, value);
+}

@@ -1,0 +1,384 @@
+//! `Cfgstore\Client`.
+//!
+//! The methods that run in every request are raw handlers in the submodules, because `#[php_impl]` calls
+//! `setjmp`, which costs more than a cached read.
+
+#![expect(
+    non_snake_case,
+    reason = "PHP's named arguments use the names of the Rust parameters"
+)]
+
+mod array_access;
+mod constructor;
+pub mod getters;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_client::{HistoryQuery, Violation};
+use ext_php_rs::builders::ClassBuilder;
+use ext_php_rs::flags::MethodFlags;
+use ext_php_rs::types::Zval;
+use ext_php_rs::zend::ce;
+use ext_php_rs::{php_class, php_impl};
+
+use super::diff::{self, Difference};
+use super::history::{self, BlamedValue, HistoryEntry};
+use super::lock::{self, Lock};
+use super::notifications::{self, DeadLetter, Notification};
+use super::retention::{self, Retention};
+use super::schema::{self, Schema};
+use super::session::Session;
+use super::status::Status;
+use super::transaction::Transaction;
+use super::watch::{Subscription, Watch};
+use crate::engine::arguments::{Array, EMPTY, EMPTY_LIST, List, Nullable, Optional, Required, Text};
+use crate::engine::class::{self, Class, Object, data_class};
+use crate::engine::convert::{Converted, Map, Return, Type, method};
+use crate::engine::json;
+use crate::engine::zval::Shared;
+use crate::failure::{Failure, Result, invalid};
+use crate::module::globals;
+use crate::read::Scope;
+
+#[php_class]
+#[php(name = "Cfgstore\\Client", modifier = add_raw_methods)]
+#[php(implements(ce = ce::arrayaccess, stub = "\\ArrayAccess"))]
+#[derive(Default)]
+pub struct Client {
+    /// `None` until the constructor has run.
+    scope: RefCell<Option<Rc<Scope>>>,
+    /// If `None`, `cfgstore.timeout` applies.
+    timeout: Cell<Option<Duration>>,
+}
+
+data_class! {
+    /// A key with its value and revisions.
+    pub struct Entry {
+        key: Bytes,
+        value: Shared,
+        revision: i64,
+        create_revision: i64,
+        version: i64,
+    }
+}
+
+fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
+    let methods = [constructor::signature()]
+        .into_iter()
+        .chain(getters::signatures());
+    methods.fold(builder, |builder, method| {
+        builder.method(method, MethodFlags::Public)
+    })
+}
+
+pub fn register() -> ext_php_rs::error::Result<()> {
+    let class = Class::register_native::<Client>(array_access::install)?;
+    class.widen_parameter("__construct", 1, Type::ARRAY);
+    // If it were declared nullable, ext-php-rs would give `$default` the default value null.
+    class.widen_parameter("getBytes", 1, Type::NULL);
+    class::complete_function("cfgstore_get");
+    Ok(())
+}
+
+impl Client {
+    #[inline(always)]
+    fn scope(&self) -> Result<Rc<Scope>> {
+        let scope = self.scope.borrow().clone();
+        scope.ok_or_else(|| Failure::of_class("Error", r"The Cfgstore\Client has not been constructed"))
+    }
+
+    fn session(&self) -> Result<Session> {
+        let timeout = self.timeout.get().unwrap_or(globals().settings.timeout.get());
+        Ok(Session {
+            scope: self.scope()?,
+            timeout,
+        })
+    }
+
+    /// Encodes a value before it takes the session, because `jsonSerialize()` may change the client.
+    fn encode(&self, value: &Zval) -> Result<(Bytes, Session)> {
+        Ok((json::encode(value)?, self.session()?))
+    }
+}
+
+#[php_impl]
+impl Client {
+    #[php(defaults(prefix = EMPTY))]
+    fn all(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
+        method(|| self.scope()?.all(prefix.0).map(Converted::new))
+    }
+
+    fn entry(&self, key: Text) -> Return<Entry> {
+        method(|| {
+            let scope = self.scope()?;
+            scope.store.ensure_view()?;
+            scope.with_entry(key.0, |entry| {
+                let entry = entry.ok_or_else(|| scope.not_found(key.0, 0))?;
+                Ok(Entry {
+                    key: Bytes::copy_from_slice(key.0),
+                    value: scope.value_of(entry)?,
+                    revision: entry.mod_revision,
+                    create_revision: entry.create_revision,
+                    version: entry.version,
+                })
+            })
+        })
+    }
+
+    fn with_prefix(&self, prefix: Text) -> Return<Object<Client>> {
+        method(|| {
+            let outer = self.scope()?;
+            let scope = globals().registry.scope(&outer.store, &outer.prefixed(prefix.0));
+            Object::new(Client {
+                scope: RefCell::new(Some(scope)),
+                timeout: self.timeout.clone(),
+            })
+        })
+    }
+
+    #[php(defaults(comment = EMPTY))]
+    fn put(
+        &self,
+        key: Text,
+        value: &Zval,
+        ifRevision: Nullable<i64>,
+        comment: Optional<&[u8]>,
+    ) -> Return<i64> {
+        method(|| {
+            let (json, session) = self.encode(value)?;
+            session.put(key.0, json, ifRevision.0, comment.0)
+        })
+    }
+
+    #[php(defaults(comment = EMPTY))]
+    fn put_bytes(
+        &self,
+        key: Text,
+        bytes: Text,
+        ifRevision: Nullable<i64>,
+        comment: Optional<&[u8]>,
+    ) -> Return<i64> {
+        method(|| {
+            self.session()?
+                .put(key.0, Bytes::copy_from_slice(bytes.0), ifRevision.0, comment.0)
+        })
+    }
+
+    #[php(defaults(comment = EMPTY))]
+    fn delete(&self, key: Text, ifRevision: Nullable<i64>, comment: Optional<&[u8]>) -> Return<i64> {
+        method(|| self.session()?.delete(key.0, ifRevision.0, comment.0))
+    }
+
+    fn bind_schema(&self, pattern: Text, schema: Required<Array>) -> Return {
+        method(|| {
+            let (json, session) = self.encode(schema.0.0)?;
+            schema::bind(&session, pattern.0, Some(json))
+        })
+    }
+
+    fn bind_sealed(&self, pattern: Text) -> Return {
+        method(|| schema::bind(&self.session()?, pattern.0, None))
+    }
+
+    fn unbind_schema(&self, pattern: Text) -> Return {
+        method(|| schema::unbind(&self.session()?, pattern.0))
+    }
+
+    fn schemas(&self) -> Return<Vec<Schema>> {
+        method(|| schema::list(&self.session()?))
+    }
+
+    fn check_schema(&self, pattern: Text, schema: Required<Array>) -> Return<Vec<Violation>> {
+        method(|| {
+            let (json, session) = self.encode(schema.0.0)?;
+            schema::check(&session, pattern.0, json)
+        })
+    }
+
+    fn check_value(&self, key: Text, value: &Zval) -> Return<Vec<Violation>> {
+        method(|| {
+            let (json, session) = self.encode(value)?;
+            let key = session.scope.full_key(key.0)?;
+            Ok(session.call(|client| client.check_value(&key, json))?.list)
+        })
+    }
+
+    #[php(defaults(limit = 0, prefix = false, author = EMPTY))]
+    fn history(
+        &self,
+        key: Text,
+        limit: Optional<i64>,
+        prefix: Optional<bool>,
+        fromTime: Nullable<f64>,
+        toTime: Nullable<f64>,
+        author: Optional<&[u8]>,
+    ) -> Return<Vec<HistoryEntry>> {
+        method(|| {
+            let session = self.session()?;
+            let query = HistoryQuery {
+                limit: history::check_limit(limit.0)?,
+                from_time_unix_ms: history::time_bound("fromTime", fromTime.0)?,
+                to_time_unix_ms: history::time_bound("toTime", toTime.0)?,
+                author: String::from_utf8(author.0.to_vec())
+                    .map_err(|_| invalid("the author is not UTF-8"))?,
+                newest_first: true,
+                ..HistoryQuery::of(session.range(key.0, prefix.0)?)
+            };
+            history::list(&session, &query)
+        })
+    }
+
+    #[php(defaults(comment = EMPTY, prefix = false))]
+    fn rollback(
+        &self,
+        key: Text,
+        revision: Required<i64>,
+        comment: Optional<&[u8]>,
+        prefix: Optional<bool>,
+    ) -> Return<i64> {
+        method(|| history::rollback(&self.session()?, key.0, prefix.0, revision.0, comment.0))
+    }
+
+    #[php(defaults(prefix = false))]
+    fn preview_rollback(
+        &self,
+        key: Text,
+        revision: Required<i64>,
+        prefix: Optional<bool>,
+    ) -> Return<Vec<Difference>> {
+        method(|| diff::of_rollback(&self.session()?, key.0, prefix.0, revision.0))
+    }
+
+    #[php(defaults(prefix = false))]
+    fn diff(
+        &self,
+        key: Text,
+        from: Required<i64>,
+        to: Nullable<i64>,
+        prefix: Optional<bool>,
+    ) -> Return<Vec<Difference>> {
+        method(|| diff::between(&self.session()?, key.0, prefix.0, from.0, to.0))
+    }
+
+    fn blame(&self, key: Text) -> Return<Vec<BlamedValue>> {
+        method(|| history::blame(&self.session()?, key.0))
+    }
+
+    #[php(defaults(maxAge = 0))]
+    fn set_retention(&self, prefix: Text, count: Required<i64>, maxAge: Optional<i64>) -> Return {
+        method(|| retention::set(&self.session()?, prefix.0, count.0, maxAge.0))
+    }
+
+    fn remove_retention(&self, prefix: Text) -> Return {
+        method(|| retention::remove(&self.session()?, prefix.0))
+    }
+
+    fn retention(&self) -> Return<Vec<Retention>> {
+        method(|| retention::list(&self.session()?))
+    }
+
+    #[php(defaults(prefix = EMPTY, kinds = EMPTY_LIST, values = false))]
+    fn set_notification(
+        &self,
+        name: Text,
+        target: Required<Array>,
+        prefix: Optional<&[u8]>,
+        kinds: Optional<List>,
+        values: Optional<bool>,
+    ) -> Return {
+        method(|| {
+            let kinds = notifications::parse_kinds(&kinds.0)?;
+            let (target, session) = self.encode(target.0.0)?;
+            notifications::set(&session, name.0, &target, prefix.0, kinds, values.0)
+        })
+    }
+
+    fn remove_notification(&self, name: Text) -> Return {
+        method(|| notifications::remove(&self.session()?, name.0))
+    }
+
+    fn notifications(&self) -> Return<Vec<Notification>> {
+        method(|| notifications::list(&self.session()?))
+    }
+
+    #[php(defaults(name = EMPTY))]
+    fn dead_letters(&self, name: Optional<&[u8]>) -> Return<Vec<DeadLetter>> {
+        method(|| notifications::dead_letters(&self.session()?, name.0))
+    }
+
+    #[php(defaults(ids = EMPTY_LIST, forget = false))]
+    fn retry_dead_letters(&self, name: Text, ids: Optional<List>, forget: Optional<bool>) -> Return<u64> {
+        method(|| notifications::retry(&self.session()?, name.0, &ids.0, forget.0))
+    }
+
+    #[php(defaults(prefix = EMPTY))]
+    fn watch(
+        &self,
+        prefix: Optional<&[u8]>,
+        timeout: Nullable<f64>,
+        fromRevision: Nullable<i64>,
+    ) -> Return<Object<Watch>> {
+        method(|| Object::new(Watch::open(self.session()?, prefix.0, timeout.0, fromRevision.0)?))
+    }
+
+    #[php(defaults(prefix = EMPTY))]
+    fn subscribe(
+        &self,
+        prefix: Optional<&[u8]>,
+        fromRevision: Nullable<i64>,
+    ) -> Return<Object<Subscription>> {
+        method(|| Object::new(Subscription::open(self.session()?, prefix.0, fromRevision.0)?))
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 0.0))]
+    fn lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
+        method(|| lock::acquire(&self.session()?, name.0, ttl.0, wait.0))
+    }
+
+    fn transaction(&self) -> Return<Object<Transaction>> {
+        method(|| Object::new(Transaction::new(self.session()?)))
+    }
+
+    fn revision(&self) -> Return<i64> {
+        method(|| self.scope()?.store.current_revision())
+    }
+
+    fn refresh(&self) -> Return<i64> {
+        method(|| self.scope()?.store.refresh())
+    }
+
+    fn pin(&self) -> Return<i64> {
+        method(|| self.scope()?.store.pin())
+    }
+
+    fn unpin(&self) -> Return {
+        method(|| self.scope().map(|scope| scope.store.unpin()))
+    }
+
+    fn status(&self) -> Return<Status> {
+        method(|| Status::of(&self.scope()?.store))
+    }
+
+    fn offset_get(&self, offset: &Zval) -> Return<Shared> {
+        method(|| {
+            let mut value = Zval::new();
+            array_access::get(self, Some(offset), true, &mut value)?;
+            Ok(Shared::new(value))
+        })
+    }
+
+    fn offset_exists(&self, offset: &Zval) -> Return<bool> {
+        method(|| array_access::exists(self, Some(offset), false))
+    }
+
+    fn offset_set(&self, offset: &Zval, value: &Zval) -> Return {
+        method(|| array_access::set(self, Some(offset), value))
+    }
+
+    fn offset_unset(&self, offset: &Zval) -> Return {
+        method(|| array_access::unset(self, Some(offset)))
+    }
+}

@@ -1,0 +1,91 @@
+//! `new Cfgstore\Client()`. It only looks up a scope, and opens no file or connection.
+
+use ext_php_rs::args::Arg;
+use ext_php_rs::builders::FunctionBuilder;
+use ext_php_rs::flags::DataType;
+use ext_php_rs::types::{ZendHashTable, Zval};
+use ext_php_rs::zend::ExecuteData;
+
+use super::Client;
+use crate::api::session::format_float;
+use crate::engine::convert::Type;
+use crate::engine::{arguments, class, zval};
+use crate::failure::{Failure, Result, boundary, invalid};
+use crate::module::globals;
+use crate::{keyring, settings};
+
+pub fn signature() -> FunctionBuilder<'static> {
+    FunctionBuilder::constructor(construct)
+        .not_required()
+        .arg(Arg::new("prefix", DataType::String).allow_null())
+        .arg(Arg::new("endpoints", DataType::String).allow_null())
+        .arg(Arg::new("timeout", DataType::Double).allow_null())
+        .arg(Arg::new("keyring", DataType::String).allow_null())
+}
+
+extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
+    const TYPES: [u32; 4] = [
+        Type::STRING,
+        Type::STRING | Type::ARRAY,
+        Type::FLOAT,
+        Type::STRING,
+    ];
+    // SAFETY: this is a method of `Client`.
+    let client: &Client = unsafe { class::native(frame.This.value.obj) };
+    let Some(arguments) = arguments::counted(frame, 0, 4) else {
+        return;
+    };
+    for (argument, mask) in arguments.iter_mut().zip(&TYPES) {
+        if arguments::coerce(argument, mask | Type::NULL).is_none() {
+            return;
+        }
+    }
+    boundary(|| {
+        if !arguments.is_empty() {
+            return configure(client, arguments);
+        }
+        client.scope.replace(Some(globals().registry.default_scope()?));
+        client.timeout.set(None);
+        Ok(())
+    });
+}
+
+#[inline(never)]
+fn configure(client: &Client, arguments: &[Zval]) -> Result {
+    let text = |index| arguments.get(index).and_then(zval::as_string).map(zval::bytes);
+    let (prefix, endpoints, keyring) = (text(0), text(1), text(3));
+    let timeout = arguments.get(2).and_then(Zval::double).map(|seconds| {
+        settings::duration(seconds).map_err(|expected| {
+            invalid(format!(
+                "timeout is {}; expected {expected}",
+                format_float(seconds)
+            ))
+        })
+    });
+    let timeout = timeout.transpose()?;
+    if let Some(keyring) = keyring {
+        keyring::check_allowed_in_script(keyring)?;
+    }
+    let registry = &globals().registry;
+    let scope = match arguments.get(1).and_then(zval::as_array) {
+        Some(list) => registry.open(prefix, Some(&join_endpoints(list)?), keyring)?,
+        None if prefix.or(endpoints).or(keyring).is_none() => registry.default_scope()?,
+        None => registry.open(prefix, endpoints, keyring)?,
+    };
+    client.scope.replace(Some(scope));
+    client.timeout.set(timeout);
+    Ok(())
+}
+
+fn join_endpoints(list: &ZendHashTable) -> Result<Vec<u8>> {
+    let endpoints = zval::entries(list).map(|(_, endpoint)| {
+        zval::as_string(endpoint).map(zval::bytes).ok_or_else(|| {
+            let message = format!(
+                "Cfgstore\\Client::__construct(): Argument #2 ($endpoints) must contain strings only, {} given",
+                zval::type_name(endpoint)
+            );
+            Failure::of_class("TypeError", message)
+        })
+    });
+    Ok(endpoints.collect::<Result<Vec<_>>>()?.join(&b','))
+}

@@ -1,0 +1,167 @@
+//! `Cfgstore\Lock`. A lock is released when its object, its request or its process ends.
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use cfgstore_client::{ErrorKind, LockOptions, blocking};
+use cfgstore_local::SILENT_MS;
+use ext_php_rs::{php_class, php_impl};
+
+use super::session::Session;
+use crate::engine::class::{Class, Object, init_properties};
+use crate::engine::convert::{Return, ToPhp, method, string};
+use crate::engine::protect;
+use crate::failure::{Failure, Result, invalid};
+use crate::interrupts;
+use crate::module::globals;
+use crate::read::Store;
+
+/// Longer durations are reduced to this one, which is unlimited in practice.
+const MAX_SECONDS: f64 = 1e9;
+/// Servers raise a shorter time to live to this one.
+const MIN_TTL_SECONDS: f64 = 2.0;
+
+#[php_class]
+#[php(name = "Cfgstore\\Lock")]
+#[derive(Default)]
+pub struct Lock {
+    /// `None` if `Client::lock()` did not create the object.
+    state: Option<Rc<LockState>>,
+}
+
+/// The key and the token are not read from the properties, because a script can modify even readonly ones.
+struct LockState {
+    /// `None` after the release.
+    lock: RefCell<Option<blocking::Lock>>,
+    key: Vec<u8>,
+    token: i64,
+    store: Rc<Store>,
+    /// The agent renews the lease after each third of its time to live. After a silence of this length it
+    /// may have lost the lock without reporting it. `None` if the mirror does not show its heartbeat.
+    max_silence_ms: Option<u64>,
+}
+
+/// The locks that the current request has acquired.
+#[derive(Default)]
+pub struct RequestLocks(RefCell<Vec<Weak<LockState>>>);
+
+impl RequestLocks {
+    fn add(&self, state: &Rc<LockState>) {
+        let mut locks = self.0.borrow_mut();
+        locks.retain(|state| state.strong_count() > 0);
+        locks.push(Rc::downgrade(state));
+    }
+
+    /// Releases all locks without waiting for a response.
+    pub fn release_all(&self) {
+        while let Some(state) = self.0.borrow_mut().pop() {
+            if let Some(state) = state.upgrade() {
+                state.lock.take();
+            }
+        }
+    }
+}
+
+pub fn register() -> ext_php_rs::error::Result<()> {
+    let class = Class::register_native::<Lock>(|_| ())?;
+    class.declare_readonly::<i64>("token");
+    class.declare_readonly::<String>("key");
+    Ok(())
+}
+
+pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Object<Lock>> {
+    if name.is_empty() {
+        return Err(invalid("the lock has no name; name at least one byte"));
+    }
+    let options = LockOptions {
+        ttl: duration("ttl", ttl)?,
+        wait: duration("wait", wait)?,
+    };
+    let lock = session.call(|client| client.lock(session.scope.prefixed(name), &options))?;
+    let store = session.scope.store.clone();
+    let ttl_ms = ttl.ceil().max(MIN_TTL_SECONDS) * 1000.0;
+    let state = Rc::new(LockState {
+        key: lock.key().to_vec(),
+        token: lock.token(),
+        lock: RefCell::new(Some(lock)),
+        max_silence_ms: (agent_silence_ms(&store) < SILENT_MS).then_some((ttl_ms * 2.0 / 3.0) as u64),
+        store,
+    });
+    globals().locks.add(&state);
+    let object = Object::new(Lock {
+        state: Some(state.clone()),
+    })?;
+    protect(|| init_properties(&object.0, [state.token.to_php(), string(&state.key)]))?;
+    Ok(object)
+}
+
+fn duration(name: &str, seconds: f64) -> Result<Duration> {
+    if seconds >= 0.0 {
+        return Ok(Duration::from_secs_f64(seconds.min(MAX_SECONDS)));
+    }
+    Err(invalid(format!(
+        "{name} is {seconds}; expected seconds, not negative"
+    )))
+}
+
+fn agent_silence_ms(store: &Store) -> u64 {
+    let mut source = store.source();
+    source.peek();
+    source.heartbeat().silent_ms
+}
+
+impl LockState {
+    fn check_agent(&self) -> Result {
+        let silent_ms = agent_silence_ms(&self.store);
+        if silent_ms == u64::MAX || self.max_silence_ms.is_none_or(|max| silent_ms < max) {
+            return Ok(());
+        }
+        let message = format!(
+            "the lock with token {} is no longer held for certain: the agent that keeps it has been silent \
+             for {:.1} s; stop the work that it protects, and acquire it again",
+            self.token,
+            silent_ms as f64 / 1000.0
+        );
+        Err(Failure::new(ErrorKind::LockLost, message))
+    }
+
+    fn is_held(&self) -> Result<bool> {
+        let held =
+            interrupts::deferring(|| Ok(self.lock.borrow_mut().as_mut().is_some_and(|lock| lock.is_held())))?;
+        Ok(held && self.check_agent().is_ok())
+    }
+
+    fn release(&self) -> Result {
+        // The lock is taken out first, because a signal handler may use the object during the wait.
+        let Some(mut lock) = self.lock.take() else {
+            return Ok(());
+        };
+        // A silent agent would not respond. It will see the closed connection when it recovers.
+        self.check_agent()?;
+        interrupts::allowing(|| lock.release())
+    }
+}
+
+impl Lock {
+    /// Returns the full key and the fencing token, even after the release.
+    pub fn key_and_token(&self) -> Result<(Vec<u8>, i64)> {
+        let message = r"The Cfgstore\Lock was not created by Cfgstore\Client::lock()";
+        let state = self
+            .state
+            .as_ref()
+            .ok_or_else(|| Failure::of_class("Error", message))?;
+        Ok((state.key.clone(), state.token))
+    }
+}
+
+#[php_impl]
+impl Lock {
+    fn is_held(&self) -> Return<bool> {
+        method(|| self.state.as_deref().map_or(Ok(false), LockState::is_held))
+    }
+
+    fn release(&self) -> Return {
+        method(|| self.state.as_deref().map_or(Ok(()), LockState::release))
+    }
+}

@@ -1,0 +1,37 @@
+//! The classes that PHP code sees. `cfgstore.stub.php` documents them.
+
+pub mod client;
+mod diff;
+pub mod exceptions;
+mod history;
+pub mod lock;
+mod notifications;
+mod retention;
+mod schema;
+mod session;
+pub mod status;
+mod transaction;
+mod watch;
+
+use crate::engine::class::{Class, register_enum};
+
+pub fn register() -> ext_php_rs::error::Result<()> {
+    exceptions::register()?;
+    register_enum::<watch::ChangeType>()?;
+    register_enum::<diff::DifferenceType>()?;
+    client::Entry::register()?;
+    diff::Difference::register()?;
+    history::BlamedValue::register()?;
+    history::HistoryEntry::register()?;
+    notifications::DeadLetter::register()?;
+    notifications::Notification::register()?;
+    retention::Retention::register()?;
+    schema::Schema::register()?;
+    status::Status::register()?;
+    watch::Change::register()?;
+    Class::register_native::<transaction::Transaction>(|_| ())?;
+    Class::register_native::<watch::Subscription>(|_| ())?;
+    Class::register_native::<watch::Watch>(|_| ())?;
+    lock::register()?;
+    client::register()
+}

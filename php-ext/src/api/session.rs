@@ -1,0 +1,91 @@
+//! Requests to the store on behalf of a client.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_client::blocking::Client;
+use cfgstore_client::{DeleteOptions, PutOptions, Range, Result as ClientResult, checked_comment};
+
+use crate::failure::{Result, invalid};
+use crate::interrupts;
+use crate::read::Scope;
+
+/// The scope and the timeout of a client. Calls, transactions, watches and locks keep their own copy, so
+/// they are not affected if the client is destroyed or constructed again.
+#[derive(Clone)]
+pub struct Session {
+    pub scope: Rc<Scope>,
+    pub timeout: Duration,
+}
+
+impl Session {
+    /// Sends a request. Signal handlers may run while it waits.
+    pub fn call<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
+        let client = self.scope.store.source().client(self.timeout)?;
+        interrupts::allowing(|| request(&client))
+    }
+
+    /// Sends a request that returns a revision, and ensures that later reads see that revision.
+    pub fn write(&self, request: impl FnOnce(&Client) -> ClientResult<i64>) -> Result<i64> {
+        let (revision, cluster_id) = self.call(|client| Ok((request(client)?, client.cluster_id())))?;
+        self.scope.store.require(revision, cluster_id);
+        Ok(revision)
+    }
+
+    pub fn put(&self, key: &[u8], value: Bytes, if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
+        let options = PutOptions {
+            if_revision: check_condition(if_revision, 3)?,
+            comment: checked_comment(comment)?.to_owned(),
+            ..PutOptions::default()
+        };
+        let key = self.scope.full_key(key)?;
+        self.write(|client| client.put(key, value, &options))
+    }
+
+    pub fn delete(&self, key: &[u8], if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
+        let options = DeleteOptions {
+            if_revision: check_condition(if_revision, 2)?,
+            comment: checked_comment(comment)?.to_owned(),
+        };
+        let key = self.scope.full_key(key)?;
+        self.write(|client| Ok(client.delete(key, &options)?.revision))
+    }
+
+    /// Returns the range of one key, or of all keys that start with it.
+    pub fn range(&self, key: &[u8], is_prefix: bool) -> Result<Range> {
+        if is_prefix {
+            return Ok(Range::prefix(self.scope.prefixed(key)));
+        }
+        Ok(Range::key(self.scope.full_key(key)?))
+    }
+
+    /// Removes the client's prefix from a key that starts with it.
+    pub fn relative(&self, key: &Bytes) -> Bytes {
+        key.slice(self.scope.prefix.len()..)
+    }
+}
+
+fn check_condition(if_revision: Option<i64>, position: u32) -> Result<Option<i64>> {
+    match if_revision {
+        Some(revision) if revision < 0 => Err(invalid(format!(
+            "argument #{position} ($ifRevision) is {revision}; expected a revision, or 0 for \
+             \"only if the key does not exist\""
+        ))),
+        _ => Ok(if_revision),
+    }
+}
+
+pub fn check_revision(revision: i64) -> Result<i64> {
+    if revision < 1 {
+        return Err(invalid(format!(
+            "revision {revision} is invalid; revisions begin at 1"
+        )));
+    }
+    Ok(revision)
+}
+
+/// Formats a float for a message, with PHP's spelling of `NAN` and `INF`.
+pub fn format_float(number: f64) -> String {
+    number.to_string().to_uppercase()
+}

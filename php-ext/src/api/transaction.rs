@@ -1,0 +1,105 @@
+//! `Cfgstore\Transaction`, which collects conditions and writes and sends them in one request.
+
+use std::cell::RefCell;
+
+use cfgstore_client::{Txn, checked_comment};
+use ext_php_rs::types::Zval;
+use ext_php_rs::{php_class, php_impl};
+
+use super::lock::Lock;
+use super::session::Session;
+use crate::engine::arguments::{Instance, Required, Text};
+use crate::engine::convert::{Return, This, method};
+use crate::engine::json;
+use crate::failure::{Failure, Result, invalid};
+
+#[php_class]
+#[php(name = "Cfgstore\\Transaction")]
+#[derive(Default)]
+pub struct Transaction {
+    /// `None` after `commit()`.
+    open: RefCell<Option<(Session, Txn)>>,
+}
+
+fn already_committed() -> Failure {
+    invalid("the transaction is already committed; begin a new one")
+}
+
+impl Transaction {
+    pub fn new(session: Session) -> Transaction {
+        Transaction {
+            open: RefCell::new(Some((session, Txn::default()))),
+        }
+    }
+
+    fn add(&self, step: impl FnOnce(Txn) -> Txn) -> Result<This> {
+        let (session, txn) = self.open.take().ok_or_else(already_committed)?;
+        self.open.replace(Some((session, step(txn))));
+        Ok(This)
+    }
+
+    fn add_for_key(&self, key: Text, step: impl FnOnce(Txn, Vec<u8>) -> Txn) -> Result<This> {
+        let key = match &*self.open.borrow() {
+            Some((session, _)) => session.scope.full_key(key.0)?,
+            None => return Err(already_committed()),
+        };
+        self.add(|txn| step(txn, key))
+    }
+}
+
+#[php_impl]
+impl Transaction {
+    fn if_revision(&self, key: Text, revision: Required<i64>) -> Return<This> {
+        method(|| match revision.0 {
+            revision @ 1.. => self.add_for_key(key, |txn, key| txn.if_revision(key, revision)),
+            revision => Err(invalid(format!(
+                "revision {revision} is invalid; revisions begin at 1 (use ifAbsent() for a missing key)"
+            ))),
+        })
+    }
+
+    fn if_exists(&self, key: Text) -> Return<This> {
+        method(|| self.add_for_key(key, Txn::if_exists))
+    }
+
+    fn if_absent(&self, key: Text) -> Return<This> {
+        method(|| self.add_for_key(key, Txn::if_absent))
+    }
+
+    fn if_held(&self, lock: Instance<Lock>) -> Return<This> {
+        method(|| {
+            let (key, token) = lock.0.key_and_token()?;
+            self.add(|txn| txn.if_held(key, token))
+        })
+    }
+
+    fn put(&self, key: Text, value: &Zval) -> Return<This> {
+        method(|| {
+            let json = json::encode(value)?;
+            self.add_for_key(key, |txn, key| txn.put(key, json))
+        })
+    }
+
+    fn put_bytes(&self, key: Text, bytes: Text) -> Return<This> {
+        method(|| self.add_for_key(key, |txn, key| txn.put(key, bytes.0.to_vec())))
+    }
+
+    fn delete(&self, key: Text) -> Return<This> {
+        method(|| self.add_for_key(key, Txn::delete))
+    }
+
+    fn comment(&self, text: Text) -> Return<This> {
+        method(|| {
+            let text = checked_comment(text.0)?;
+            self.add(|txn| txn.comment(text))
+        })
+    }
+
+    fn commit(&self) -> Return<i64> {
+        method(|| {
+            // A transaction is never sent twice, even if the request fails.
+            let (session, txn) = self.open.take().ok_or_else(already_committed)?;
+            session.write(|client| Ok(client.txn(txn)?.revision))
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! Delivers changes one at a time. The client core delivers all changes of a revision together.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::os::fd::{AsRawFd, RawFd};
+use std::time::{Duration, Instant};
+
+use cfgstore_client::{Result as ClientResult, WatchOptions, blocking};
+
+use super::Change;
+use super::readiness::Readiness;
+use crate::api::session::Session;
+use crate::failure::{Result, invalid};
+use crate::interrupts;
+
+/// A signal that arrives just before `poll` does not interrupt it, so each wait is limited.
+const MAX_WAIT: Duration = Duration::from_millis(500);
+
+pub struct Changes {
+    session: Session,
+    queue: RefCell<Queue>,
+}
+
+struct Queue {
+    watch: blocking::Watch,
+    /// The undelivered changes of the last revision that was received.
+    pending: VecDeque<cfgstore_client::Change>,
+    readiness: Option<Readiness>,
+}
+
+impl Changes {
+    /// Creates the watch, which connects on first use. By default it starts directly after the request's last
+    /// read, so that the script misses no change.
+    pub fn open(session: Session, prefix: &[u8], from_revision: Option<i64>) -> Result<Changes> {
+        let store = &session.scope.store;
+        let (revision, cluster_id) = match from_revision {
+            None => (store.last_read_revision()? + 1, store.cluster_id()),
+            Some(revision @ 1..) => (revision, store.request_cluster_id()),
+            Some(revision) => {
+                return Err(invalid(format!(
+                    "fromRevision is {revision}; revisions begin at 1"
+                )));
+            }
+        };
+        let options = WatchOptions::prefix(session.scope.prefixed(prefix))
+            .from_revision(revision)
+            .of_cluster(cluster_id)
+            .with_previous();
+        let watch = session.call(|client| client.watch(options))?;
+        let queue = RefCell::new(Queue {
+            watch,
+            pending: VecDeque::new(),
+            readiness: None,
+        });
+        Ok(Changes { session, queue })
+    }
+
+    /// Waits for the next change until `deadline`, if there is one. Signal handlers run during the wait.
+    pub fn next(&self, deadline: Option<Instant>) -> Result<Option<Change>> {
+        loop {
+            if let Some(change) = interrupts::deferring(|| self.queue.borrow_mut().pop())? {
+                self.session.scope.store.record_change(change.revision);
+                return Ok(Some(Change::new(&self.session, change)));
+            }
+            let mut readable = libc::pollfd {
+                fd: self.descriptor()?,
+                events: libc::POLLIN,
+                revents: 0,
+            };
+            let left = deadline.map_or(MAX_WAIT, |deadline| deadline.duration_since(Instant::now()));
+            if left.is_zero() {
+                return Ok(None);
+            }
+            let wait_ms = left.min(MAX_WAIT).as_micros().div_ceil(1000) as i32;
+            // SAFETY: the pointer refers to one valid entry.
+            unsafe { libc::poll(&raw mut readable, 1, wait_ms) };
+            interrupts::run_pending()?;
+        }
+    }
+
+    /// Returns a descriptor that is readable while [`Changes::next`] has work to do. It changes after a fork.
+    pub fn descriptor(&self) -> Result<RawFd> {
+        interrupts::deferring(|| self.queue.borrow_mut().descriptor())
+    }
+
+    /// Returns the revision at which another watch would resume without skipping a change.
+    pub fn position(&self) -> i64 {
+        let queue = self.queue.borrow();
+        queue
+            .pending
+            .front()
+            .map_or_else(|| queue.watch.position(), |change| change.revision)
+    }
+}
+
+impl Queue {
+    fn pop(&mut self) -> ClientResult<Option<cfgstore_client::Change>> {
+        if self.pending.is_empty()
+            && let Some(batch) = self.watch.next(Some(Duration::ZERO))?
+        {
+            self.pending.extend(batch.changes);
+        }
+        let change = self.pending.pop_front();
+        // A forked child must not change the descriptor that it shares with its parent.
+        self.readiness = self.readiness.take().filter(Readiness::is_own);
+        if let Some(readiness) = &self.readiness {
+            readiness.set_pending(!self.pending.is_empty());
+        }
+        Ok(change)
+    }
+
+    fn descriptor(&mut self) -> ClientResult<RawFd> {
+        let watched = self.watch.fd()?;
+        if let Some(readiness) = self
+            .readiness
+            .as_ref()
+            .filter(|readiness| readiness.watches(watched))
+        {
+            return Ok(readiness.as_raw_fd());
+        }
+        let readiness = self.readiness.insert(Readiness::new(watched)?);
+        readiness.set_pending(!self.pending.is_empty());
+        Ok(readiness.as_raw_fd())
+    }
+}

@@ -1,0 +1,58 @@
+//! Converts between PHP values and stored bytes by calling the C part.
+
+use std::mem::ManuallyDrop;
+
+use bytes::Bytes;
+use ext_php_rs::ffi;
+use ext_php_rs::types::Zval;
+
+use super::convert::{ToPhp, Type};
+use super::{protect, sys, zval};
+use crate::failure::{Failure, Result};
+
+/// Encodes a value as JSON. This runs PHP code if the value contains a `JsonSerializable`.
+pub fn encode(value: &Zval) -> Result<Bytes> {
+    // SAFETY: `cfg_encode` returns null or a string that the caller must release.
+    unsafe {
+        let text = protect(|| sys::cfg_encode(value))?;
+        let json = Bytes::copy_from_slice(zval::bytes(text.as_ref().ok_or(Failure::Pending)?));
+        ffi::ext_php_rs_zend_string_release(text);
+        Ok(json)
+    }
+}
+
+/// Decodes JSON, or returns other bytes as a string. With a `block`, the value is immutable and lives in it.
+///
+/// At `memory_limit` this bails out. It returns `None` if the engine reports the limit only after the call.
+pub fn decode(bytes: &[u8], block: Option<&mut sys::Block>) -> Option<Zval> {
+    let mut value = ManuallyDrop::new(Zval::new());
+    // SAFETY: the pointer and the length come from a slice.
+    let decoded = unsafe { sys::cfg_decode(&raw mut *value, bytes.as_ptr(), bytes.len(), block) };
+    decoded.then(|| ManuallyDrop::into_inner(value))
+}
+
+/// A property that holds a decoded value. `MASK` is its declared type.
+pub enum Stored<const MASK: u32 = { ffi::MAY_BE_ANY }> {
+    Bytes(Bytes),
+    Null,
+    /// A sealed value that could not be opened. The property stays uninitialized, so reading it throws.
+    Unreadable,
+}
+
+impl<const MASK: u32> From<Option<Bytes>> for Stored<MASK> {
+    fn from(bytes: Option<Bytes>) -> Self {
+        bytes.map_or(Stored::Null, Stored::Bytes)
+    }
+}
+
+impl<const MASK: u32> ToPhp for Stored<MASK> {
+    const TYPE: Type = Type::of(MASK);
+
+    fn to_php(&self) -> Zval {
+        match self {
+            Stored::Bytes(bytes) => decode(bytes, None).unwrap_or_default(),
+            Stored::Null => Zval::new(),
+            Stored::Unreadable => zval::undefined(),
+        }
+    }
+}

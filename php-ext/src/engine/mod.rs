@@ -1,0 +1,48 @@
+//! The parts of the PHP engine that ext-php-rs does not cover, or covers with other rules than PHP's own.
+//!
+//! Everything here must be called on a PHP thread, from a callback of the engine.
+
+pub mod arguments;
+pub mod class;
+pub mod convert;
+pub mod json;
+pub mod sys;
+pub mod zval;
+
+use std::ffi::{CStr, CString};
+use std::panic::AssertUnwindSafe;
+
+use ext_php_rs::ffi;
+use ext_php_rs::zend::{CatchError, ExecuteData, try_catch};
+
+use crate::failure::{Failure, Result};
+
+/// Runs engine calls that may bail out, and turns a bailout into an error.
+///
+/// The jump skips the destructors inside `body`, so `body` must own nothing except request memory.
+pub fn protect<T>(body: impl FnOnce() -> T) -> Result<T> {
+    try_catch(AssertUnwindSafe(body)).map_err(|error| match error {
+        CatchError::Bailout => Failure::Bailout,
+        panic => Failure::internal(&panic.to_string()),
+    })
+}
+
+/// Returns the frame of the running function, or null outside of a script.
+pub fn current_frame() -> *mut ExecuteData {
+    // SAFETY: every PHP thread has executor globals.
+    unsafe { (*ffi::ext_php_rs_executor_globals()).current_execute_data }
+}
+
+/// Returns the value of `PHP_SAPI`.
+pub fn sapi_name() -> &'static str {
+    // SAFETY: the server sets this constant C string before it loads modules.
+    let name = unsafe { CStr::from_ptr((*ffi::ext_php_rs_sapi_module()).name) };
+    name.to_str().unwrap_or_default()
+}
+
+/// Raises a warning, which may run the script's error handler.
+pub fn warn(level: u32, message: String) -> Result {
+    let message = CString::new(message).unwrap_or_default();
+    // SAFETY: the format takes one C string.
+    protect(|| unsafe { sys::zend_error(level.cast_signed(), c"%s".as_ptr(), message.as_ptr()) })
+}

@@ -1,0 +1,93 @@
+//! Declarations of the C part, and of engine items that ext-php-rs does not bind. They are the same in PHP
+//! 8.1 to 8.5.
+
+use std::ffi::{c_char, c_int, c_void};
+
+use ext_php_rs::ffi::{zend_function, zend_type};
+use ext_php_rs::types::{ZendHashTable, ZendObject, ZendStr, Zval};
+use ext_php_rs::zend::{ClassEntry, ModuleEntry};
+
+const _: () = assert!(
+    matches!(ext_php_rs::ffi::ZEND_MODULE_API_NO, 20210902..=20250925),
+    "cfgstore supports PHP 8.1 to 8.5; compare this file with the headers before adding a version"
+);
+
+pub const SUCCESS: c_int = 0;
+pub const FAILURE: c_int = -1;
+pub const INI_STAGE_STARTUP: c_int = 1;
+pub const INI_STAGE_RUNTIME: c_int = 1 << 4;
+pub const MODULE_DEP_REQUIRED: u8 = 1;
+pub const ACC_READONLY: u32 = 1 << 7;
+pub const MAY_BE_STATIC: u32 = 1 << 15;
+
+/// The allocation that holds an immutable value (`cfg_block` in `c/value.h`).
+#[repr(C)]
+pub struct Block {
+    pub memory: *mut c_void,
+    pub size: usize,
+}
+
+impl Drop for Block {
+    fn drop(&mut self) {
+        // SAFETY: the memory comes from `malloc`, or is null.
+        unsafe { libc::free(self.memory) };
+    }
+}
+
+// The C part.
+unsafe extern "C" {
+    pub static mut cfg_encoding_exception: *mut ClassEntry;
+    pub safe fn cfg_has_exception() -> bool;
+    pub safe fn cfg_has_interrupt() -> bool;
+    pub safe fn cfg_is_preloading() -> bool;
+    pub safe fn cfg_is_true(value: &Zval) -> bool;
+    pub fn cfg_run_interrupt();
+    pub fn cfg_mark_sensitive(function: *mut zend_function, index: u32);
+    pub fn cfg_array_find(array: &ZendHashTable, key: *const u8, length: usize) -> Option<&Zval>;
+    pub fn cfg_array_insert(array: &mut ZendHashTable, key: *const u8, length: usize, value: &Zval);
+    pub fn cfg_encode(value: *const Zval) -> *mut ZendStr;
+    pub fn cfg_decode(value: *mut Zval, bytes: *const u8, length: usize, block: Option<&mut Block>) -> bool;
+    pub fn cfg_stream_open(result: *mut Zval, descriptor: c_int) -> bool;
+}
+
+// The engine.
+unsafe extern "C" {
+    pub safe fn gc_protect(protect: bool) -> bool;
+    pub fn display_ini_entries(module: *mut ModuleEntry);
+    pub fn object_init_ex(result: *mut Zval, class: *mut ClassEntry) -> c_int;
+    pub fn php_check_open_basedir_ex(path: *const c_char, warn: c_int) -> c_int;
+    pub fn php_ini_get_configuration_hash() -> *mut ZendHashTable;
+    pub fn zend_declare_typed_property(
+        class: *mut ClassEntry,
+        name: *mut ZendStr,
+        default: *mut Zval,
+        flags: u32,
+        comment: *mut ZendStr,
+        declared: zend_type,
+    ) -> *mut c_void;
+    pub fn zend_error(level: c_int, format: *const c_char, ...);
+    pub fn zend_hash_func(bytes: *const u8, length: usize) -> u64;
+    pub fn zend_hash_get_current_key_ex(
+        array: &ZendHashTable,
+        key: &mut *const ZendStr,
+        index: &mut u64,
+        position: &mut u32,
+    ) -> c_int;
+    pub fn zend_objects_not_comparable(left: *mut Zval, right: *mut Zval) -> c_int;
+    pub fn zend_parse_arg_bool_slow(argument: *mut Zval, result: *mut bool, number: u32) -> bool;
+    pub fn zend_parse_arg_double_slow(argument: *mut Zval, result: *mut f64, number: u32) -> bool;
+    pub fn zend_parse_arg_long_slow(argument: *mut Zval, result: *mut i64, number: u32) -> bool;
+    pub fn zend_parse_arg_str_slow(argument: *mut Zval, result: *mut *mut ZendStr, number: u32) -> bool;
+    pub fn zend_string_hash_func(string: *mut ZendStr) -> u64;
+    pub fn zend_unregister_ini_entries(module: c_int);
+    pub fn zend_update_property(
+        scope: *mut ClassEntry,
+        object: *mut ZendObject,
+        name: *const u8,
+        length: usize,
+        value: &Zval,
+    );
+    pub fn zend_wrong_parameter_class_error(number: u32, class: *const c_char, argument: *mut Zval);
+    pub fn zend_wrong_parameter_type_error(number: u32, expected: u32, argument: *mut Zval);
+    pub fn zend_zval_type_name(value: &Zval) -> *const c_char;
+}

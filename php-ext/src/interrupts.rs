@@ -1,0 +1,73 @@
+//! Runs PHP's signal handlers and enforces its time limit while a call waits.
+//!
+//! A blocking call of the client core leaves its runtime several times a second and asks a callback whether
+//! to continue. Handlers may use the same client, so they run in that callback only if nothing is borrowed.
+
+use std::cell::Cell;
+
+use cfgstore_client::blocking::interruptible;
+use cfgstore_client::{ErrorKind, Result as ClientResult};
+
+use crate::engine::{protect, sys};
+use crate::failure::{Failure, Result};
+use crate::module::globals;
+use crate::read::now_ms;
+
+/// How long [`deferring`] ignores interrupts. A profiler may interrupt constantly, and must not cancel every
+/// request before its response arrives.
+const MAX_DEFERRAL_MS: u64 = 500;
+
+/// State that the callbacks share with the waiting call.
+#[derive(Default)]
+pub struct InterruptState {
+    bailed_out: Cell<bool>,
+    deferred_until_ms: Cell<u64>,
+}
+
+/// Runs pending signal handlers. Fails if a handler throws or exits, or if the time limit has passed.
+pub fn run_pending() -> Result {
+    if sys::cfg_has_interrupt() {
+        // SAFETY: a request is running, and `protect` catches the bailout.
+        protect(|| unsafe { sys::cfg_run_interrupt() })?;
+        if sys::cfg_has_exception() {
+            return Err(Failure::Pending);
+        }
+    }
+    Ok(())
+}
+
+/// Runs a call during which signal handlers may run. If a handler fails, the call is canceled.
+pub fn allowing<T>(call: impl FnOnce() -> ClientResult<T>) -> Result<T> {
+    fn should_continue() -> bool {
+        let bailed_out = &globals().interrupts.bailed_out;
+        if bailed_out.get() {
+            return false;
+        }
+        let result = run_pending();
+        bailed_out.set(matches!(result, Err(Failure::Bailout)));
+        result.is_ok()
+    }
+    match interruptible(should_continue, call) {
+        _ if globals().interrupts.bailed_out.take() => Err(Failure::Bailout),
+        Err(error) if error.kind == ErrorKind::Canceled && sys::cfg_has_exception() => Err(Failure::Pending),
+        result => Ok(result?),
+    }
+}
+
+/// Runs a call that borrows state, so that no handler may run during it. A signal cancels the call instead.
+/// The handlers then run, and the call is repeated.
+pub fn deferring<T>(mut call: impl FnMut() -> ClientResult<T>) -> Result<T> {
+    fn should_continue() -> bool {
+        !sys::cfg_has_interrupt() || now_ms() < globals().interrupts.deferred_until_ms.get()
+    }
+    loop {
+        globals()
+            .interrupts
+            .deferred_until_ms
+            .set(now_ms() + MAX_DEFERRAL_MS);
+        match interruptible(should_continue, &mut call) {
+            Err(error) if error.kind == ErrorKind::Canceled && sys::cfg_has_interrupt() => run_pending()?,
+            result => return Ok(result?),
+        }
+    }
+}

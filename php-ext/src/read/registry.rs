@@ -1,0 +1,163 @@
+//! The stores and scopes of one thread. They outlive requests, so that values are decoded only once.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use cfgstore_local::path_setting;
+
+use super::value::RetiredBlocks;
+use super::{Scope, Store};
+use crate::engine::{sapi_name, sys};
+use crate::failure::{Result, invalid};
+use crate::keyring;
+use crate::module::globals;
+
+/// From this number of scopes on, unused scopes are dropped when another one is created.
+const MAX_IDLE_SCOPES: usize = 64;
+
+/// The endpoints, data directory, mirror directory and keyring with which a store was opened.
+type StoreKey = [Vec<u8>; 4];
+
+#[derive(Default)]
+pub struct Registry {
+    pub retired: Rc<RetiredBlocks>,
+    /// The scope of the current settings, once it has been looked up.
+    pub default: RefCell<Option<Rc<Scope>>>,
+    /// Whether some scope holds request memory.
+    pub(super) has_request_values: Cell<bool>,
+    stores: RefCell<Vec<(StoreKey, Rc<Store>)>>,
+    scopes: RefCell<Vec<Rc<Scope>>>,
+    /// Whether the request runs opcache's preload script and has opened a store.
+    preloading: Cell<bool>,
+}
+
+impl Registry {
+    #[inline(always)]
+    pub fn default_scope(&self) -> Result<Rc<Scope>> {
+        if let Some(scope) = &*self.default.borrow() {
+            return Ok(scope.clone());
+        }
+        let scope = self.open(None, None, None)?;
+        self.default.replace(Some(scope.clone()));
+        Ok(scope)
+    }
+
+    pub fn reset_default_scope(&self) {
+        self.default.take();
+    }
+
+    /// Returns the scope for the current settings, which the arguments override.
+    pub fn open(
+        &self,
+        prefix: Option<&[u8]>,
+        endpoints: Option<&[u8]>,
+        keyring: Option<&[u8]>,
+    ) -> Result<Rc<Scope>> {
+        let settings = &globals().settings;
+        let store = self.store([
+            endpoints.unwrap_or(&settings.endpoints.borrow()),
+            &settings.data_dir.borrow(),
+            &settings.mirror_dir.borrow(),
+            keyring.unwrap_or(&settings.keyring.borrow()),
+        ])?;
+        Ok(self.scope(&store, prefix.unwrap_or(&settings.prefix.borrow())))
+    }
+
+    fn store(&self, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+        // Most settings are empty, and comparing those needs no call of `memcmp`.
+        let same = |(a, b): (&Vec<u8>, &[u8])| a.len() == b.len() && (a.is_empty() || a == b);
+        if let Some((_, store)) = self
+            .stores
+            .borrow()
+            .iter()
+            .find(|(known, _)| known.iter().zip(key).all(same))
+        {
+            return Ok(store.clone());
+        }
+        self.add_store(key)
+    }
+
+    #[cold]
+    fn add_store(&self, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+        if sys::cfg_is_preloading() {
+            self.preloading.set(true);
+        }
+        let settings = &globals().settings;
+        let [endpoints, data_dir, mirror_dir, keyring] = key;
+        let endpoints = str::from_utf8(endpoints).map_err(|_| invalid("cfgstore.endpoints is not UTF-8"))?;
+        let store = Rc::new(Store::new(cfgstore_local::Settings {
+            endpoints: endpoints.to_owned(),
+            data_dir: path_setting(data_dir),
+            mirror_dir: path_setting(mirror_dir),
+            cfgstored: path_setting(&settings.cfgstored.borrow()),
+            seed: path_setting(&settings.seed.borrow()),
+            keyring: keyring::at(keyring)?,
+            client_name: match &settings.client_name.borrow()[..] {
+                [] => format!("php-{}", sapi_name()),
+                name => String::from_utf8_lossy(name).into_owned(),
+            },
+            autostart: settings.autostart.get() && !self.is_preloading_as_root(),
+        })?);
+        self.stores
+            .borrow_mut()
+            .push((key.map(<[u8]>::to_vec), store.clone()));
+        Ok(store)
+    }
+
+    pub fn scope(&self, store: &Rc<Store>, prefix: &[u8]) -> Rc<Scope> {
+        let mut scopes = self.scopes.borrow_mut();
+        if let Some(scope) = scopes
+            .iter()
+            .find(|scope| Rc::ptr_eq(&scope.store, store) && scope.prefix == prefix)
+        {
+            return scope.clone();
+        }
+        if scopes.len() >= MAX_IDLE_SCOPES {
+            // Prefixes and endpoints that a script computes must not accumulate in a long-running process.
+            scopes.retain(|scope| Rc::strong_count(scope) > 1);
+            self.stores
+                .borrow_mut()
+                .retain(|(_, store)| Rc::strong_count(store) > 1);
+        }
+        let scope = Rc::new(Scope::new(store.clone(), prefix.to_vec()));
+        scopes.push(scope.clone());
+        scope
+    }
+
+    /// Such a script must not start the store, which would then belong to root and not to the pool's user.
+    pub fn is_preloading_as_root(&self) -> bool {
+        // SAFETY: `geteuid` has no preconditions.
+        self.preloading.get() && unsafe { libc::geteuid() } == 0
+    }
+
+    /// Drops the cached values that live in request memory.
+    #[inline]
+    pub fn drop_request_values(&self) {
+        if self.has_request_values.take() {
+            self.scopes
+                .borrow()
+                .iter()
+                .for_each(|scope| scope.drop_request_values());
+        }
+    }
+
+    pub fn end_request(&self) {
+        self.drop_request_values();
+        for (_, store) in self.stores.borrow().iter() {
+            store.end_request();
+        }
+        if self.preloading.take() {
+            // The master of php-fpm must keep nothing open that its workers would inherit.
+            self.close();
+        }
+    }
+
+    /// Closes all stores and frees all values. It may be called only when no PHP variable is left.
+    #[cold]
+    pub fn close(&self) {
+        self.default.take();
+        self.scopes.take();
+        self.stores.take();
+        self.retired.free_all();
+    }
+}

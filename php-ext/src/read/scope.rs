@@ -1,0 +1,239 @@
+//! A key prefix in a store, with the values that were read below it.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
+
+use cfgstore_client::ErrorKind;
+use cfgstore_local::from_mirror;
+use cfgstore_mirror::Entry;
+use ext_php_rs::types::{ZendStr, Zval};
+use zeroize::Zeroizing;
+
+use super::slots::{Slot, Slots};
+use super::value::Value;
+use super::{Store, path};
+use crate::engine::convert::{Map, convert};
+use crate::engine::zval::{self, Shared};
+use crate::failure::{Failure, Result, invalid};
+use crate::module::globals;
+
+pub struct Scope {
+    pub store: Rc<Store>,
+    pub prefix: Vec<u8>,
+    slots: RefCell<Slots>,
+    /// Whether some slot holds request memory.
+    has_request_values: Cell<bool>,
+}
+
+/// The result of reading a name, which is a key or a path.
+pub struct Found<'a> {
+    pub value: Option<Ref<'a, Zval>>,
+    /// Length of the part of the name that is an existing key, or 0. The rest is the path.
+    pub key_length: usize,
+}
+
+impl Scope {
+    pub fn new(store: Rc<Store>, prefix: Vec<u8>) -> Scope {
+        Scope {
+            store,
+            prefix,
+            slots: RefCell::new(Slots::new()),
+            has_request_values: Cell::new(false),
+        }
+    }
+
+    /// Returns the slot of a key if the view is fixed and the slot is current. This is the fast path.
+    ///
+    /// # Safety
+    /// The scope must not be used otherwise while the result is alive.
+    #[inline(always)]
+    pub unsafe fn cached(&self, key: &ZendStr) -> Option<&Slot> {
+        let view = self.store.fixed_view()?;
+        // SAFETY: no PHP code runs, and so no read starts, while the slots are borrowed mutably.
+        let slots = unsafe { &*self.slots.as_ptr() };
+        slots.get_string(key).filter(|slot| slot.view.get() == view)
+    }
+
+    /// Reads a key or a path. The hash of `name` should be computed already.
+    #[inline(always)]
+    pub fn read(&self, name: &ZendStr) -> Result<Found<'_>> {
+        self.store.ensure_view()?;
+        let slot = match self.current(|slots| slots.get_string(name)) {
+            Some(slot) => slot,
+            None => self.load(zval::bytes(name))?,
+        };
+        match Ref::filter_map(slot, Slot::value) {
+            Ok(value) => {
+                return Ok(Found {
+                    value: Some(value),
+                    key_length: name.len,
+                });
+            }
+            Err(slot) if !slot.has_dot => {
+                return Ok(Found {
+                    value: None,
+                    key_length: 0,
+                });
+            }
+            Err(_) => {}
+        }
+        self.read_path(zval::bytes(name))
+    }
+
+    /// Reads a name that is not a key. The longest existing key at its start is the document.
+    fn read_path(&self, name: &[u8]) -> Result<Found<'_>> {
+        let mut key = name;
+        for _ in 0..path::MAX_CANDIDATES {
+            let Some(parent) = path::parent(key) else { break };
+            key = parent;
+            let hash = zval::hash(key);
+            let slot = match self.current(|slots| slots.get(key, hash)) {
+                Some(slot) => slot,
+                None => self.load(key)?,
+            };
+            if let Ok(document) = Ref::filter_map(slot, Slot::value) {
+                let value =
+                    Ref::filter_map(document, |document| path::walk(document, &name[key.len() + 1..]));
+                return Ok(Found {
+                    value: value.ok(),
+                    key_length: key.len(),
+                });
+            }
+        }
+        Ok(Found {
+            value: None,
+            key_length: 0,
+        })
+    }
+
+    #[inline(always)]
+    fn current(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
+        let is_current = |slot: &&Slot| slot.view.get() == self.store.view();
+        Ref::filter_map(self.slots.borrow(), |slots| find(slots).filter(is_current)).ok()
+    }
+
+    #[cold]
+    fn load(&self, key: &[u8]) -> Result<Ref<'_, Slot>> {
+        self.with_entry(key, |entry| self.update_slot(key, entry))
+    }
+
+    /// Looks up a key in the current view. `body` must not run PHP code.
+    pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
+        check_key(key)?;
+        body(self.store.source().entry(&self.prefix, key)?.as_ref())
+    }
+
+    /// Makes the slot of a key current. The value is decoded only if it has changed.
+    fn update_slot(&self, key: &[u8], entry: Option<&Entry>) -> Result<Ref<'_, Slot>> {
+        let hash = zval::hash(key);
+        let version = (
+            self.store.cluster_id(),
+            entry.map_or(0, |entry| entry.mod_revision),
+        );
+        let find = || Ref::filter_map(self.slots.borrow(), |slots| slots.get(key, hash)).ok();
+        if let Some(slot) = find().filter(|slot| slot.version == version) {
+            slot.view.set(self.store.view());
+            return Ok(slot);
+        }
+        let value = match entry {
+            Some(entry) => self.with_plaintext(entry, Value::decode)?,
+            None => Value::absent(),
+        };
+        if zval::is_refcounted(&value.zval) {
+            self.has_request_values.set(true);
+            globals().registry.has_request_values.set(true);
+        }
+        self.slots
+            .borrow_mut()
+            .set(key, hash, self.store.view(), version, value);
+        Ok(find().expect("the slot was just set"))
+    }
+
+    /// Returns the decoded value of an entry of the current view.
+    pub fn value_of(&self, entry: &Entry) -> Result<Shared> {
+        let slot = self.update_slot(&entry.key[self.prefix.len()..], Some(entry))?;
+        Ok(Shared::copy_of(slot.value().expect("the key exists")))
+    }
+
+    /// Passes the bytes of a value to `body`. A sealed value is opened first, and wiped afterwards.
+    pub fn with_plaintext<T>(&self, entry: &Entry, body: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+        let Some(keyring) = &self.store.keyring else {
+            return body(entry.value);
+        };
+        match keyring
+            .open(entry.key, entry.value)
+            .map_err(cfgstore_client::Error::from)?
+        {
+            Some(plaintext) => body(&Zeroizing::new(plaintext)),
+            None => body(entry.value),
+        }
+    }
+
+    /// Returns an array of all keys that start with `prefix`, and their values.
+    pub fn all(&self, prefix: &[u8]) -> Result<Zval> {
+        self.store.ensure_view()?;
+        let prefix = self.prefixed(prefix);
+        let source = self.store.source();
+        let mut values = Vec::new();
+        for entry in source
+            .snapshot()
+            .expect("a view has a snapshot")
+            .iter_prefix(&prefix)
+        {
+            let entry = entry.map_err(|error| from_mirror(&error))?;
+            values.push((&entry.key[self.prefix.len()..], self.value_of(&entry)?));
+        }
+        convert(&Map(&values))
+    }
+
+    pub fn drop_request_values(&self) {
+        if self.has_request_values.take() {
+            self.slots.borrow_mut().clear();
+        }
+    }
+
+    pub fn prefixed(&self, suffix: &[u8]) -> Vec<u8> {
+        [&self.prefix, suffix].concat()
+    }
+
+    /// Validates a key and returns it with the prefix.
+    pub fn full_key(&self, key: &[u8]) -> Result<Vec<u8>> {
+        check_key(key)?;
+        Ok(self.prefixed(key))
+    }
+
+    /// Returns the words that name the prefix in a message, with a leading space.
+    pub fn describe_prefix(&self) -> String {
+        match &self.prefix[..] {
+            [] => String::new(),
+            prefix => format!(" below \"{}\"", String::from_utf8_lossy(prefix)),
+        }
+    }
+
+    /// Returns the failure for a missing name. See [`Found`] for `key_length`.
+    #[cold]
+    pub fn not_found(&self, name: &[u8], key_length: usize) -> Failure {
+        let path = match &name[..key_length] {
+            [] => String::new(),
+            key => format!(
+                ", nor that path in the value of \"{}\"",
+                String::from_utf8_lossy(key)
+            ),
+        };
+        let message = format!(
+            "key \"{}\" does not exist{} at revision {}{path}; put it, or give get() a default",
+            String::from_utf8_lossy(name),
+            self.describe_prefix(),
+            self.store.revision(),
+        );
+        Failure::new(ErrorKind::NotFound, message)
+    }
+}
+
+/// Rejects the empty key, which would name the prefix itself.
+fn check_key(key: &[u8]) -> Result {
+    if key.is_empty() {
+        return Err(invalid("the key is empty; name at least one byte"));
+    }
+    Ok(())
+}

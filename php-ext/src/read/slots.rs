@@ -1,0 +1,181 @@
+//! The hash table of cached values.
+//!
+//! It uses the hash that PHP has already stored in a string, and a lookup calls no function. A read of a
+//! cached value therefore needs no stack frame.
+
+use std::cell::Cell;
+
+use ext_php_rs::ffi;
+use ext_php_rs::types::{ZendStr, Zval};
+
+use super::value::Value;
+use crate::engine::zval;
+
+const MIN_BUCKETS: usize = 16;
+/// Outdated slots are not pruned below this number of slots.
+const MIN_PRUNE_AT: usize = 1024;
+const WORD: usize = size_of::<usize>();
+
+/// Identifies a value: the cluster id, and the revision of the last change (0 if the key is absent).
+pub type Version = (u64, i64);
+
+/// The cached state of one key.
+pub struct Slot {
+    /// The last view in which the value was current.
+    pub view: Cell<u64>,
+    pub version: Version,
+    /// If a key with a dot is absent, it may be a path.
+    pub has_dot: bool,
+    value: Value,
+    hash: u64,
+    /// The length of the key followed by its bytes, as in a PHP string.
+    key: Box<[u8]>,
+    next: Option<Box<Slot>>,
+}
+
+impl Slot {
+    /// Returns the value, or `None` if the key does not exist.
+    #[inline(always)]
+    pub fn value(&self) -> Option<&Zval> {
+        Some(&*self.value.zval).filter(|value| zval::type_of(value) != ffi::IS_UNDEF)
+    }
+
+    /// Compares word by word from the end. The last word may overlap the length, which precedes both texts.
+    #[inline(always)]
+    fn has_key(&self, key: &ZendStr) -> bool {
+        let (ours, theirs) = (self.key.as_ptr(), (&raw const key.len).cast::<u8>());
+        // SAFETY: both start with their length. If it is equal, both have `WORD + key.len` bytes, and no
+        // offset exceeds `key.len`.
+        let same_word = |offset: isize| unsafe {
+            ours.offset(offset).cast::<usize>().read_unaligned()
+                == theirs.offset(offset).cast::<usize>().read_unaligned()
+        };
+        if !same_word(0) {
+            return false;
+        }
+        let mut offset = key.len.cast_signed();
+        while same_word(offset) {
+            offset -= WORD.cast_signed();
+            if offset <= 0 {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+pub struct Slots {
+    /// The number of buckets is a power of two.
+    buckets: Vec<Option<Box<Slot>>>,
+    count: usize,
+    prune_at: usize,
+}
+
+impl Slots {
+    pub fn new() -> Slots {
+        Slots {
+            buckets: empty_buckets(MIN_BUCKETS),
+            count: 0,
+            prune_at: MIN_PRUNE_AT,
+        }
+    }
+
+    #[inline(always)]
+    fn index(&self, hash: u64) -> usize {
+        hash as usize & (self.buckets.len() - 1)
+    }
+
+    #[inline(always)]
+    fn search(&self, hash: u64, matches: impl Fn(&Slot) -> bool) -> Option<&Slot> {
+        // SAFETY: there is at least one bucket, so `index` is in bounds.
+        let mut slot = unsafe { self.buckets.get_unchecked(self.index(hash)) }.as_deref()?;
+        while slot.hash != hash || !matches(slot) {
+            slot = slot.next.as_deref()?;
+        }
+        Some(slot)
+    }
+
+    /// Looks up a PHP string. It finds nothing if the string's hash has not been computed yet.
+    #[inline(always)]
+    pub fn get_string(&self, key: &ZendStr) -> Option<&Slot> {
+        self.search(key.h, |slot| slot.has_key(key))
+    }
+
+    #[inline(always)]
+    pub fn get(&self, key: &[u8], hash: u64) -> Option<&Slot> {
+        self.search(hash, |slot| slot.key[WORD..] == *key)
+    }
+
+    /// Stores the value that `key` has in the current `view`.
+    pub fn set(&mut self, key: &[u8], hash: u64, view: u64, version: Version, value: Value) {
+        let index = self.index(hash);
+        let mut link = &mut self.buckets[index];
+        while let Some(slot) = link {
+            if slot.hash == hash && slot.key[WORD..] == *key {
+                slot.view.set(view);
+                slot.version = version;
+                slot.value = value;
+                return;
+            }
+            link = &mut slot.next;
+        }
+        if self.count >= self.prune_at {
+            // Deleted keys and keys that never existed must not accumulate in a long-running process.
+            self.rebuild(self.buckets.len(), |slot| {
+                slot.view.get() == view && slot.value().is_some()
+            });
+            self.prune_at = MIN_PRUNE_AT.max(2 * self.count);
+        }
+        if 2 * self.count >= self.buckets.len() {
+            self.rebuild(2 * self.buckets.len(), |_| true);
+        }
+        self.link(Box::new(Slot {
+            view: Cell::new(view),
+            version,
+            has_dot: key.contains(&b'.'),
+            value,
+            hash,
+            key: [&key.len().to_ne_bytes(), key].concat().into(),
+            next: None,
+        }));
+    }
+
+    fn link(&mut self, mut slot: Box<Slot>) {
+        let index = self.index(slot.hash);
+        slot.next = self.buckets[index].take();
+        self.buckets[index] = Some(slot);
+        self.count += 1;
+    }
+
+    fn rebuild(&mut self, buckets: usize, keep: impl Fn(&Slot) -> bool) {
+        self.count = 0;
+        for mut chain in std::mem::replace(&mut self.buckets, empty_buckets(buckets)) {
+            while let Some(mut slot) = chain {
+                chain = slot.next.take();
+                if keep(&slot) {
+                    self.link(slot);
+                }
+            }
+        }
+    }
+
+    pub fn clear(&mut self) {
+        self.count = 0;
+        for chain in &mut self.buckets {
+            while let Some(slot) = chain.take() {
+                *chain = slot.next;
+            }
+        }
+    }
+}
+
+impl Drop for Slots {
+    /// The default destructor would recurse along each chain.
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+fn empty_buckets(count: usize) -> Vec<Option<Box<Slot>>> {
+    (0..count).map(|_| None).collect()
+}

@@ -1,0 +1,259 @@
+//! Decides which snapshot of a store the reads of a request see.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::ptr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use cfgstore_client::{ErrorKind, LiveKeyring};
+use cfgstore_local::{MinRevision, Settings, Source};
+
+use super::now_ms;
+use crate::failure::{Failure, Result};
+use crate::interrupts;
+use crate::module::globals;
+
+/// One store. All clients with the same settings share it, and therefore see the same revision.
+pub struct Store {
+    pub keyring: Option<Arc<LiveKeyring>>,
+    source: RefCell<Source>,
+    view: Cell<View>,
+    request: RequestState,
+}
+
+/// A copy of [`cfgstore_local::View`]. All fields are zero before the first read.
+#[derive(Clone, Copy, Default)]
+struct View {
+    /// Null if the next read must advance the source.
+    word: *const AtomicU64,
+    seen: u64,
+    number: u64,
+    revision: i64,
+    cluster_id: u64,
+    check_at_ms: u64,
+    stale_ms: u64,
+}
+
+#[derive(Default)]
+struct RequestState {
+    /// The number of the view while reads need not check for a newer one, otherwise 0.
+    fixed_view: Cell<u64>,
+    pinned: Cell<bool>,
+    has_read: Cell<bool>,
+    /// The newest revision that the request has written or received from a watch.
+    min_revision: Cell<Option<MinRevision>>,
+}
+
+impl Store {
+    pub fn new(settings: Settings) -> Result<Store> {
+        Ok(Store {
+            keyring: settings.keyring.clone(),
+            source: RefCell::new(Source::new(settings)?),
+            view: Cell::default(),
+            request: RequestState::default(),
+        })
+    }
+
+    /// Borrows the source. No PHP code may run until the borrow ends, and only the store may advance it.
+    pub fn source(&self) -> RefMut<'_, Source> {
+        self.source.borrow_mut()
+    }
+
+    /// Returns the number of the view if reads need not check for a newer one.
+    #[inline(always)]
+    pub fn fixed_view(&self) -> Option<u64> {
+        Some(self.request.fixed_view.get()).filter(|&view| view != 0)
+    }
+
+    #[inline(always)]
+    pub fn view(&self) -> u64 {
+        self.view.get().number
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.view.get().revision
+    }
+
+    pub fn cluster_id(&self) -> u64 {
+        self.view.get().cluster_id
+    }
+
+    /// Moves to the newest snapshot unless the view is fixed. Signal handlers may run during this call.
+    ///
+    /// If the mirror has not changed, this costs one atomic load and one reading of the clock.
+    #[inline(always)]
+    pub fn ensure_view(&self) -> Result {
+        if self.fixed_view().is_some() {
+            return Ok(());
+        }
+        let now_ms = now_ms();
+        let view = self.view.get();
+        // SAFETY: the word is valid until the source advances, and `advance` clears the pointer first.
+        let unchanged =
+            unsafe { view.word.as_ref() }.is_some_and(|word| word.load(Ordering::Acquire) == view.seen);
+        if !unchanged || now_ms >= view.check_at_ms {
+            self.advance(now_ms)?;
+        }
+        self.request.has_read.set(true);
+        let settings = &globals().settings;
+        if settings.throw_on_stale.get() {
+            self.check_staleness(settings.stale_after.get())?;
+        }
+        if settings.revision_per_request.get() || self.request.pinned.get() {
+            self.request.fixed_view.set(self.view());
+        }
+        Ok(())
+    }
+
+    /// Makes the next read advance the source, even if the mirror has not changed.
+    fn invalidate(&self) {
+        self.view.set(View {
+            word: ptr::null(),
+            ..self.view.get()
+        });
+        self.request.fixed_view.set(0);
+    }
+
+    #[cold]
+    fn advance(&self, started_ms: u64) -> Result {
+        let timeout = globals().settings.timeout.get();
+        let min_revision = &self.request.min_revision;
+        let newest = interrupts::deferring(|| {
+            self.invalidate();
+            let left = timeout.saturating_sub(Duration::from_millis(now_ms() - started_ms));
+            let result = self
+                .source()
+                .advance(started_ms, min_revision.get().unwrap_or_default(), left);
+            if result
+                .as_ref()
+                .is_err_and(|error| error.kind == ErrorKind::Timeout && error.maybe_committed)
+            {
+                // The mirror does not show the write. This is reported once; later reads use the old state.
+                min_revision.set(None);
+            }
+            result
+        })?;
+        if let Some(min) = min_revision.get().filter(|min| min.cluster_id == 0) {
+            min_revision.set(Some(MinRevision {
+                cluster_id: newest.cluster_id,
+                ..min
+            }));
+        }
+        if newest.number != self.view() {
+            globals().registry.retired.count_view();
+        }
+        self.view.set(View {
+            word: newest.word.cast(),
+            seen: newest.seen,
+            number: newest.number,
+            revision: newest.revision,
+            cluster_id: newest.cluster_id,
+            check_at_ms: newest.check_at_ms,
+            stale_ms: newest.stale_ms,
+        });
+        Ok(())
+    }
+
+    fn check_staleness(&self, limit: Duration) -> Result {
+        let stale_ms = self.view.get().stale_ms;
+        if limit.is_zero() || Duration::from_millis(stale_ms) < limit {
+            return Ok(());
+        }
+        let age = match stale_ms {
+            u64::MAX => "was never known to be current".to_owned(),
+            _ => format!(
+                "was last known to be current {:.1} s ago",
+                stale_ms as f64 / 1000.0
+            ),
+        };
+        let message = format!(
+            "this host's copy of the configuration {age}, and cfgstore.on_stale is \"throw\" after {:.1} s: \
+             check the agent, or set cfgstore.on_stale=serve to read the last known configuration",
+            limit.as_secs_f64()
+        );
+        Err(Failure::new(ErrorKind::Unavailable, message))
+    }
+
+    /// Returns the revision that a read would see now.
+    pub fn current_revision(&self) -> Result<i64> {
+        self.ensure_view()?;
+        Ok(self.revision())
+    }
+
+    /// Returns the revision of this request's last read, or the current one if it has not read yet.
+    pub fn last_read_revision(&self) -> Result<i64> {
+        if self.request.has_read.get() {
+            Ok(self.revision())
+        } else {
+            self.current_revision()
+        }
+    }
+
+    pub fn refresh(&self) -> Result<i64> {
+        self.request.fixed_view.set(0);
+        self.current_revision()
+    }
+
+    pub fn pin(&self) -> Result<i64> {
+        let revision = self.current_revision()?;
+        self.request.pinned.set(true);
+        self.request.fixed_view.set(self.view());
+        Ok(revision)
+    }
+
+    pub fn unpin(&self) {
+        self.request.pinned.set(false);
+        self.request.fixed_view.set(0);
+    }
+
+    pub fn end_request(&self) {
+        self.unpin();
+        self.request.has_read.set(false);
+        self.request.min_revision.set(None);
+    }
+
+    /// Ensures that later reads of this request see `revision`. A `cluster_id` of 0 means that of the view.
+    pub fn require(&self, revision: i64, cluster_id: u64) {
+        let shown = self.cluster_id();
+        let cluster_id = if cluster_id == 0 { shown } else { cluster_id };
+        let min_revision = &self.request.min_revision;
+        if min_revision
+            .get()
+            .is_none_or(|min| min.cluster_id != cluster_id || min.revision < revision)
+        {
+            let replaced_cluster_id = if shown == cluster_id { 0 } else { shown };
+            min_revision.set(Some(MinRevision {
+                revision,
+                cluster_id,
+                replaced_cluster_id,
+            }));
+        }
+        if shown != cluster_id || self.revision() < revision {
+            self.invalidate();
+        }
+    }
+
+    /// Ensures that reads of the newest revision are not older than a change that a watch has delivered.
+    pub fn record_change(&self, revision: i64) {
+        if !self.request.pinned.get() && !globals().settings.revision_per_request.get() {
+            // A change does not carry a cluster id.
+            self.require(revision, self.replacement().unwrap_or(0));
+        }
+    }
+
+    /// Returns the new cluster id if a write of this request found that the viewed store was replaced.
+    fn replacement(&self) -> Option<u64> {
+        let min = self.request.min_revision.get()?;
+        (self.cluster_id() != 0 && min.replaced_cluster_id == self.cluster_id()).then_some(min.cluster_id)
+    }
+
+    /// Returns the cluster that this request's revisions belong to, or 0 if that is unknown or ambiguous.
+    pub fn request_cluster_id(&self) -> u64 {
+        if self.request.has_read.get() && self.replacement().is_none() {
+            self.cluster_id()
+        } else {
+            0
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The settings in php.ini. Each value is validated when it is set.
+
+use std::cell::{Cell, RefCell};
+use std::ffi::{CStr, c_int, c_void};
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use ext_php_rs::ffi::{self, zend_ini_entry};
+use ext_php_rs::flags::IniEntryPermission as Permission;
+use ext_php_rs::types::{ZendStr, Zval};
+use ext_php_rs::zend::{IniEntryDef, IniEntryDefs};
+
+use crate::engine::{self, sys, zval};
+use crate::failure::{boundary, invalid};
+use crate::keyring;
+use crate::module::globals;
+
+const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
+
+static ENTRIES: IniEntryDefs<15> = IniEntryDefs::new([
+    entry(c"cfgstore.endpoints", c"", Permission::All),
+    entry(c"cfgstore.prefix", c"", Permission::All),
+    entry(c"cfgstore.data_dir", c"", PER_DIRECTORY),
+    entry(c"cfgstore.mirror_dir", c"", PER_DIRECTORY),
+    entry(c"cfgstore.cfgstored", c"", Permission::System),
+    entry(c"cfgstore.seed", c"", Permission::System),
+    entry(c"cfgstore.keyring", c"", Permission::System),
+    entry(c"cfgstore.client_name", c"", Permission::System),
+    entry(c"cfgstore.autostart", c"1", Permission::System),
+    entry(c"cfgstore.timeout", c"5", Permission::All),
+    entry(c"cfgstore.value_mode", c"auto", Permission::System),
+    entry(c"cfgstore.consistency", c"auto", Permission::All),
+    entry(c"cfgstore.stale_after", c"30", Permission::All),
+    entry(c"cfgstore.on_stale", c"serve", Permission::All),
+    IniEntryDef::end(),
+]);
+
+/// The current settings, with "auto" already resolved. An empty string means "not set".
+#[derive(Default)]
+pub struct Settings {
+    pub endpoints: RefCell<Vec<u8>>,
+    pub prefix: RefCell<Vec<u8>>,
+    pub data_dir: RefCell<Vec<u8>>,
+    pub mirror_dir: RefCell<Vec<u8>>,
+    pub cfgstored: RefCell<Vec<u8>>,
+    pub seed: RefCell<Vec<u8>>,
+    pub keyring: RefCell<Vec<u8>>,
+    pub client_name: RefCell<Vec<u8>>,
+    pub autostart: Cell<bool>,
+    pub timeout: Cell<Duration>,
+    pub immutable_values: Cell<bool>,
+    pub revision_per_request: Cell<bool>,
+    /// Zero means that the mirror never counts as stale.
+    pub stale_after: Cell<Duration>,
+    pub throw_on_stale: Cell<bool>,
+}
+
+/// The error describes the expected value.
+type Parsed<T = ()> = Result<T, &'static str>;
+
+impl Settings {
+    pub fn value_mode(&self) -> &'static str {
+        if self.immutable_values.get() {
+            "immutable"
+        } else {
+            "refcounted"
+        }
+    }
+
+    pub fn consistency(&self) -> &'static str {
+        if self.revision_per_request.get() {
+            "request"
+        } else {
+            "latest"
+        }
+    }
+
+    fn set(&self, name: &[u8], value: &[u8]) -> Parsed {
+        match name {
+            b"cfgstore.endpoints" => set_text(&self.endpoints, value)?,
+            b"cfgstore.prefix" => set_text(&self.prefix, value)?,
+            b"cfgstore.data_dir" => set_path(&self.data_dir, value)?,
+            b"cfgstore.mirror_dir" => set_path(&self.mirror_dir, value)?,
+            b"cfgstore.cfgstored" => set_path(&self.cfgstored, value)?,
+            b"cfgstore.seed" => set_path(&self.seed, value)?,
+            // An invalid keyring fails on use. Falling back to the default would store secrets in plaintext.
+            b"cfgstore.keyring" => set_text(&self.keyring, value)?,
+            b"cfgstore.client_name" => set_text(&self.client_name, value)?,
+            b"cfgstore.autostart" => self.autostart.set(match &value.to_ascii_lowercase()[..] {
+                b"1" | b"on" | b"yes" | b"true" => true,
+                b"" | b"0" | b"off" | b"no" | b"false" => false,
+                _ => return Err("on or off"),
+            }),
+            b"cfgstore.timeout" => self.timeout.set(parse_seconds(value)?),
+            b"cfgstore.value_mode" => self.immutable_values.set(match value {
+                b"auto" => variables_end_with_request(),
+                b"immutable" => true,
+                b"refcounted" => false,
+                _ => return Err(r#""auto", "immutable" or "refcounted""#),
+            }),
+            b"cfgstore.consistency" => self.revision_per_request.set(match value {
+                // A web request needs one consistent configuration. A long-running script needs the newest.
+                b"auto" => is_web_server(),
+                b"request" => true,
+                b"latest" => false,
+                _ => return Err(r#""auto", "request" or "latest""#),
+            }),
+            b"cfgstore.stale_after" => self.stale_after.set(parse_seconds(value)?),
+            b"cfgstore.on_stale" => self.throw_on_stale.set(match value {
+                b"serve" => false,
+                b"throw" => true,
+                _ => return Err(r#""serve" or "throw""#),
+            }),
+            _ => return Err("a known setting"),
+        }
+        Ok(())
+    }
+}
+
+fn is_web_server() -> bool {
+    matches!(
+        engine::sapi_name(),
+        "fpm-fcgi" | "cgi-fcgi" | "litespeed" | "cli-server" | "apache2handler"
+    )
+}
+
+fn variables_end_with_request() -> bool {
+    match engine::sapi_name() {
+        "fpm-fcgi" | "cgi-fcgi" | "litespeed" => true,
+        "apache2handler" => !ext_php_rs::PHP_ZTS,
+        _ => false,
+    }
+}
+
+fn set_text(setting: &RefCell<Vec<u8>>, value: &[u8]) -> Parsed {
+    if value.contains(&0) {
+        return Err("text without NUL bytes");
+    }
+    value.clone_into(&mut setting.borrow_mut());
+    globals().registry.reset_default_scope();
+    Ok(())
+}
+
+fn set_path(setting: &RefCell<Vec<u8>>, value: &[u8]) -> Parsed {
+    match value {
+        [] | [b'/', ..] => set_text(setting, value),
+        _ => Err("an absolute path, or nothing"),
+    }
+}
+
+fn parse_seconds(value: &[u8]) -> Parsed<Duration> {
+    duration(String::from_utf8_lossy(value).parse().unwrap_or(f64::NAN))
+}
+
+/// Validates a duration of at most one day.
+pub fn duration(seconds: f64) -> Parsed<Duration> {
+    if !(0.0..=86_400.0).contains(&seconds) {
+        return Err("a number of seconds from 0 to 86400");
+    }
+    Ok(Duration::from_secs_f64(seconds))
+}
+
+const fn entry(name: &'static CStr, default: &'static CStr, permission: Permission) -> IniEntryDef {
+    let mut entry = IniEntryDef::new(name, default, permission);
+    entry.on_modify = Some(on_modify);
+    entry
+}
+
+/// An invalid value is an exception in a running script, and otherwise a warning.
+unsafe extern "C" fn on_modify(
+    entry: *mut zend_ini_entry,
+    value: *mut ZendStr,
+    _: *mut c_void,
+    _: *mut c_void,
+    _: *mut c_void,
+    stage: c_int,
+) -> c_int {
+    // SAFETY: the engine passes a registered entry, and a string or null.
+    let (name, value) = unsafe {
+        (
+            zval::bytes(&*(*entry).name),
+            value.as_ref().map_or(&[][..], zval::bytes),
+        )
+    };
+    let status = boundary(|| {
+        let Err(expected) = globals().settings.set(name, value) else {
+            return Ok(sys::SUCCESS);
+        };
+        let printable = value.split(|&byte| byte == 0).next().unwrap_or_default();
+        let [name, value] = [name, printable].map(String::from_utf8_lossy);
+        let message = format!("{name} cannot be \"{value}\": expected {expected}");
+        let level = match stage {
+            sys::INI_STAGE_RUNTIME if !engine::current_frame().is_null() => return Err(invalid(message)),
+            sys::INI_STAGE_STARTUP => ffi::E_CORE_WARNING,
+            _ => ffi::E_WARNING,
+        };
+        engine::warn(level, format!("{message}; the previous or default value is used"))?;
+        Ok(sys::FAILURE)
+    });
+    status.unwrap_or(sys::FAILURE)
+}
+
+pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
+    take_seed_from_environment()?;
+    IniEntryDef::register(ENTRIES.as_slice(), module);
+    boundary(warn_about_unknown_settings);
+    keyring::capture_environment(&globals().settings.keyring.borrow());
+    Ok(())
+}
+
+/// Reads `CFGSTORE_SEED` in the master process, because php-fpm clears the environment of its workers.
+fn take_seed_from_environment() -> ext_php_rs::error::Result<()> {
+    // SAFETY: the parsed php.ini exists at startup, when only one thread runs.
+    let configured = unsafe { &mut *sys::php_ini_get_configuration_hash() };
+    let seed = std::env::var_os("CFGSTORE_SEED").unwrap_or_default();
+    if seed.is_empty() || configured.get("cfgstore.seed").is_some() {
+        return Ok(());
+    }
+    let mut value = Zval::new();
+    value.set_zend_string(ZendStr::new(seed.as_bytes(), true));
+    configured.insert("cfgstore.seed", value)
+}
+
+/// PHP ignores unregistered settings, so a misspelled name would go unnoticed.
+fn warn_about_unknown_settings() -> crate::failure::Result {
+    // SAFETY: both tables exist at startup, when only one thread runs.
+    let (configured, registered) = unsafe {
+        (
+            &*sys::php_ini_get_configuration_hash(),
+            &*(*ffi::ext_php_rs_executor_globals()).ini_directives,
+        )
+    };
+    for name in zval::entries(configured).filter_map(|(name, _)| name) {
+        if name.starts_with(b"cfgstore.") && zval::find(registered, name).is_none() {
+            let name = String::from_utf8_lossy(name);
+            let message = format!("{name} is not a setting of the cfgstore extension; it is ignored");
+            engine::warn(ffi::E_CORE_WARNING, message)?;
+        }
+    }
+    Ok(())
+}
