@@ -59,7 +59,9 @@ def licence_allowed(expression: str) -> bool:
 
 
 def main() -> int:
-    metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--format-version", "1", "--locked"]))
+    # Only Linux is supported. On Windows, ext-php-rs would add an HTTP client and archive readers to download PHP.
+    platforms = [f"--filter-platform={cpu}-unknown-linux-gnu" for cpu in ("x86_64", "aarch64")]
+    metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--format-version", "1", "--locked", *platforms]))
     members = set(metadata["workspace_members"])
     with open("Cargo.lock", encoding="utf-8") as lock:
         checksummed = set(re.findall(r'name = "([^"]+)"\nversion = "[^"]+"\nsource = "registry[^"]*"\nchecksum', lock.read()))

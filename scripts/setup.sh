@@ -21,6 +21,7 @@ fi
 needed=(
     "php8.2:php8.2-cli" "php-config8.2:php8.2-dev" "php-fpm8.2:php8.2-fpm"
     "nginx:nginx-light" "etcdctl:etcd-client" "curl:curl" "cc:gcc" "python3:python3"
+    "/usr/lib/llvm-14/lib/libclang-14.so.1:libclang1-14" "/usr/lib/llvm-14/lib/clang:libclang-common-14-dev"
 )
 [ "${1:-}" = test ] && needed+=(
     "php-cgi8.2:php8.2-cgi" "/usr/lib/php/20220829/apcu.so:php8.2-apcu" "/usr/lib/php/20220829/opcache.so:php8.2-opcache"

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 scripts/setup.sh php-debug
 folder=$PWD/target/php-debug
 scripts/php-debug.sh "$folder"
-export PHP_CONFIG=$folder/bin/php-config
+export PHP=$folder/bin/php PHP_CONFIG=$folder/bin/php-config
 mkdir -p "$folder/build"
 CFLAGS=-DZEND_RC_DEBUG=1 CARGO_TARGET_DIR=$folder/target cargo build --locked -p cfgstore-php
 install -m 755 "$folder/target/debug/libcfgstore_php.so" "$folder/build/cfgstore.so"

@@ -93,7 +93,7 @@ ok - reads without a mirror
 ok - the new mirror is found
 ok - the mirror directory has changed
 "new directory"
-Cfgstore\Exception\UnavailableException retryable: this host's copy of the configuration was last known to be current N s ago, and cfgstore.on_stale is "throw" after N s: look after the agent, or set cfgstore.on_stale=serve to read the last known configuration
+Cfgstore\Exception\UnavailableException retryable: this host's copy of the configuration was last known to be current N s ago, and cfgstore.on_stale is "throw" after N s: check the agent, or set cfgstore.on_stale=serve to read the last known configuration
 Cfgstore\Exception\TimeoutException: it may have happened
 new directory null
 ok - reads do not wait for a hung agent

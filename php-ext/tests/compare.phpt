@@ -102,10 +102,10 @@ ok - a value that cannot be opened has an error
 Error: Typed property Cfgstore\Difference::$after must not be accessed before initialization
 SealedException: %s
 InvalidArgumentException: the key is empty; name at least one byte
-InvalidArgumentException: revision 0 is no revision; they begin at 1
+InvalidArgumentException: revision 0 is invalid; revisions begin at 1
 InvalidArgumentException: to is 0; expected a revision, or null for now
 InvalidArgumentException: read of an old revision of "/compare/db" failed at %s: etcdserver: mvcc: required revision is a future revision
-InvalidArgumentException: revision -1 is no revision; they begin at 1
+InvalidArgumentException: revision -1 is invalid; revisions begin at 1
 KeyNotFoundException: key "/compare/old" does not exist
 InvalidArgumentException: the key is empty; name at least one byte
 InvalidArgumentException: the value of "/compare/raw" is not a document: %s; see its history instead

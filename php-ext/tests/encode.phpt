@@ -53,12 +53,12 @@ ok - 512 levels come back
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: a resource lives in this process only
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: a resource lives in this process only
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: an object of class Closure has no content to store
-EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are no JSON numbers
-EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are no JSON numbers
-EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are no JSON numbers
+EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are not JSON numbers
+EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are not JSON numbers
+EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are not JSON numbers
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: it is not valid UTF-8; use putBytes() for binary data
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: an enum case without a value has no JSON form
-EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are no JSON numbers
+EncodingException: $value["deep"]["er"]["x"] cannot be stored: INF and NAN are not JSON numbers
 EncodingException: $value["deep"]["er"]["x"]["a"]["self"] cannot be stored: it contains itself
 EncodingException: $value["deep"]["er"]["x"]->{"list"}[1]["me"] cannot be stored: it contains itself
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: an object of class Generator has no content to store
@@ -69,10 +69,10 @@ EncodingException: $value["deep"]["er"]["x"]["�"] cannot be stored: it is not 
 EncodingException: $value["deep"]["er"]["x"]->{"�"} cannot be stored: it is not valid UTF-8; use putBytes() for binary data
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: an object of class SplFileObject has no content to store
 EncodingException: $value["deep"]["er"]["x"] cannot be stored: an object of class Cfgstore\Client has no content to store
-EncodingException: $value cannot be stored: INF and NAN are no JSON numbers
+EncodingException: $value cannot be stored: INF and NAN are not JSON numbers
 EncodingException: $value->{"nested"}->{"a"}[0] cannot be stored: a resource lives in this process only
-EncodingException: $value["a"] cannot be stored: INF and NAN are no JSON numbers
-EncodingException: $value["b"] cannot be stored: INF and NAN are no JSON numbers
+EncodingException: $value["a"] cannot be stored: INF and NAN are not JSON numbers
+EncodingException: $value["b"] cannot be stored: INF and NAN are not JSON numbers
 ok - nothing was written
 ok - json_last_error() stays
 ok - jsonSerialize() that writes to the value

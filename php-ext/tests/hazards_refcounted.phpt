@@ -52,7 +52,7 @@ Error: A stored value cannot be changed in place: read it into a variable, chang
 Error: A stored value cannot be changed in place: read it into a variable, change that, and put() it back
 Error: A stored value cannot be changed in place: read it into a variable, change that, and put() it back
 Error: A stored value cannot be changed in place: read it into a variable, change that, and put() it back
-Error: A key is needed: $config[] has none
+Error: A key is required: $config[] is not supported
 TypeError: A key must be a string, float given
 ok - refusals
 ok - compound assignment

@@ -40,8 +40,8 @@ ConflictException: %s"/if_held/a"%s
 ok - a transaction with only this condition commits
 LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop the protected work and acquire the lock again
 LockLostException: lock "/_cfgstore/lock/%s is no longer held: its key is gone; stop the protected work and acquire the lock again
-InvalidArgumentException: the transaction was committed before; begin another
+InvalidArgumentException: the transaction is already committed; begin a new one
 ok - rejected transactions wrote nothing
 ok - both are held
 ok - the lock with the long TTL is still held
-LockLostException: the lock with N is no longer held for certain: the agent that keeps it has been silent for N; stop what it protects, and take it again
+LockLostException: the lock with N is no longer held for certain: the agent that keeps it has been silent for N; stop the work that it protects, and acquire it again

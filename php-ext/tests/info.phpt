@@ -19,13 +19,13 @@ cfgstore support => enabled
 Version => %d.%d.%d
 Value mode => immutable
 Reads see => the newest revision
-Data folder => %s/store
+Data directory => %s/store
 Socket => %s/store/cfgstore.sock
 Mirror => %s
 Mirror state => revision %d, %d keys, generation %d
-Agent => alive, last heard %f s ago, process %d
+Agent => alive, last heartbeat %f s ago, process %d
 Keyring => none
-Trouble => none
+Last error => none
 
 Directive => Local Value => Master Value
 cfgstore.endpoints => no value => no value
@@ -46,15 +46,15 @@ cfgstore support => enabled
 Version => %d.%d.%d
 Value mode => refcounted
 Reads see => the newest revision
-Data folder => %s/absent
+Data directory => %s/absent
 Socket => %s/absent/cfgstore.sock
 Mirror => not found
 Mirror state => nothing to read yet
 Keyring => none
-Trouble => no mirror at %s/absent/mirror: start the host agent, or check the path
+Last error => no mirror at %s/absent/mirror: start the host agent, or check the path
 bool(false)
 cfgstore support => enabled
 Version => %d.%d.%d
 Value mode => refcounted
 Reads see => the newest revision
-Trouble => address "ftp://x" has an unknown scheme; %s
+Last error => address "ftp://x" has an unknown scheme; %s

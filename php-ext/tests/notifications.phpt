@@ -142,6 +142,6 @@ InvalidArgumentException: the name of the notification: letters, digits, '-', '_
 KeyNotFoundException: %sthere is no notification rule "site"
 KeyNotFoundException: %sthere is no notification rule "site"
 KeyNotFoundException: %sthere is no notification rule "site"
-InvalidArgumentException: ids has something else than the ids of dead letters, which are integers
-InvalidArgumentException: ids has something else than the ids of dead letters, which are integers
+InvalidArgumentException: ids must contain only the ids of dead letters, which are integers
+InvalidArgumentException: ids must contain only the ids of dead letters, which are integers
 ok - nothing was set

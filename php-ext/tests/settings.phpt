@@ -34,29 +34,29 @@ for ($i = 0; $i < 500; $i++) { (new Cfgstore\Client(prefix: "/many/$i/"))->has('
 check('many prefixes', (new Cfgstore\Client(prefix: '/settings/'))->get('a') === 1);
 ?>
 --EXPECTF--
-Warning: cfgstore.value_mode cannot be "sometimes": expected "auto", "immutable" or "refcounted"; its former or default value stays in Unknown on line 0
+Warning: cfgstore.value_mode cannot be "sometimes": expected "auto", "immutable" or "refcounted"; the previous or default value is used in Unknown on line 0
 auto
 
-Warning: cfgstore.consistency cannot be "eventual": expected "auto", "request" or "latest"; its former or default value stays in Unknown on line 0
+Warning: cfgstore.consistency cannot be "eventual": expected "auto", "request" or "latest"; the previous or default value is used in Unknown on line 0
 auto
 
-Warning: cfgstore.on_stale cannot be "maybe": expected "serve" or "throw"; its former or default value stays in Unknown on line 0
+Warning: cfgstore.on_stale cannot be "maybe": expected "serve" or "throw"; the previous or default value is used in Unknown on line 0
 serve
 
-Warning: cfgstore.timeout cannot be "soon": expected a number of seconds from 0 to 86400; its former or default value stays in Unknown on line 0
+Warning: cfgstore.timeout cannot be "soon": expected a number of seconds from 0 to 86400; the previous or default value is used in Unknown on line 0
 5
 
-Warning: cfgstore.stale_after cannot be "-1": expected a number of seconds from 0 to 86400; its former or default value stays in Unknown on line 0
+Warning: cfgstore.stale_after cannot be "-1": expected a number of seconds from 0 to 86400; the previous or default value is used in Unknown on line 0
 30
 
-Warning: cfgstore.autostart cannot be "perhaps": expected on or off; its former or default value stays in Unknown on line 0
+Warning: cfgstore.autostart cannot be "perhaps": expected on or off; the previous or default value is used in Unknown on line 0
 1
 
-Warning: cfgstore.data_dir cannot be "relative/path": expected an absolute path, or nothing; its former or default value stays in Unknown on line 0
+Warning: cfgstore.data_dir cannot be "relative/path": expected an absolute path, or nothing; the previous or default value is used in Unknown on line 0
 
-Warning: cfgstore.cfgstored cannot be "./cfgstored": expected an absolute path, or nothing; its former or default value stays in Unknown on line 0
+Warning: cfgstore.cfgstored cannot be "./cfgstored": expected an absolute path, or nothing; the previous or default value is used in Unknown on line 0
 
-Warning: cfgstore.timeuot is no setting of the cfgstore extension; it is ignored in Unknown on line 0
+Warning: cfgstore.timeuot is not a setting of the cfgstore extension; it is ignored in Unknown on line 0
 
 InvalidArgumentException: cfgstore.consistency cannot be "x": expected "auto", "request" or "latest"
 InvalidArgumentException: cfgstore.on_stale cannot be "": expected "serve" or "throw"

@@ -52,5 +52,5 @@ ok - position
 ok - waits
 ok - the stream outlives the subscription
 ok - the subscription outlives the stream
-InvalidArgumentException: timeout is negative; expected seconds, 0.0 to take only what has arrived
+InvalidArgumentException: timeout is negative; expected seconds, or 0.0 to return without waiting
 InvalidArgumentException: fromRevision is -5; revisions begin at 1

@@ -29,10 +29,10 @@ ok - conditions hold
 ConflictException: not written: key "/transaction/a" is at revision %d, not %d; read the current value and decide again
 ConflictException: not written: key "/transaction/a" already exists (revision %d); key "/transaction/zz" does not exist; read the current value and decide again
 ok - nothing was written
-InvalidArgumentException: the transaction was committed before; begin another
-InvalidArgumentException: the transaction was committed before; begin another
+InvalidArgumentException: the transaction is already committed; begin a new one
+InvalidArgumentException: the transaction is already committed; begin a new one
 InvalidArgumentException: the key is empty; name at least one byte
-InvalidArgumentException: revision 0 is no revision of a key; they begin at 1 (ifAbsent() asks for none)
+InvalidArgumentException: revision 0 is invalid; revisions begin at 1 (use ifAbsent() for a missing key)
 InvalidArgumentException: %s
 ok - an empty transaction
 ok - a transaction keeps its client alive
