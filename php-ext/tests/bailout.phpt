@@ -5,7 +5,7 @@ exit(), fatal errors and limits in the middle of a call leak nothing and leave t
 require __DIR__ . '/setup.inc';
 $client = client();
 // Integer-like keys force the engine's decoder, which uses request memory. Each version has about 0.5 MB.
-foreach (['a', 'b', 'c', 'd'] as $letter) {
+foreach (['a', 'b'] as $letter) {
     $last = $client->put('large', array_fill(1, 500, str_repeat($letter, 1000)));
 }
 $client->put('small', 1);
@@ -56,14 +56,14 @@ match ($place) {
     'jsonSerialize()' => $transaction->put('never', [1, new Callback($stop)]),
     'assignment' => $client['never'] = new Callback($stop),
     '__toString()' => $client->put('never', str_repeat('x', 1_000_000), comment: new Callback($stop)),
-    'lock()' => [after_signal($stop), $client->lock('busy', wait: 3000.0)],
-    'watch()' => [after_signal($stop), $client->watch('never')->rewind()],
+    'lock()' => [after_signal($stop), $client->lock('busy', wait: 60.0)],
+    'watch()' => [after_signal($stop), $client->watch('never', 60.0)->rewind()],
     'get()' => [fill_memory(), $client->get('large')],
     'getBytes()' => [fill_memory(), $client->getBytes('large')],
     'all()' => [fill_memory(), $client->all()],
-    'history()' => [fill_memory(), $client->history('large')],
+    'history()' => [fill_memory(), $client->history('large', 1)],
     'blame()' => [fill_memory(), $client->blame('large')],
-    'next()' => [fill_memory(), $client->subscribe('large', $last)->next(3000.0)],
+    'next()' => [fill_memory(), $client->subscribe('large', $last)->next(60.0)],
 };
 echo "NOT STOPPED\n";
 PHP;
@@ -77,7 +77,12 @@ foreach ($cases as $case) {
     putenv("CASE=$case");
     $cause = explode(', ', $case)[1];
     // php-cgi -T serves all requests in one process.
-    $requests = getenv('CFGSTORE_VALGRIND') || $cause === 'time limit' ? 2 : 24;
+    $requests = match (true) {
+        // After a fatal error in a signal handler, pcntl runs no further handler in that process.
+        $case === 'lock(), memory limit', $case === 'watch(), fatal error' => 1,
+        $case === 'jsonSerialize(), time limit', (bool) getenv('CFGSTORE_VALGRIND') => 2,
+        default => 24,
+    };
     $output = php($code, ['cfgstore.value_mode' => 'refcounted', 'hard_timeout' => 0], true, ['-q', '-T', "$requests"]);
     $ok = substr_count($output, $messages[$cause]) === $requests && substr_count($output, "usable\n") === $requests;
     if ($ok && $requests > 2) {

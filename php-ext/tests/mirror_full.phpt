@@ -64,11 +64,11 @@ reads 1
 ok - reads continue
 ok - the status reports the error
 string(1) "1"
-string(114) "the mirror could not be published, and readers keep the last copy; it will be retried, and the agent's log says why"
+string(115) "the mirror could not be published, and readers keep the last copy; it will be retried, and the agent's log says why"
 ok - the mirror becomes stale
 ok - the agent is alive
 string(1) "1"
-string(114) "the mirror could not be published, and readers keep the last copy; it will be retried, and the agent's log says why"
+string(115) "the mirror could not be published, and readers keep the last copy; it will be retried, and the agent's log says why"
 refused
 ok - the error clears when space is freed
 ok - the new value is there

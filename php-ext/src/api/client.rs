@@ -342,10 +342,6 @@ impl Client {
         method(|| Object::new(Transaction::new(self.session()?)))
     }
 
-    fn revision(&self) -> Return<i64> {
-        method(|| self.scope()?.store.current_revision())
-    }
-
     fn refresh(&self) -> Return<i64> {
         method(|| self.scope()?.store.refresh())
     }

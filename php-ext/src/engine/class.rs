@@ -5,6 +5,7 @@ use std::ffi::CStr;
 use std::marker::PhantomData;
 use std::mem::offset_of;
 use std::ptr;
+use std::sync::atomic::{AtomicPtr, Ordering};
 
 use ext_php_rs::args::ArgInfo;
 use ext_php_rs::builders::{ClassBuilder, EnumBuilder, FunctionBuilder};
@@ -159,6 +160,25 @@ impl Class {
     }
 }
 
+/// Remembers a class, which saves the lookup by name. Each startup of the module sets it again.
+pub struct ClassCell(AtomicPtr<ClassEntry>);
+
+impl ClassCell {
+    pub const fn new() -> ClassCell {
+        ClassCell(AtomicPtr::new(ptr::null_mut()))
+    }
+
+    pub fn set(&self, class: Class) {
+        self.0.store(class.0, Ordering::Release);
+    }
+
+    pub fn get(&self) -> Class {
+        let class = self.0.load(Ordering::Acquire);
+        assert!(!class.is_null(), "the class is not registered");
+        Class(class)
+    }
+}
+
 fn lookup<T>(table: &ZendHashTable, name: &str) -> *mut T {
     // SAFETY: the pointer and the length come from a string.
     let found = unsafe { ffi::zend_hash_str_find_ptr_lc(table, name.as_ptr().cast(), name.len()) };
@@ -247,10 +267,21 @@ pub unsafe fn native<'a, T>(object: *mut ZendObject) -> &'a T {
     unsafe { (*container::<T>(object)).obj.as_ref().unwrap_unchecked() }
 }
 
-extern "C" fn create_object<T: RegisteredClass + Default>(_: *mut ClassEntry) -> *mut ZendObject {
-    let object = ZendClassObject::new(T::default()).into_raw();
-    // SAFETY: the object was just allocated.
-    unsafe { &raw mut (*object).std }
+/// Does the same as `ZendClassObject::new`, but skips the properties of a class that has no properties.
+unsafe extern "C" fn create_object<T: RegisteredClass + Default>(class: *mut ClassEntry) -> *mut ZendObject {
+    // SAFETY: the engine passes the class of `T`, and the allocation has space for both parts.
+    unsafe {
+        let container: *mut ZendClassObject<T> =
+            ffi::ext_php_rs_zend_object_alloc(size_of::<ZendClassObject<T>>(), class).cast();
+        let object = &raw mut (*container).std;
+        (&raw mut (*container).obj).write(Some(T::default()));
+        ffi::zend_object_std_init(object, class);
+        if (*class).default_properties_count > 0 {
+            ffi::object_properties_init(object, class);
+        }
+        (*object).handlers = T::get_metadata().handlers();
+        object
+    }
 }
 
 unsafe extern "C" fn free_object<T: Default>(object: *mut ZendObject) {
@@ -317,14 +348,16 @@ macro_rules! data_class {
         }
 
         const _: () = {
-            use $crate::engine::class::{Class, init_properties, property_name};
+            use $crate::engine::class::{Class, ClassCell, init_properties, property_name};
             use $crate::engine::convert::{ToPhp, Type};
 
             const NAME: &str = concat!("Cfgstore\\", stringify!($name));
+            static CLASS: ClassCell = ClassCell::new();
 
             impl $name {
                 pub fn register() -> ext_php_rs::error::Result<()> {
                     let class = Class::register_data(NAME)?;
+                    CLASS.set(class);
                     $(class.declare_readonly::<$type>(&property_name(stringify!($field)));)*
                     Ok(())
                 }
@@ -334,7 +367,7 @@ macro_rules! data_class {
                 const TYPE: Type = Type::class(NAME);
 
                 fn to_php(&self) -> ext_php_rs::types::Zval {
-                    let object = Class::named(NAME).instantiate();
+                    let object = CLASS.get().instantiate();
                     init_properties(&object, [$(self.$field.to_php()),*]);
                     object
                 }

@@ -47,7 +47,12 @@ impl Type {
     /// Returns whether a value has one of the types in `mask`.
     #[inline(always)]
     pub fn allows(mask: u32, value: &Zval) -> bool {
-        mask == Type::MIXED || mask & (1 << zval::type_of(value)) != 0
+        match mask {
+            Type::MIXED => true,
+            // For a constant mask, this is a single comparison.
+            _ if mask.is_power_of_two() => zval::type_of(value) == mask.ilog2(),
+            _ => mask & (1 << zval::type_of(value)) != 0,
+        }
     }
 
     /// Returns the type as ext-php-rs represents it, without `null`.
@@ -103,8 +108,8 @@ macro_rules! to_php {
 to_php! {
     (): VOID, |_unit| Zval::new();
     bool: BOOL, |flag| plain(*flag);
-    i64: INT, |number| plain(*number);
-    u64: INT, |number| plain(number.cast_signed());
+    i64: INT, |number| zval::integer(*number);
+    u64: INT, |number| zval::integer(number.cast_signed());
     f64: FLOAT, |number| plain(*number);
     &str: STRING, |text| string(text);
     String: STRING, |text| string(text);

@@ -37,6 +37,14 @@ pub fn undefined() -> Zval {
     value
 }
 
+#[inline(always)]
+pub fn integer(number: i64) -> Zval {
+    let mut value = Zval::new();
+    value.value.lval = number;
+    value.u1.type_info = ffi::IS_LONG;
+    value
+}
+
 /// Returns the engine's shared empty array.
 pub fn empty_array() -> Zval {
     let mut value = Zval::new();

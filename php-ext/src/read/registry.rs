@@ -64,14 +64,7 @@ impl Registry {
     }
 
     fn store(&self, key: [&[u8]; 4]) -> Result<Rc<Store>> {
-        // Most settings are empty, and comparing those needs no call of `memcmp`.
-        let same = |(a, b): (&Vec<u8>, &[u8])| a.len() == b.len() && (a.is_empty() || a == b);
-        if let Some((_, store)) = self
-            .stores
-            .borrow()
-            .iter()
-            .find(|(known, _)| known.iter().zip(key).all(same))
-        {
+        if let Some((_, store)) = self.stores.borrow().iter().find(|(known, _)| *known == key) {
             return Ok(store.clone());
         }
         self.add_store(key)

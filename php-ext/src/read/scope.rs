@@ -150,6 +150,7 @@ impl Scope {
     }
 
     /// Returns the decoded value of an entry of the current view.
+    #[inline(always)]
     pub fn value_of(&self, entry: &Entry) -> Result<Shared> {
         let slot = self.update_slot(&entry.key[self.prefix.len()..], Some(entry))?;
         Ok(Shared::copy_of(slot.value().expect("the key exists")))
@@ -174,7 +175,7 @@ impl Scope {
         self.store.ensure_view()?;
         let prefix = self.prefixed(prefix);
         let source = self.store.source();
-        let mut values = Vec::new();
+        let mut values = Vec::with_capacity(32);
         for entry in source
             .snapshot()
             .expect("a view has a snapshot")

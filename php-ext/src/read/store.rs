@@ -176,6 +176,7 @@ impl Store {
     }
 
     /// Returns the revision that a read would see now.
+    #[inline(always)]
     pub fn current_revision(&self) -> Result<i64> {
         self.ensure_view()?;
         Ok(self.revision())

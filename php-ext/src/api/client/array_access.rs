@@ -86,7 +86,14 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
         Some(value) => zval::type_of(value) != ffi::IS_NULL,
         None => false,
     };
-    if let Some(cached) = offset.and_then(|key| with_cached(&client.scope, key, |value| Some(test(value)))) {
+    if let Some(cached) = offset.and_then(|key| {
+        with_cached(
+            &client.scope,
+            key,
+            |value| Some(test(Some(value))),
+            || Some(false),
+        )
+    }) {
         return Ok(cached);
     }
     let key = Key::new(offset)?;
@@ -114,10 +121,13 @@ unsafe extern "C" fn read_dimension(
 ) -> *mut Zval {
     // SAFETY: the engine passes a client, an offset or null, and a location for the result.
     unsafe {
-        let copy = |value: Option<&Zval>| value.map(|value| zval::copy(&mut *result, value));
+        let copy = |value: &Zval| {
+            zval::copy(&mut *result, value);
+            Some(())
+        };
         if matches!(mode, READ | READ_IF_SET)
             && let Some(key) = offset.as_ref()
-            && with_cached(&native::<Client>(object).scope, key, copy).is_some()
+            && with_cached(&native::<Client>(object).scope, key, copy, || None).is_some()
         {
             return result;
         }

@@ -24,14 +24,26 @@ pub fn signature() -> FunctionBuilder<'static> {
 }
 
 extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
+    // SAFETY: this is a method of `Client`.
+    let client: &Client = unsafe { class::native(frame.This.value.obj) };
+    if arguments::of_frame(frame).is_empty()
+        && let Some(scope) = globals().registry.default.borrow().clone()
+    {
+        client.scope.replace(Some(scope));
+        client.timeout.set(None);
+    } else {
+        construct_from_arguments(client, frame);
+    }
+}
+
+#[inline(never)]
+fn construct_from_arguments(client: &Client, frame: &mut ExecuteData) {
     const TYPES: [u32; 4] = [
         Type::STRING,
         Type::STRING | Type::ARRAY,
         Type::FLOAT,
         Type::STRING,
     ];
-    // SAFETY: this is a method of `Client`.
-    let client: &Client = unsafe { class::native(frame.This.value.obj) };
     let Some(arguments) = arguments::counted(frame, 0, 4) else {
         return;
     };
@@ -40,17 +52,9 @@ extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
             return;
         }
     }
-    boundary(|| {
-        if !arguments.is_empty() {
-            return configure(client, arguments);
-        }
-        client.scope.replace(Some(globals().registry.default_scope()?));
-        client.timeout.set(None);
-        Ok(())
-    });
+    boundary(|| configure(client, arguments));
 }
 
-#[inline(never)]
 fn configure(client: &Client, arguments: &[Zval]) -> Result {
     let text = |index| arguments.get(index).and_then(zval::as_string).map(zval::bytes);
     let (prefix, endpoints, keyring) = (text(0), text(1), text(3));
@@ -69,7 +73,10 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
     let registry = &globals().registry;
     let scope = match arguments.get(1).and_then(zval::as_array) {
         Some(list) => registry.open(prefix, Some(&join_endpoints(list)?), keyring)?,
-        None if prefix.or(endpoints).or(keyring).is_none() => registry.default_scope()?,
+        None if endpoints.or(keyring).is_none() => match prefix {
+            Some(prefix) => registry.scope(&registry.default_scope()?.store, prefix),
+            None => registry.default_scope()?,
+        },
         None => registry.open(prefix, endpoints, keyring)?,
     };
     client.scope.replace(Some(scope));

@@ -1,4 +1,4 @@
-//! `get()`, the typed getters, `has()`, `getBytes()` and `cfgstore_get()`.
+//! `get()`, the typed getters, `has()`, `getBytes()`, `revision()` and `cfgstore_get()`.
 //!
 //! A getter first tries [`read_cached`], which calls no function and cannot fail. Everything else is in a
 //! separate function, so that the fast path needs no stack frame. `TYPE` is the mask of the returned type.
@@ -23,7 +23,7 @@ use crate::read::{Found, Scope};
 
 type Handler = extern "C" fn(&mut ExecuteData, &mut Zval);
 
-pub fn signatures() -> [FunctionBuilder<'static>; 8] {
+pub fn signatures() -> [FunctionBuilder<'static>; 9] {
     fn typed<const TYPE: u32>(name: &str) -> FunctionBuilder<'static> {
         signature(name, get::<TYPE>, TYPE)
     }
@@ -35,6 +35,7 @@ pub fn signatures() -> [FunctionBuilder<'static>; 8] {
         typed::<{ Type::STRING }>("getString"),
         typed::<{ Type::ARRAY }>("getArray"),
         signature("getBytes", get_bytes, Type::STRING | Type::NULL),
+        FunctionBuilder::new("revision", revision).returns(DataType::Long, false, false),
         FunctionBuilder::new("has", has)
             .arg(Arg::new("key", DataType::String))
             .returns(DataType::Bool, false, false),
@@ -60,20 +61,22 @@ fn this<'a>(frame: &ExecuteData) -> &'a Client {
     unsafe { class::native(frame.This.value.obj) }
 }
 
-/// Passes the cached value of `key` to `body`, or `None` if the key is known to be absent. Returns `None` if
-/// the cache cannot answer. `body` must not use a scope or run PHP code.
+/// Passes the cached value of `key` to `present`, or calls `absent` if the key is known not to exist. Returns
+/// `None` if the cache has no current result. The callbacks must not use a scope or run PHP code.
 #[inline(always)]
 pub fn with_cached<T>(
     scope: &RefCell<Option<Rc<Scope>>>,
     key: &Zval,
-    body: impl FnOnce(Option<&Zval>) -> Option<T>,
+    present: impl FnOnce(&Zval) -> Option<T>,
+    absent: impl FnOnce() -> Option<T>,
 ) -> Option<T> {
     let key = zval::as_string(key)?;
-    // SAFETY: nothing that could change the cell or the scope runs before `body` returns.
+    // SAFETY: nothing that could change the cell or the scope runs before the callback returns.
     let slot = unsafe { (*scope.as_ptr()).as_ref()?.cached(key)? };
     match slot.value() {
+        Some(value) => present(value),
         None if slot.has_dot => None,
-        value => body(value),
+        None => absent(),
     }
 }
 
@@ -83,14 +86,13 @@ fn read_cached<const TYPE: u32>(
     frame: &mut ExecuteData,
     result: &mut Zval,
 ) -> Option<()> {
-    let arguments = &*arguments::of_frame(frame);
-    let ([key] | [key, _]) = arguments else {
-        return None;
-    };
-    with_cached(scope, key, |value| {
-        let value = value.or_else(|| arguments.get(1))?;
-        Type::allows(TYPE, value).then(|| zval::copy(result, value))
-    })
+    let result = RefCell::new(result);
+    let copy = |value: &Zval| Type::allows(TYPE, value).then(|| zval::copy(&mut result.borrow_mut(), value));
+    match arguments::of_frame(frame) {
+        [key] => with_cached(scope, key, copy, || None),
+        [key, default] => with_cached(scope, key, copy, || copy(default)),
+        _ => None,
+    }
 }
 
 extern "C" fn get<const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
@@ -188,11 +190,19 @@ extern "C" fn has(frame: &mut ExecuteData, result: &mut Zval) {
     }
     let client = this(frame);
     let cached = match arguments::of_frame(frame) {
-        [key] => with_cached(&client.scope, key, |value| Some(value.is_some())),
+        [key] => with_cached(&client.scope, key, |_| Some(true), || Some(false)),
         _ => None,
     };
     if let Some(exists) = cached.or_else(|| uncached(frame)) {
         result.u1.type_info = if exists { ffi::IS_TRUE } else { ffi::IS_FALSE };
+    }
+}
+
+extern "C" fn revision(frame: &mut ExecuteData, result: &mut Zval) {
+    if arguments::counted(frame, 0, 0).is_some()
+        && let Some(revision) = boundary(|| this(frame).scope()?.store.current_revision())
+    {
+        zval::init(result, zval::integer(revision));
     }
 }
 
