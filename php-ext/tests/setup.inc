@@ -24,11 +24,14 @@ function php_command(string $file, array $settings = [], bool $cgi = false, arra
     // valgrind reports reads of uninitialised memory in PCRE's JIT code.
     $settings += ['pcre.jit' => 0, 'extension' => getenv('CFGSTORE_SO'), 'cfgstore.cfgstored' => getenv('CFGSTORED'), 'cfgstore.timeout' => '20',
         'cfgstore.data_dir' => ini_get('cfgstore.data_dir')];
+    if (PHP_VERSION_ID >= 80500) {
+        unset($settings['zend_extension']); // opcache is built in
+    }
     $command = [getenv($cgi ? 'TEST_PHP_CGI_EXECUTABLE' : 'TEST_PHP_EXECUTABLE'), '-n', ...$options];
     foreach ($settings as $name => $value) {
         array_push($command, '-d', "$name=$value");
     }
-    if (file_exists(PHP_EXTENSION_DIR . '/posix.so')) {
+    if (file_exists(ini_get('extension_dir') . '/posix.so')) {
         array_push($command, '-d', 'extension=posix');
     }
     return [...$command, $file];
