@@ -22,7 +22,8 @@
 //! 3. **The bailout resumes at the boundary** (`failure::boundary`), when Rust owns nothing any more.
 //!    Arguments are parsed before that boundary is entered, and only borrow from the call frame.
 //! 4. **No `RefCell` is borrowed while PHP code runs.** Signal handlers, destructors and `jsonSerialize()` may
-//!    use the same client, or even construct it again. A call keeps its own reference to its scope.
+//!    use the same client, or even construct it again. A call keeps its own reference to its scope. Even an
+//!    allocation can run PHP code: at `memory_limit`, the engine calls output handlers before it bails out.
 //!
 //! A read of a cached value makes no such call and therefore needs no `setjmp`. `tests/bailout.phpt` and
 //! `tests/reentrant.phpt` test these rules.

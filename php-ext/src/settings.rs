@@ -149,7 +149,12 @@ fn set_path(setting: &RefCell<Vec<u8>>, value: &[u8]) -> Parsed {
 }
 
 fn parse_seconds(value: &[u8]) -> Parsed<Duration> {
-    duration(String::from_utf8_lossy(value).parse().unwrap_or(f64::NAN))
+    duration(
+        String::from_utf8_lossy(value)
+            .trim_ascii_start()
+            .parse()
+            .unwrap_or(f64::NAN),
+    )
 }
 
 /// Validates a duration of at most one day.

@@ -68,7 +68,6 @@ pub struct Source {
     agent_error: Option<String>,
     data_dir: PathBuf,
     socket: PathBuf,
-    key: Vec<u8>,
 }
 
 /// Describes the current snapshot, so that a caller can check cheaply whether it is still the newest.
@@ -159,7 +158,6 @@ impl Source {
             restart_not_before: None,
             last_error: None,
             agent_error: None,
-            key: Vec::new(),
         })
     }
 
@@ -264,17 +262,6 @@ impl Source {
 
     fn record_agent_error(&mut self, agent: AgentStatus) {
         self.agent_error = (!agent.last_error.is_empty()).then_some(agent.last_error);
-    }
-
-    /// Looks up the concatenation of `prefix` and `key` in the current snapshot.
-    pub fn entry(&mut self, prefix: &[u8], key: &[u8]) -> Result<Option<cfgstore_mirror::Entry<'_>>, Error> {
-        let Some(snapshot) = &self.snapshot else {
-            return Err(no_reader());
-        };
-        self.key.clear();
-        self.key.extend_from_slice(prefix);
-        self.key.extend_from_slice(key);
-        snapshot.get(&self.key).map_err(|error| from_mirror(&error))
     }
 
     /// Returns the cluster id in the response to the last write, or 0 if it is unknown.

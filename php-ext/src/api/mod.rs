@@ -31,7 +31,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     watch::Change::register()?;
     Class::register_native::<transaction::Transaction>(|_| ())?;
     Class::register_native::<watch::Subscription>(|_| ())?;
-    Class::register_native::<watch::Watch>(|_| ())?;
+    Class::register_native::<watch::Watch>(watch::install_handlers)?;
     lock::register()?;
     client::register()
 }

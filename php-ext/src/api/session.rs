@@ -87,5 +87,6 @@ pub fn check_revision(revision: i64) -> Result<i64> {
 
 /// Formats a float for a message, with PHP's spelling of `NAN` and `INF`.
 pub fn format_float(number: f64) -> String {
-    number.to_string().to_uppercase()
+    // Unlike `Display`, `Debug` uses an exponent in place of hundreds of digits.
+    format!("{number:?}").trim_end_matches(".0").to_uppercase()
 }

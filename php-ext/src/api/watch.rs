@@ -4,6 +4,8 @@ mod changes;
 mod readiness;
 
 use std::cell::{Cell, RefCell};
+use std::ffi::c_int;
+use std::ptr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,8 +13,8 @@ use cfgstore_client::{ChangeKind, ErrorKind};
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::flags::MethodFlags;
-use ext_php_rs::types::Zval;
-use ext_php_rs::zend::{ExecuteData, ce};
+use ext_php_rs::types::{ZendHashTable, ZendObject, Zval};
+use ext_php_rs::zend::{ExecuteData, ZendObjectHandlers, ce};
 use ext_php_rs::{php_class, php_enum, php_impl};
 
 use self::changes::Changes;
@@ -108,7 +110,7 @@ pub struct Watch {
     /// The duration of each loop in seconds.
     timeout: Option<f64>,
     deadline: Cell<Option<Instant>>,
-    /// The current revision and `Change`. Dropping it may run PHP code, so it must be the last field.
+    /// The current revision and `Change`. Dropping it may run PHP code.
     current: RefCell<Option<(i64, Zval)>>,
 }
 
@@ -150,6 +152,39 @@ impl Watch {
             Some(change) => self.set_current(Some((change.revision, convert(&change)?))),
             None => Ok(()),
         }
+    }
+}
+
+/// A watch is the only object whose Rust value holds a PHP value, which the engine must know about.
+pub fn install_handlers(handlers: &mut ZendObjectHandlers) {
+    handlers.free_obj = Some(free_watch);
+    handlers.get_gc = Some(list_references);
+}
+
+/// Releases the current change last, when the destructors that this may run can no longer reach the watch.
+unsafe extern "C" fn free_watch(object: *mut ZendObject) {
+    // SAFETY: the engine calls this once for each watch.
+    unsafe {
+        let current = class::native::<Watch>(object).current.take();
+        class::free_object::<Watch>(object);
+        drop(current);
+    }
+}
+
+/// Shows the current change to the cycle collector. The stack trace of its `error` may refer to the watch.
+unsafe extern "C" fn list_references(
+    object: *mut ZendObject,
+    values: *mut *mut Zval,
+    count: *mut c_int,
+) -> *mut ZendHashTable {
+    // SAFETY: the engine passes a watch and locations for the result. The collector never runs while
+    // `current` is borrowed.
+    unsafe {
+        (*values, *count) = match &mut *class::native::<Watch>(object).current.as_ptr() {
+            Some((_, change)) => (ptr::from_mut(change), 1),
+            None => (ptr::null_mut(), 0),
+        };
+        (*object).properties
     }
 }
 

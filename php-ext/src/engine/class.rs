@@ -284,7 +284,8 @@ unsafe extern "C" fn create_object<T: RegisteredClass + Default>(class: *mut Cla
     }
 }
 
-unsafe extern "C" fn free_object<T: Default>(object: *mut ZendObject) {
+/// Dropping `T` must not run PHP code, which could revive the object through a `WeakReference`.
+pub unsafe extern "C" fn free_object<T: Default>(object: *mut ZendObject) {
     // SAFETY: the engine calls this once for each object of `T`'s class. The default value owns nothing.
     unsafe {
         ignore_panic(|| drop((*container::<T>(object)).obj.replace(T::default())));

@@ -21,6 +21,8 @@ pub struct Scope {
     pub store: Rc<Store>,
     pub prefix: Vec<u8>,
     slots: RefCell<Slots>,
+    /// Saves an allocation in each lookup in the mirror.
+    key_buffer: Cell<Vec<u8>>,
     /// Whether some slot holds request memory.
     has_request_values: Cell<bool>,
 }
@@ -38,6 +40,7 @@ impl Scope {
             store,
             prefix,
             slots: RefCell::new(Slots::new()),
+            key_buffer: Cell::default(),
             has_request_values: Cell::new(false),
         }
     }
@@ -117,10 +120,16 @@ impl Scope {
         self.with_entry(key, |entry| self.update_slot(key, entry))
     }
 
-    /// Looks up a key in the current view. `body` must not run PHP code.
+    /// Looks up a key in the current view.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
         check_key(key)?;
-        body(self.store.source().entry(&self.prefix, key)?.as_ref())
+        let snapshot = self.store.snapshot();
+        let mut full_key = self.key_buffer.take();
+        full_key.clone_from(&self.prefix);
+        full_key.extend_from_slice(key);
+        let entry = snapshot.get(&full_key);
+        self.key_buffer.set(full_key);
+        body(entry.map_err(|error| from_mirror(&error))?.as_ref())
     }
 
     /// Makes the slot of a key current. The value is decoded only if it has changed.
@@ -174,13 +183,9 @@ impl Scope {
     pub fn all(&self, prefix: &[u8]) -> Result<Zval> {
         self.store.ensure_view()?;
         let prefix = self.prefixed(prefix);
-        let source = self.store.source();
+        let snapshot = self.store.snapshot();
         let mut values = Vec::with_capacity(32);
-        for entry in source
-            .snapshot()
-            .expect("a view has a snapshot")
-            .iter_prefix(&prefix)
-        {
+        for entry in snapshot.iter_prefix(&prefix) {
             let entry = entry.map_err(|error| from_mirror(&error))?;
             values.push((&entry.key[self.prefix.len()..], self.value_of(&entry)?));
         }

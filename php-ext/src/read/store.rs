@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LiveKeyring};
 use cfgstore_local::{MinRevision, Settings, Source};
+use cfgstore_mirror::Snapshot;
 
 use super::now_ms;
 use crate::failure::{Failure, Result};
@@ -58,6 +59,11 @@ impl Store {
     /// Borrows the source. No PHP code may run until the borrow ends, and only the store may advance it.
     pub fn source(&self) -> RefMut<'_, Source> {
         self.source.borrow_mut()
+    }
+
+    /// Returns the snapshot of the view. The source does not stay borrowed, so the caller may create PHP values.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        self.source().snapshot().expect("a view has a snapshot").clone()
     }
 
     /// Returns the number of the view if reads need not check for a newer one.
