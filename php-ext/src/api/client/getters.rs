@@ -86,13 +86,22 @@ fn read_cached<const TYPE: u32>(
     frame: &mut ExecuteData,
     result: &mut Zval,
 ) -> Option<()> {
-    let result = RefCell::new(result);
-    let copy = |value: &Zval| Type::allows(TYPE, value).then(|| zval::copy(&mut result.borrow_mut(), value));
     match arguments::of_frame(frame) {
-        [key] => with_cached(scope, key, copy, || None),
-        [key, default] => with_cached(scope, key, copy, || copy(default)),
+        [key] => with_cached(scope, key, |value| copy_as::<TYPE>(result, value), || None),
+        [key, default] => {
+            let present = |value: &Zval| copy_as::<TYPE>(result, value).map(|()| true);
+            if !with_cached(scope, key, present, || Some(false))? {
+                copy_as::<TYPE>(result, default)?;
+            }
+            Some(())
+        }
         _ => None,
     }
+}
+
+#[inline(always)]
+fn copy_as<const TYPE: u32>(result: &mut Zval, value: &Zval) -> Option<()> {
+    Type::allows(TYPE, value).then(|| zval::copy(result, value))
 }
 
 extern "C" fn get<const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
