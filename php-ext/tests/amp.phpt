@@ -3,6 +3,8 @@ A subscription in Amp's event loop misses no change and does not poll while idle
 --FILE--
 <?php
 require __DIR__ . '/setup.inc';
+// Amp 2 uses syntax that newer PHP versions deprecate.
+set_error_handler(fn ($level, $message, $file) => $level === E_DEPRECATED && str_contains($file, '/Amp/'));
 // Debian's loader does not load the functions that the loop itself needs.
 require '/usr/share/php/Amp/Internal/functions.php';
 require '/usr/share/php/Amp/autoload.php';

@@ -31,7 +31,7 @@ $a = [...$client->get('list'), ...$client->get('list')]; $a[0] = 1; ['map' => ['
 $a = $client->get('document'); end($a); next($a); reset($a); current($a); each_pointer($a); untouched('internal pointer');
 function each_pointer(array $a) { while (key($a) !== null) { next($a); } }
 extract($client->get('document')); $name .= 'x'; $list[] = 1; untouched('extract');
-$s = $client->get('word'); $s[0] = 'W'; $s .= '!'; $s2 = $client->get('word'); $s2++; $r = &$s2; $r = 'x'; untouched('write to a string');
+$s = $client->get('word'); $s[0] = 'W'; $s .= '!'; $s2 = $client->get('word'); @$s2++; $r = &$s2; $r = 'x'; untouched('write to a string');
 $s = $client->get('document')['text']; $t = ucfirst(strrev($s)); settype($s, 'array'); $s[0] .= '1'; untouched('string functions');
 function holder() { static $kept; return $kept ??= $GLOBALS['client']->get('document'); } holder(); holder()['name']; untouched('static variable');
 class Keeper { public static $value; public array $typed; public readonly array $fixed; }

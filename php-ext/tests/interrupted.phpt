@@ -13,6 +13,8 @@ putenv('USE_ZEND_ALLOC=1'); // valgrind runs disable the Zend allocator, which m
 $code = <<<'PHP'
 $client = new Cfgstore\Client(prefix: '/interrupted/');
 $start = $client->revision() - 1;
+// In PHP 8.1, the first call may only free cached memory and not set the limit.
+function limit_memory() { ini_set('memory_limit', '2M'); ini_set('memory_limit', '2M'); }
 $cases = [
     'exit in a foreach over a value' => function () use ($client) { foreach ($client->get('document')['list'] as $x) { if ($x === 3) exit("left at $x\n"); } },
     'exit in a foreach by reference' => function () use ($client) { $a = $client->get('document'); foreach ($a['list'] as &$x) { $x = [$x, $client->get('document')]; if (isset($a['list'][3][0])) exit("left\n"); } },
@@ -22,9 +24,9 @@ $cases = [
     'exit in a callback' => fn () => array_map(fn ($x) => $x === 3 ? exit("left at $x\n") : $client->get('document'), $client->get('document')['list']),
     'fatal error in a watch' => function () use ($client, $start) { foreach ($client->watch(fromRevision: $start) as $change) { $client->lock('l'); undefined_function(); } },
     'fatal error in a foreach' => function () use ($client) { foreach ($client->all('x/') as $x) { foreach ($client->get('document') as $y) { eval('class Twice {} class Twice {}'); } } },
-    'memory_limit in a watch' => function () use ($client, $start) { ini_set('memory_limit', '2M'); foreach ($client->watch(fromRevision: $start) as $change) { exit("unexpected\n"); } },
-    'memory_limit in all()' => function () use ($client) { ini_set('memory_limit', '2M'); $client->all(); exit("unexpected\n"); },
-    'memory_limit in a transaction' => function () use ($client) { $t = $client->transaction()->put('y', 1); ini_set('memory_limit', '2M'); $t->put('z', $client->get('large')); exit("unexpected\n"); },
+    'memory_limit in a watch' => function () use ($client, $start) { limit_memory(); foreach ($client->watch(fromRevision: $start) as $change) { exit("unexpected\n"); } },
+    'memory_limit in all()' => function () use ($client) { limit_memory(); $client->all(); exit("unexpected\n"); },
+    'memory_limit in a transaction' => function () use ($client) { $t = $client->transaction()->put('y', 1); limit_memory(); $t->put('z', $client->get('large')); exit("unexpected\n"); },
     'exception in a watch' => function () use ($client, $start) { foreach ($client->watch(fromRevision: $start) as $change) { $held = $client->get('document'); throw new DomainException('out of the watch'); } },
     'exception in a comparison' => function () use ($client) { $a = $client->get('document')['list']; usort($a, fn ($x, $y) => $client->get('x/1') && $x > 5 ? throw new DomainException('out of usort') : $x <=> $y); },
     'exception in array_walk' => function () use ($client) { $a = $client->get('document'); array_walk_recursive($a, function (&$v) { $v = 'w'; throw new DomainException('out of array_walk'); }); },
@@ -57,6 +59,8 @@ putenv('DOCUMENT=' . md5(serialize($document)));
 foreach (['immutable', 'refcounted'] as $mode) {
     @unlink(getenv('CFGSTORE_TEST_DIR') . '/interrupted');
     $output = php($code, ['cfgstore.value_mode' => $mode], true, ['-q', '-T', '36']);
+    // PHP 8.4 has reworded this message.
+    $output = preg_replace('/redeclare class Twice.*/', 'declare class Twice, because the name is already in use', $output);
     echo "$mode\n", preg_replace('/^Elapsed.*\n|^\n|^(Stack trace|#\d| *thrown).*\n| in \/.*| of \d+ bytes.*/m', '', $output);
 }
 ?>

@@ -9,7 +9,7 @@ $put = fn (int $value) => $client->transaction()->ifHeld($lock)->put('a', $value
 
 array_walk($lock, function (&$property) {}); // makes each property a reference, readonly or not
 $first = $put(1);
-$properties = new ArrayObject($lock);
+$properties = @new ArrayObject($lock); // deprecated in PHP 8.5
 foreach ([5, str_repeat('x', 100), null] as $other) {
     try { $properties['key'] = $other; $properties['token'] = $other; } catch (Error) {} // some versions of PHP refuse
     $put(2);
@@ -25,7 +25,7 @@ $watch->rewind();
 $change = $watch->current();
 array_walk($change, function (&$property) {});
 check('a change by reference', $watch->key() === $first);
-$properties = new ArrayObject($change);
+$properties = @new ArrayObject($change);
 try { $properties['revision'] = 'none'; } catch (Error) {}
 check('a change with another revision', $watch->key() === $first);
 $watch->next();

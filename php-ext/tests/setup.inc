@@ -26,6 +26,7 @@ function php_command(string $file, array $settings = [], bool $cgi = false, arra
         'cfgstore.data_dir' => ini_get('cfgstore.data_dir')];
     if (PHP_VERSION_ID >= 80500) {
         unset($settings['zend_extension']); // opcache is built in
+        $settings += ['fatal_error_backtraces' => 0];
     }
     $command = [getenv($cgi ? 'TEST_PHP_CGI_EXECUTABLE' : 'TEST_PHP_EXECUTABLE'), '-n', ...$options];
     foreach ($settings as $name => $value) {
