@@ -1,21 +1,24 @@
-# cfgstore: `make demo` shows it, `make test` proves it. Each target installs what it needs, and may be run again.
+# Each target installs the packages that it needs, and can safely be run again.
 SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 
-.PHONY: help setup setup-test build demo demo-stop check test test-php-debug soak bench-php bench-languages bench-cluster bench fmt clean
+.PHONY: help setup setup-test build demo demo-stop check test test-php-debug test-php-versions soak
+.PHONY: bench bench-php bench-languages bench-cluster fmt clean
 
 help:
-	@echo "make demo       a PHP shop on cfgstore: php-fpm, nginx, a watcher, a lock"
-	@echo "make demo-stop  ends it"
-	@echo "make build      cfgstored, cfgctl, cfgstore.so, libcfgstore.so, libcfgstore.a, Python module, in build/"
-	@echo "make test       builds and runs every test, as root (under 35 minutes on 2 cores)"
-	@echo "make test-php-debug  the extension's tests in a PHP with threads and the engine's own checks, which it builds first"
-	@echo "make soak       the same tests over many more seeds, for hours"
-	@echo "make bench      speed of the store, the log and the mirror"
-	@echo "make bench-php  what reads, requests and changes cost in PHP, beside peers and targets (some 4 minutes)"
-	@echo "make bench-languages  measures reads in C and Python beside a dictionary and Redis"
-	@echo "make bench-cluster  three members beside three of etcd, under one load (MODE=full: longer, a million keys)"
+	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
+	@echo "make demo-stop          Stops the demo."
+	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
+	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
+	@echo "make test               Builds and runs every test (needs root; under 35 minutes on 2 cores)."
+	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
+	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
+	@echo "make soak               Runs the randomised and load tests for hours."
+	@echo "make bench              Measures the store, the log and the mirror."
+	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
+	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
+	@echo "make bench-cluster      Measures three members beside three of etcd (MODE=full loads a million keys)."
 
 setup:
 	@scripts/setup.sh
@@ -44,6 +47,9 @@ soak: setup-test
 
 test-php-debug: setup-test build
 	@scripts/test-php-debug.sh
+
+test-php-versions: setup-test build
+	@scripts/test-php-versions.sh
 
 bench-php: setup-test build
 	@php-ext/bench/bench.sh
