@@ -39,19 +39,20 @@ arguments = words[words.index("--") + 1 :] if "--" in words else []
 package, *targets = words[: words.index("--")] if "--" in words else words
 without = targets[:1] == ["--without"]
 targets = targets[1:] if without else targets
-chosen = {}
+# A binary and an integration test of one package may have the same name.
+chosen = []
 for line in messages().splitlines():
     message = json.loads(line)
     is_program = message["reason"] == "compiler-artifact" and message["profile"]["test"] and message["executable"]
     # Benchmarks are only compiled, and linted, with the tests.
     if is_program and message["target"]["kind"] != ["bench"]:
         if (name_of(message["manifest_path"]) == package) != all_but:
-            chosen[message["manifest_path"], message["target"]["name"]] = message["executable"]
-missing = [target for target in targets if target not in {target for _, target in chosen}]
+            chosen.append((message["manifest_path"], message["target"]["name"], message["executable"]))
+missing = [target for target in targets if target not in {target for _, target, _ in chosen}]
 if missing or not chosen:
     sys.exit(f"test-package: {package} has no test programs {missing or ''}".rstrip())
 failed = []
-for (manifest, target), program in sorted(chosen.items()):
+for manifest, target, program in sorted(chosen):
     if targets and (target in targets) == without:
         continue
     print(f"     Running {target} of {name_of(manifest)}", flush=True)
