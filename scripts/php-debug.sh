@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds a PHP that Debian has no package of, from Debian's source: with the engine's own checks (leaks, reference counts, writes to
-# immutable values, assertions) and with threads (ZTS). Some five minutes on 2 cores; at once when it is there.
+# Builds a thread-safe (ZTS) PHP from Debian's source, with the engine's checks for leaks, reference counts and writes to
+# immutable values. Debian has no such package. The build takes about five minutes on 2 cores, and is skipped if it exists.
 # usage: php-debug.sh FOLDER     FOLDER/bin gets php, php-cgi and php-config
 set -euo pipefail
 mkdir -p "${1:?usage: php-debug.sh FOLDER}"
@@ -9,13 +9,13 @@ folder=$(cd "$1" && pwd)
 rm -rf "$folder/source" && mkdir -p "$folder"/source/{lists/partial,cache/archives/partial,parts}
 cd "$folder/source"
 
-# Where this machine's packages come from, their sources are too.
+# The sources come from the same repositories as this machine's packages.
 sed 's/^Types: .*/Types: deb-src/' /etc/apt/sources.list.d/*.sources >parts/all.sources 2>/dev/null || true
 sed -n 's/^deb /deb-src /p' /etc/apt/sources.list >parts/all.list 2>/dev/null || true
 apt=(-qq -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$PWD/parts" -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD/cache"
     -o APT::Sandbox::User=root)
 apt-get "${apt[@]}" update
-# fetch PACKAGE: its source, unpacked. A mirror may lack the newest for a while.
+# fetch PACKAGE: downloads and unpacks its source. A repository may lack the newest version for a while.
 fetch() {
     local version
     for version in $(apt-cache "${apt[@]}" showsrc "$1" | sed -n 's/^Version: //p' | sort -rVu); do

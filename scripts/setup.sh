@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs what this machine lacks of what the build and the demo need; with `test`, also what the tests and the benchmarks
-# need; with `php-debug`, what php-debug.sh needs. Only apt and a Rust toolchain are assumed. Prints nothing and takes well under a second when everything is there.
+# Installs the missing Debian packages for the build and the demo. An argument adds those of the named make target.
+# The script assumes only apt and a Rust toolchain. If nothing is missing, it prints nothing and returns at once.
 # usage: setup.sh [test | php-debug | bench-languages]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,7 +17,7 @@ if ! printf '%s\n' "$oldest" "$cargo" | sort -VC; then
     exit 1
 fi
 
-# command or file that proves a package is there : package
+# Each entry is a command or file, a colon, and the package that provides it.
 needed=(
     "php8.2:php8.2-cli" "php-config8.2:php8.2-dev" "php-fpm8.2:php8.2-fpm"
     "nginx:nginx-light" "etcdctl:etcd-client" "curl:curl" "cc:gcc" "python3:python3"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The extension's tests in a PHP with threads and the engine's own checks: what leaks, what is counted wrongly, and what changes an
-# immutable value fails its test. Builds that PHP first (php-debug.sh), and the extension for it. Needs cfgstored in build/.
+# Runs the extension's tests in the PHP that php-debug.sh builds. There a test fails on a leak, a wrong reference count
+# or a write to an immutable value. Needs cfgstored in build/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/setup.sh php-debug
