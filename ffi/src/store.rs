@@ -7,7 +7,7 @@ use cfgstore_client::{DeleteOptions, Error, ErrorKind, MAX_KEY_BYTES, PutOptions
 use cfgstore_local::Store;
 use cfgstore_server::embedded;
 
-use crate::boundary::{bytes, handle, out, reading, set, sized_struct, take, unfailing, writing};
+use crate::boundary::{bytes, handle, invalid, out, reading, set, sized_struct, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
 use crate::options::{ParsedOptions, cfgstore_options_t};
 use crate::result::{cfgstore_item_t, cfgstore_result_t};
@@ -161,7 +161,7 @@ pub unsafe extern "C" fn cfgstore_put(
         let key = key_argument(key, key_length)?;
         let value = value_argument(value, value_length)?;
         let options = PutOptions {
-            if_revision: condition(if_revision),
+            if_revision: condition(if_revision)?,
             ..PutOptions::default()
         };
         set(revision, store.store.put(key, value, &options)?);
@@ -187,7 +187,7 @@ pub unsafe extern "C" fn cfgstore_delete(
         let store = handle(store, "store")?;
         let key = key_argument(key, key_length)?;
         let options = DeleteOptions {
-            if_revision: condition(if_revision),
+            if_revision: condition(if_revision)?,
             ..DeleteOptions::default()
         };
         let done = store.store.delete(key, &options)?;
@@ -205,12 +205,15 @@ pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Byte
     bytes(value, length, CFGSTORE_VALUE_BYTES_MAX, "value").map(Bytes::copy_from_slice)
 }
 
-/// Returns `None` for no condition. The client core rejects invalid negative values.
-pub(crate) fn condition(if_revision: i64) -> Option<i64> {
+/// Converts `if_revision` for the client core. Returns `None` for no condition.
+pub(crate) fn condition(if_revision: i64) -> Result<Option<i64>> {
     match if_revision {
-        CFGSTORE_ANY_REVISION => None,
-        CFGSTORE_PRESENT => Some(cfgstore_client::Txn::MUST_EXIST),
-        revision => Some(revision),
+        CFGSTORE_ANY_REVISION => Ok(None),
+        CFGSTORE_PRESENT => Ok(Some(cfgstore_client::Txn::MUST_EXIST)),
+        0.. => Ok(Some(if_revision)),
+        _ => Err(invalid(format!(
+            "revision {if_revision} is negative; revisions begin at 1"
+        ))),
     }
 }
 

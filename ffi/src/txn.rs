@@ -56,7 +56,8 @@ pub unsafe extern "C" fn cfgstore_txn_if_revision(
 ) -> cfgstore_status_t {
     change(txn, error, || {
         let key = key_argument(key, key_length)?.to_vec();
-        Ok(move |txn: Txn| match condition(revision) {
+        let condition = condition(revision)?;
+        Ok(move |txn: Txn| match condition {
             None => txn,
             Some(revision) => txn.if_revision(key, revision),
         })
