@@ -29,8 +29,10 @@ def weight(names):
 
 def report(crates, finished, compiled, elapsed):
     line = f"build: {len(finished)} of {len(crates)} crates after {elapsed:.0f} s"
+    if len(crates - finished) == 1:
+        line += ", compiling the last one"
     # A few crates say too little about the speed of the machine.
-    if len(compiled) >= 20:
+    elif len(compiled) >= 20:
         remaining = elapsed * weight(crates - finished) / weight(compiled)
         line += f", about {max(10, round(remaining, -1)):.0f} s left"
     print(line, flush=True)

@@ -96,6 +96,27 @@ fn start(options: &Options) -> Result<(), Error> {
 }
 
 #[test]
+fn a_server_is_started_again_once_a_stopping_one_has_exited() {
+    let host = Host::new().with_behaviour("silent");
+    let mut stopping = Command::new(fake_cfgstored())
+        .arg("--data-dir")
+        .arg(host.path())
+        .spawn()
+        .unwrap();
+    host.wait_until_locked();
+    let host = host.with_behaviour("serves");
+    let options = host.options();
+    let starting = std::thread::spawn(move || start(&options));
+    wait_until("the first attempt finds the directory locked", || {
+        fs::read_to_string(host.path().join("cfgstored.log")).is_ok_and(|log| log.contains("in use"))
+    });
+    stopping.kill().unwrap();
+    stopping.wait().unwrap();
+    starting.join().unwrap().unwrap();
+    assert!(host.is_served());
+}
+
+#[test]
 fn only_the_first_use_starts_the_server() {
     let host = Host::new();
     start(&host.options()).unwrap();

@@ -32,7 +32,7 @@ use crate::host::HostPaths;
 use crate::options::Options;
 use crate::sys::{self, FileLock};
 use crate::trust;
-use spawn::{EarlyExit, Started};
+use spawn::Started;
 
 const POLL: Duration = Duration::from_millis(10);
 
@@ -140,26 +140,38 @@ impl Autostart {
         if self.is_served().await {
             return Ok(());
         }
-        let settings = spawn::Settings {
-            paths: &self.paths,
-            mirror_dir: self.mirror_dir.as_deref(),
-            members: &self.members,
-            seed: self.seed.as_deref(),
-            owner,
-        };
-        match spawn::start(&binary, settings, deadline).await? {
-            Started::Serving => Ok(()),
-            Started::TimedOut => Err(self.timeout_error("cfgstored was started and is not ready yet")),
-            Started::EarlyExit(exit) => self.wait_for_another(exit, deadline).await,
+        loop {
+            // A server that is shutting down no longer listens, but still has the directory.
+            let was_owned = self.is_owned_by_another();
+            let settings = spawn::Settings {
+                paths: &self.paths,
+                mirror_dir: self.mirror_dir.as_deref(),
+                members: &self.members,
+                seed: self.seed.as_deref(),
+                owner,
+            };
+            let exit = match spawn::start(&binary, settings, deadline).await? {
+                Started::Serving => return Ok(()),
+                Started::TimedOut => {
+                    return Err(self.timeout_error("cfgstored was started and is not ready yet"));
+                }
+                Started::EarlyExit(exit) => exit,
+            };
+            if self.wait_for_another(deadline).await? {
+                return Ok(());
+            }
+            if !was_owned {
+                return Err(exit.into_error(&self.paths));
+            }
         }
     }
 
-    /// Handles an early exit of the started process. If another server has locked the data directory, waits
-    /// for that server instead of failing.
-    async fn wait_for_another(&self, exit: EarlyExit, deadline: Instant) -> Result<()> {
+    /// Waits while another server has locked the data directory. Returns `true` once that server is listening, and
+    /// `false` once the directory is free.
+    async fn wait_for_another(&self, deadline: Instant) -> Result<bool> {
         while self.is_owned_by_another() {
             if self.is_served().await {
-                return Ok(());
+                return Ok(true);
             }
             if Instant::now() >= deadline {
                 return Err(self
@@ -167,7 +179,7 @@ impl Autostart {
             }
             sleep(POLL).await;
         }
-        Err(exit.into_error(&self.paths))
+        Ok(false)
     }
 
     fn is_owned_by_another(&self) -> bool {

@@ -67,6 +67,12 @@ impl Cluster {
             .flatten()
             .find(|member| member.name == flags.name)
             .map(|member| member.peer_urls.clone());
+        if advertised.is_empty()
+            && myself.is_some()
+            && let Some(members) = &members
+        {
+            check_name(&flags.name, members, &given(&flags.listen_peer_urls))?;
+        }
         let advertise = match (advertised.is_empty(), &myself) {
             (false, _) => advertised,
             (true, Some(urls)) => urls.clone(),
@@ -113,6 +119,26 @@ impl Cluster {
     }
 }
 
+/// Rejects a member that listens at another member's URL. It would store the wrong identity in its data directory.
+fn check_name(name: &str, members: &[InitialMember], listen_urls: &[String]) -> Result<(), StartError> {
+    let is_listened_at =
+        |member: &&InitialMember| member.peer_urls.iter().any(|url| listen_urls.contains(url));
+    let Some(other) = members
+        .iter()
+        .filter(is_listened_at)
+        .find(|member| member.name != name)
+    else {
+        return Ok(());
+    };
+    Err(StartError::Config {
+        setting: "--name",
+        reason: format!(
+            "is {name:?}, but --initial-cluster lists this member's peer URL under {:?}; use that name",
+            other.name
+        ),
+    })
+}
+
 fn check_myself(name: &str, members: &[InitialMember], advertise: &[String]) -> Result<(), StartError> {
     let refuse = |reason| {
         Err(StartError::Config {
@@ -154,4 +180,22 @@ fn peer_addresses(urls: &[String]) -> Result<(Vec<SocketAddr>, Vec<PathBuf>), St
         }
     }
     Ok((tcp, unix))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn a_member_with_the_name_of_another_is_rejected() {
+        let read = |name| {
+            let list = "--initial-cluster=a=http://127.0.0.1:2380,b=http://127.0.0.2:2380";
+            let listen = "--listen-peer-urls=http://127.0.0.2:2380";
+            Cluster::read(&Flags::parse_from(["cfgstored", "--name", name, list, listen])).map(drop)
+        };
+        read("b").unwrap();
+        assert!(read("a").unwrap_err().to_string().contains("under \"b\""));
+    }
 }
