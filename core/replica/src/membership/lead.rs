@@ -300,12 +300,20 @@ impl Coordinator {
     /// Transfers leadership if this member leads. At shutdown this avoids waiting for an election timeout. On
     /// a full disk it keeps the cluster writable.
     pub(crate) async fn hand_over(&self) {
-        let metrics = self.metrics();
-        if metrics.current_leader != Some(metrics.id) {
-            return;
-        }
-        let Some(successor) = self.successor(&metrics) else {
-            return;
+        let began = Instant::now();
+        let successor = loop {
+            let metrics = self.metrics();
+            if metrics.current_leader != Some(metrics.id) {
+                return;
+            }
+            if let Some(successor) = self.successor(&metrics) {
+                break successor;
+            }
+            // A leader that was just elected does not know yet which voters are reachable.
+            if !self.awaits_first_response() || began.elapsed() >= self.first_response_timeout {
+                return;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
         };
         let change = Change::MoveLeader { to: Some(successor) };
         // Wait no longer than the election timeout, because an election follows if the transfer fails.
