@@ -75,11 +75,16 @@ fn endpoints_report_status_hash_and_health() {
         &["endpoint", "hashkv"],
         &["endpoint", "status", "--cluster"],
     ] {
-        assert_eq!(
-            etcd.ok(arguments).trim_end(),
-            etcd.etcdctl(arguments).trim_end(),
-            "{arguments:?}"
-        );
+        // etcd writes its database in the background, so the size may change between two calls.
+        wait_until("etcd reports the same before and after cfgctl", || {
+            let expected = etcd.etcdctl(arguments);
+            let actual = etcd.ok(arguments);
+            if etcd.etcdctl(arguments) != expected {
+                return false;
+            }
+            assert_eq!(actual.trim_end(), expected.trim_end(), "{arguments:?}");
+            true
+        });
     }
     let health = etcd.ok(&["endpoint", "health"]);
     let expected = format!(
