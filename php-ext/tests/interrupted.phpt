@@ -12,7 +12,8 @@ putenv('USE_ZEND_ALLOC=1'); // valgrind runs disable the Zend allocator, which m
 // php-cgi -T runs all cases in one process; each case is followed by a request that checks what is read.
 $code = <<<'PHP'
 $client = new Cfgstore\Client(prefix: '/interrupted/');
-$start = $client->revision() - 1;
+// Watches start at the last write of `large`. Other tests write to the same store, so revision() may be far past it.
+$start = (int) @file_get_contents(getenv('CFGSTORE_TEST_DIR') . '/interrupted-revision');
 // In PHP 8.1, the first call may only free cached memory and not set the limit.
 function limit_memory() { ini_set('memory_limit', '2M'); ini_set('memory_limit', '2M'); }
 $cases = [
@@ -44,7 +45,8 @@ if ($checks) {
     $correct = md5(serialize($client->get('document'))) === getenv('DOCUMENT') && $client->get('x/2') === [2] && $client->get('changed') === $turn
         && count($client->get('large')) === 20_000 && !$client->has('z') && count($client->all('x/')) === 3 && $client->lock('l', wait: 20.0)->isHeld();
     echo $correct ? "" : "AND HARMS THE NEXT REQUEST\n";
-    $client->put('large', array_fill(1, 20_000, "text number $turn"));  // so that the next request has to decode it
+    $revision = $client->put('large', array_fill(1, 20_000, "text number $turn"));  // so that the next request has to decode it
+    file_put_contents(getenv('CFGSTORE_TEST_DIR') . '/interrupted-revision', $revision);
     return;
 }
 class Late { static $all; function __construct(public $client, public $held) {} function __destruct() { echo $this->client->get('document') === $this->held ? "" : "WRONG IN A DESTRUCTOR\n"; } }
