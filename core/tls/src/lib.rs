@@ -1,0 +1,1 @@
+//! TLS for the listeners and the connections of cfgstore.
