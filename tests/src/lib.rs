@@ -22,7 +22,7 @@ mod stop;
 mod tls;
 
 pub use apache::Apache;
-pub use cluster::{Calls, Cluster, Kind, Member, MemberClient, Read};
+pub use cluster::{Calls, ClientCertificates, Cluster, Kind, Member, MemberClient, Read};
 pub use fpm::{Fpm, FpmOptions};
 pub use free_port::free_port;
 pub use host::{Host, build_dir, client_of, etcdctl_command, succeed};

@@ -1,11 +1,11 @@
-//! A TLS proxy on loopback, with a certificate from a temporary certificate authority.
+//! A temporary certificate authority, and a TLS proxy on loopback.
 
 use std::io;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use cfgstore_tls::{ClientSettings, Issued, KeyFiles, Subject};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -14,17 +14,10 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-/// Creates a certificate authority and a certificate for 127.0.0.1.
-const CREATE_CERTIFICATES: &str = "
-    new='-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes'
-    openssl req -x509 $new -keyout ca.key -out ca.pem -days 2 -subj /CN=authority -addext keyUsage=keyCertSign &&
-    openssl req $new -keyout key.pem -out request.pem -subj /CN=server &&
-    printf 'subjectAltName=IP:127.0.0.1\\nbasicConstraints=CA:FALSE\\n' >extensions &&
-    openssl x509 -req -in request.pem -CA ca.pem -CAkey ca.key -CAcreateserial -days 2 -extfile extensions -out certificate.pem";
-
 /// A temporary certificate authority that the system does not trust.
 #[derive(Debug)]
 pub struct Authority {
+    issuer: cfgstore_tls::Authority,
     directory: tempfile::TempDir,
 }
 
@@ -41,24 +34,110 @@ impl Authority {
     /// Creates the authority and its server certificate.
     pub fn new() -> Authority {
         let directory = tempfile::tempdir().expect("directory");
-        let made = Command::new("sh")
-            .args(["-c", CREATE_CERTIFICATES])
-            .current_dir(directory.path())
-            .output()
-            .expect("sh");
-        assert!(made.status.success(), "certificates need openssl: {made:?}");
-        Authority { directory }
+        let issuer = cfgstore_tls::Authority::new("test authority").expect("an authority");
+        issuer.write_certificate(directory.path()).expect("a file");
+        let authority = Authority { issuer, directory };
+        authority.issue("server", &Subject::member("", &["127.0.0.1", "localhost"]));
+        authority
     }
 
     /// Returns the path of the root certificate.
     pub fn certificate_file(&self) -> PathBuf {
-        self.directory.path().join("ca.pem")
+        cfgstore_tls::Authority::files(self.directory.path()).cert_file
+    }
+
+    /// Returns the certificate for 127.0.0.1 and localhost. It has no common name, so it names no user.
+    pub fn server(&self) -> KeyFiles {
+        KeyFiles::named(self.directory.path(), "server")
+    }
+
+    /// Issues a client certificate with this common name, which may be empty.
+    pub fn client(&self, common_name: &str) -> KeyFiles {
+        self.issue(&format!("client-{common_name}"), &Subject::client(common_name))
+    }
+
+    /// Issues a certificate, and replaces the files that have this stem.
+    pub fn issue(&self, stem: &str, subject: &Subject) -> KeyFiles {
+        let issued = self.issuer.issue(subject).expect("a certificate");
+        issued.write(self.directory.path(), stem).expect("its files")
+    }
+
+    /// Replaces the revocation list with one that contains these certificates, and returns its path.
+    pub fn revoke(&self, revoked: &[&KeyFiles]) -> PathBuf {
+        let read = |path: &Path| std::fs::read_to_string(path).expect("an issued file");
+        let revoked: Vec<Issued> = revoked
+            .iter()
+            .map(|files| Issued {
+                certificate_pem: read(&files.cert_file),
+                key_pem: read(&files.key_file),
+            })
+            .collect();
+        let list = self
+            .issuer
+            .revocation_list(&Vec::from_iter(&revoked))
+            .expect("a list");
+        let path = self.directory.path().join("revoked.crl");
+        std::fs::write(path.with_extension("new"), list).expect("a file");
+        std::fs::rename(path.with_extension("new"), &path).expect("a file");
+        path
+    }
+
+    /// Returns the flags with which a member serves clients over TLS without asking for their certificates.
+    pub fn server_flags(&self) -> Vec<String> {
+        let server = self.server();
+        vec![
+            flag("cert-file", &server.cert_file),
+            flag("key-file", &server.key_file),
+        ]
+    }
+
+    /// Returns the additional flags that require client certificates and take users from them.
+    pub fn client_certificate_flags(&self) -> Vec<String> {
+        vec![
+            flag("trusted-ca-file", &self.certificate_file()),
+            "--client-cert-auth".to_owned(),
+        ]
+    }
+
+    /// Returns the flags with which members verify each other.
+    pub fn peer_flags(&self) -> Vec<String> {
+        let server = self.server();
+        vec![
+            flag("peer-cert-file", &server.cert_file),
+            flag("peer-key-file", &server.key_file),
+            flag("peer-trusted-ca-file", &self.certificate_file()),
+            "--peer-client-cert-auth".to_owned(),
+        ]
+    }
+
+    /// Returns the settings of a client that trusts this authority and presents `identity`.
+    pub fn settings(&self, identity: Option<&KeyFiles>) -> ClientSettings {
+        ClientSettings {
+            ca_file: Some(self.certificate_file()),
+            cert_file: identity.map(|files| files.cert_file.clone()),
+            key_file: identity.map(|files| files.key_file.clone()),
+            ..ClientSettings::default()
+        }
+    }
+
+    /// Like [`Authority::settings`], as arguments for etcdctl, cfgctl or curl.
+    pub fn arguments(&self, identity: Option<&KeyFiles>) -> Vec<String> {
+        let settings = self.settings(identity);
+        [
+            ("--cacert", settings.ca_file),
+            ("--cert", settings.cert_file),
+            ("--key", settings.key_file),
+        ]
+        .into_iter()
+        .filter_map(|(name, path)| Some([name.to_owned(), path?.display().to_string()]))
+        .flatten()
+        .collect()
     }
 
     /// Serves TLS on a free port and forwards the plaintext to the port `backend`.
     pub fn proxy(&self, backend: u16, mode: TlsMode) -> TlsProxy {
-        let chain = CertificateDer::from_pem_file(self.directory.path().join("certificate.pem"));
-        let key = PrivateKeyDer::from_pem_file(self.directory.path().join("key.pem"));
+        let chain = CertificateDer::from_pem_file(self.server().cert_file);
+        let key = PrivateKeyDer::from_pem_file(self.server().key_file);
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("versions")
@@ -67,6 +146,10 @@ impl Authority {
             .expect("a certificate with its key");
         TlsProxy::start(TlsAcceptor::from(Arc::new(config)), backend, mode)
     }
+}
+
+fn flag(name: &str, path: &Path) -> String {
+    format!("--{name}={}", path.display())
 }
 
 impl Default for Authority {

@@ -1,1 +1,36 @@
 //! TLS for the listeners and the connections of cfgstore.
+//!
+//! - [`Connector`] is for clients. It starts no thread and can be used after `fork`.
+//! - [`ServerTls`] is for members. It runs handshakes on a thread of its own.
+//! - [`Authority`] issues certificates for development and tests.
+//!
+//! Each handshake uses the current content of the certificate, key, CA and revocation files. Sessions are
+//! never resumed, because a resumed session would skip the checks against these files.
+
+mod address;
+mod authority;
+mod certificate;
+mod client;
+mod error;
+mod files;
+mod protocol;
+mod refusals;
+mod reload;
+mod revocation;
+mod server;
+mod stream;
+mod sys;
+mod thread;
+mod trust;
+mod verifier;
+
+pub use authority::{Authority, IssueError, Issued, Subject};
+pub use client::{ClientSettings, Connector};
+pub use error::{HandshakeError, SettingsError};
+pub use files::KeyFiles;
+pub use protocol::{Protocol, Version};
+pub use server::{Alpn, ServerSettings, ServerTls, Socket};
+pub use stream::Stream;
+pub use tokio_rustls::client::TlsStream as ClientStream;
+pub use tokio_rustls::rustls;
+pub use verifier::AllowedNames;

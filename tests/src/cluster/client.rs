@@ -5,9 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_tls::{ClientSettings, Connector};
+use hyper_util::rt::TokioIo;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
-use tonic::transport::{Channel, Endpoint};
+use tokio::net::TcpStream;
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
 /// Exceeds the time after which a member reports a timeout itself. That is twice the sum of five seconds and
@@ -41,6 +44,25 @@ impl Calls {
         let endpoint = Endpoint::from_shared(url.to_owned()).expect("a URL");
         Calls {
             channel: endpoint.connect_timeout(Duration::from_secs(10)).connect_lazy(),
+            timeout,
+        }
+    }
+
+    /// Like [`Calls::new`], over TLS.
+    pub fn with_tls(url: &str, timeout: Duration, settings: &ClientSettings) -> Calls {
+        let tls = Connector::new(settings).expect("valid TLS settings");
+        let connector = tower::service_fn(move |uri: Uri| {
+            let tls = tls.clone();
+            async move {
+                let address = uri.authority().expect("a host and a port");
+                let socket = TcpStream::connect(address.as_str()).await?;
+                socket.set_nodelay(true)?;
+                tls.connect(address.host(), socket).await.map(TokioIo::new)
+            }
+        });
+        let endpoint = Endpoint::from_shared(url.to_owned()).expect("a URL");
+        Calls {
+            channel: endpoint.connect_with_connector_lazy(connector),
             timeout,
         }
     }
@@ -157,13 +179,22 @@ pub struct MemberClient {
 impl MemberClient {
     /// Creates a client of the member at `url`.
     pub fn new(url: &str) -> MemberClient {
+        MemberClient::of(|| Calls::new(url, CALL_TIMEOUT))
+    }
+
+    /// Like [`MemberClient::new`], over TLS.
+    pub fn with_tls(url: &str, settings: &ClientSettings) -> MemberClient {
+        MemberClient::of(|| Calls::with_tls(url, CALL_TIMEOUT, settings))
+    }
+
+    fn of(calls: impl FnOnce() -> Calls) -> MemberClient {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .expect("runtime");
         let calls = {
             let _entered = runtime.enter();
-            Calls::new(url, CALL_TIMEOUT)
+            calls()
         };
         MemberClient { calls, runtime }
     }

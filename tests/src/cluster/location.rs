@@ -16,11 +16,11 @@ pub(super) struct Location {
 
 impl Location {
     /// Two free ports of 127.0.0.1.
-    pub fn loopback() -> Location {
+    pub fn loopback(scheme: &str) -> Location {
         let (client, peer) = (free_port(), free_port());
         Location {
-            client_url: format!("http://127.0.0.1:{}", client),
-            peer_url: format!("http://127.0.0.1:{}", peer),
+            client_url: format!("{scheme}://127.0.0.1:{client}"),
+            peer_url: format!("{scheme}://127.0.0.1:{peer}"),
             namespace: None,
         }
     }

@@ -28,12 +28,12 @@ impl Member {
         &self.name
     }
 
-    /// Returns the client URL, `http://address:port`.
+    /// Returns the client URL, `scheme://address:port`.
     pub fn client_url(&self) -> &str {
         &self.location.client_url
     }
 
-    /// Returns the peer URL, `http://address:port`.
+    /// Returns the peer URL, `scheme://address:port`.
     pub fn peer_url(&self) -> &str {
         &self.location.peer_url
     }

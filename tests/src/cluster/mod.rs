@@ -4,6 +4,7 @@
 mod client;
 mod location;
 mod member;
+mod tls;
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -12,12 +13,14 @@ use std::process::Command;
 pub(crate) use client::prefix_end;
 pub use client::{Calls, MemberClient, Read};
 pub use member::Member;
+pub use tls::ClientCertificates;
 
 use crate::http::HttpConnection;
 use crate::netns::Bridge;
 use crate::process::{Process, all_threads_in_state, wait_for, wait_until};
 use location::Location;
 use member::ClusterFlags;
+use tls::ClusterTls;
 
 /// The server program that the members run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +59,7 @@ pub struct Cluster {
     // Declared before the bridge so that the namespaces are removed first.
     members: Vec<Member>,
     bridge: Option<Bridge>,
+    tls: Option<ClusterTls>,
     /// The original `--initial-cluster`. Members that already have data ignore it.
     initial_cluster: String,
     directory: Option<tempfile::TempDir>,
@@ -72,27 +76,36 @@ impl Cluster {
 
     /// Like [`Cluster::start`], with additional flags.
     pub fn with_flags(count: usize, kind: Kind, flags: &[&str]) -> Cluster {
-        Cluster::launch(count, kind, flags, None)
+        Cluster::not_started(count, kind, flags, None).started()
     }
 
     /// Like [`Cluster::with_flags`], with a network namespace for each member. Requires root.
     pub fn in_namespaces(count: usize, kind: Kind, flags: &[&str]) -> Cluster {
-        Cluster::launch(count, kind, flags, Some(Bridge::new()))
+        Cluster::not_started(count, kind, flags, Some(Bridge::new())).started()
     }
 
-    fn launch(count: usize, kind: Kind, flags: &[&str], bridge: Option<Bridge>) -> Cluster {
-        let mut cluster = Cluster::not_started(count, kind, flags, bridge);
-        for index in 0..count {
-            cluster.start_member(index);
+    fn started(mut self) -> Cluster {
+        for index in self.present() {
+            self.start_member(index);
         }
-        for index in 0..count {
-            cluster.wait_serving(index);
+        for index in self.present() {
+            self.wait_serving(index);
         }
-        cluster
+        self
     }
 
     /// Assigns addresses to `count` members without starting them.
     pub fn not_started(count: usize, kind: Kind, flags: &[&str], bridge: Option<Bridge>) -> Cluster {
+        Cluster::prepare(count, kind, flags, bridge, None)
+    }
+
+    fn prepare(
+        count: usize,
+        kind: Kind,
+        flags: &[&str],
+        bridge: Option<Bridge>,
+        tls: Option<ClusterTls>,
+    ) -> Cluster {
         let directory = tempfile::Builder::new()
             .prefix("cfgstore-cluster-")
             .tempdir()
@@ -108,6 +121,7 @@ impl Cluster {
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             members: Vec::new(),
             bridge,
+            tls,
             initial_cluster: String::new(),
             directory: Some(directory),
         };
@@ -176,7 +190,7 @@ impl Cluster {
     pub fn new_member(&mut self) -> usize {
         let index = self.members.len();
         let location = match &mut self.bridge {
-            None => Location::loopback(),
+            None => Location::loopback(if self.tls.is_some() { "https" } else { "http" }),
             Some(bridge) => Location::within(bridge.namespace()),
         };
         self.members.push(Member {
@@ -316,7 +330,11 @@ impl Cluster {
 
     /// Returns a client that uses only this member.
     pub fn client(&self, index: usize) -> MemberClient {
-        MemberClient::new(self.members[index].client_url())
+        let url = self.members[index].client_url();
+        match self.tls_settings() {
+            Some(settings) => MemberClient::with_tls(url, &settings),
+            None => MemberClient::new(url),
+        }
     }
 
     /// Waits until a member answers a linearizable read.
@@ -395,10 +413,15 @@ impl Cluster {
     /// # Panics
     /// Panics if the member does not respond.
     pub fn metric(&self, index: usize, name: &str) -> f64 {
-        let address = self.members[index].client_url().trim_start_matches("http://");
-        let connected = HttpConnection::open_at(address);
-        let response = connected.and_then(|mut connection| connection.get("/metrics"));
-        let text = response.expect("the member's metrics").body;
+        let url = self.members[index].client_url();
+        let text = match url.strip_prefix("http://") {
+            Some(address) => {
+                let response =
+                    HttpConnection::open_at(address).and_then(|mut connection| connection.get("/metrics"));
+                response.expect("the member's metrics").body
+            }
+            None => crate::host::succeed(self.curl_command().arg(format!("{url}/metrics"))),
+        };
         let values = text.lines().filter_map(|line| {
             let rest = line.strip_prefix(name)?;
             matches!(rest.chars().next(), Some(' ' | '{'))
@@ -486,7 +509,9 @@ impl Cluster {
 
     /// Builds an `etcdctl` command with the endpoints of all members.
     pub fn etcdctl_command(&self) -> Command {
-        crate::host::etcdctl_command(&self.endpoints().join(","))
+        let mut command = crate::host::etcdctl_command(&self.endpoints().join(","));
+        command.args(self.tls_arguments());
+        command
     }
 }
 

@@ -1,0 +1,87 @@
+//! Reads certificates and keys.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use crate::certificate::Certificate;
+use crate::error::SettingsError;
+use crate::reload::Reloading;
+use crate::rustls::crypto::ring::sign::any_supported_type;
+use crate::rustls::pki_types::pem::PemObject;
+use crate::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use crate::rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+/// The files with which one side of a connection proves its identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyFiles {
+    /// The certificate as PEM, followed by any intermediate certificates.
+    pub cert_file: PathBuf,
+    /// The unencrypted private key as PEM (PKCS #8, PKCS #1 or SEC 1).
+    pub key_file: PathBuf,
+}
+
+/// A certificate with its key.
+pub(crate) type Identity = SingleCertAndKey;
+
+impl KeyFiles {
+    /// Returns the paths `directory/stem.crt` and `directory/stem.key`.
+    pub fn named(directory: &Path, stem: &str) -> KeyFiles {
+        KeyFiles {
+            cert_file: directory.join(format!("{stem}.crt")),
+            key_file: directory.join(format!("{stem}.key")),
+        }
+    }
+
+    pub(crate) fn open(&self) -> Result<Reloading<Identity>, SettingsError> {
+        Reloading::new(&[&self.cert_file, &self.key_file], |paths| {
+            identity(&paths[0], &paths[1])
+        })
+    }
+}
+
+pub(crate) fn identity(cert_file: &Path, key_file: &Path) -> Result<Identity, SettingsError> {
+    let chain = certificates(cert_file)?;
+    let certificate = Certificate::parse(&chain[0])
+        .map_err(|_| SettingsError::file(cert_file, "its certificate is malformed"))?;
+    let invalid_key = |reason: &str| SettingsError::file(key_file, reason);
+    // The parser's own error may quote the file.
+    let key = PrivateKeyDer::from_pem_slice(&read(key_file)?)
+        .map_err(|_| invalid_key("it contains no unencrypted private key in PEM format"))?;
+    let key = any_supported_type(&key).map_err(|_| {
+        invalid_key("the key must be RSA with 2048, 3072 or 4096 bits, ECDSA P-256 or P-384, or Ed25519")
+    })?;
+    if !key
+        .public_key()
+        .is_some_and(|public_key| certificate.has_public_key(&public_key))
+    {
+        return Err(invalid_key(&format!(
+            "the key does not belong to the certificate in {}",
+            cert_file.display()
+        )));
+    }
+    Ok(CertifiedKey::new(chain, key).into())
+}
+
+/// Reads at least one certificate.
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SettingsError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    let found = found.ok().filter(|found| !found.is_empty());
+    found.ok_or_else(|| SettingsError::file(path, "it must contain certificates in PEM format"))
+}
+
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SettingsError> {
+    let mut content = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content))
+        .map_err(|error| SettingsError::file(path, error))?;
+    if content.len() as u64 > MAX_FILE_BYTES {
+        return Err(SettingsError::file(
+            path,
+            format!("it is larger than {MAX_FILE_BYTES} bytes"),
+        ));
+    }
+    Ok(content)
+}

@@ -1,0 +1,245 @@
+//! TLS for a member: towards its clients, or towards the other members.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio_rustls::{TlsAcceptor, TlsStream};
+
+use crate::certificate::Certificate;
+use crate::error::{SettingsError, explained};
+use crate::files::{Identity, KeyFiles};
+use crate::protocol::Protocol;
+use crate::refusals::RefusalLog;
+use crate::reload::Reloading;
+use crate::revocation::Revocations;
+use crate::rustls::client::danger::ServerCertVerifier;
+use crate::rustls::crypto::CryptoProvider;
+use crate::rustls::server::NoServerSessionStorage;
+use crate::rustls::{self, CertificateError, ServerConfig};
+use crate::stream::Stream;
+use crate::thread::HandshakeThread;
+use crate::trust::Trust;
+use crate::verifier::{AllowedNames, AnyServer, Verifier};
+use crate::{address, client};
+
+/// Without a buffer, the TLS library makes a system call for every 4 KiB that it reads.
+const READ_BUFFER_BYTES: usize = 16 << 10;
+/// Time that a refused client has to read the alert.
+const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connection that can be moved to the thread for handshakes.
+pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Socket for S {}
+
+/// The TLS settings of a member for either its clients or its peers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServerSettings {
+    /// The member's certificate. Without it, no connection can be accepted.
+    pub identity: Option<KeyFiles>,
+    /// The certificate for outgoing connections, if it differs from `identity`.
+    pub client_identity: Option<KeyFiles>,
+    /// The trusted authorities. If set, every client must present a certificate. Otherwise no client is asked
+    /// for one, and outgoing connections trust the system's authorities.
+    pub ca_file: Option<PathBuf>,
+    /// The revoked certificates, as DER or PEM. Applies to both directions and to open connections.
+    pub crl_file: Option<PathBuf>,
+    /// Restricts the verified certificates of both directions.
+    pub allowed: AllowedNames,
+    /// Requires a client whose certificate names hosts to connect from one of them.
+    pub verify_client_address: bool,
+    /// Accepts every server on outgoing connections.
+    pub skip_server_verification: bool,
+    /// The versions and cipher suites.
+    pub protocol: Protocol,
+}
+
+/// The application protocols that a listener offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Alpn {
+    /// Only HTTP/1.
+    Http1,
+    /// HTTP/2 if the client supports it, and otherwise HTTP/1.
+    PreferHttp2,
+}
+
+/// Performs a member's handshakes on a separate thread, which ends when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct ServerTls {
+    shared: Arc<Shared>,
+    thread: Arc<HandshakeThread>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    settings: ServerSettings,
+    provider: Arc<CryptoProvider>,
+    identity: Option<Reloading<Identity>>,
+    client_identity: Option<Reloading<Identity>>,
+    trust: Reloading<Trust>,
+    revocations: Option<Arc<Revocations>>,
+    refusals: Mutex<RefusalLog>,
+}
+
+impl ServerTls {
+    /// Loads the files and starts the thread.
+    ///
+    /// # Errors
+    /// Fails if a file is invalid or if no thread can be created.
+    pub fn start(settings: ServerSettings) -> io::Result<ServerTls> {
+        let shared = Arc::new(Shared {
+            provider: settings.protocol.provider(),
+            identity: settings.identity.as_ref().map(KeyFiles::open).transpose()?,
+            client_identity: settings
+                .client_identity
+                .as_ref()
+                .map(KeyFiles::open)
+                .transpose()?,
+            trust: Trust::open(settings.ca_file.as_deref())?,
+            revocations: settings.crl_file.as_deref().map(Revocations::open).transpose()?,
+            refusals: Mutex::default(),
+            settings,
+        });
+        let thread = Arc::new(HandshakeThread::start()?);
+        if let Some(revocations) = &shared.revocations {
+            thread.spawn(revocations.clone().enforce());
+        }
+        Ok(ServerTls { shared, thread })
+    }
+
+    /// Performs the handshake with a client. `from` is `None` for a unix socket. The caller limits the time.
+    ///
+    /// # Errors
+    /// Fails if either side refuses the other or if the connection is lost. A refusal has been logged.
+    pub async fn accept<S: Socket>(
+        &self,
+        socket: S,
+        from: Option<SocketAddr>,
+        alpn: Alpn,
+    ) -> io::Result<Stream<S>> {
+        let shared = self.shared.clone();
+        self.thread
+            .run(async move {
+                let accepted = shared.accept(socket, from, alpn).await.map_err(explained);
+                accepted.inspect_err(|error| shared.refusals.lock().ignore_poison().record(from, error))
+            })
+            .await
+    }
+
+    /// Performs the handshake for HTTP/2 with the member at `host`. The caller limits the time.
+    ///
+    /// # Errors
+    /// Fails if either side refuses the other or if the connection is lost.
+    pub async fn connect<S: Socket>(&self, host: &str, socket: S) -> io::Result<Stream<S>> {
+        let (shared, host) = (self.shared.clone(), host.to_owned());
+        self.thread
+            .run(async move { shared.connect(&host, socket).await.map_err(explained) })
+            .await
+    }
+}
+
+impl Shared {
+    async fn accept<S: Socket>(
+        &self,
+        socket: S,
+        from: Option<SocketAddr>,
+        alpn: Alpn,
+    ) -> io::Result<Stream<S>> {
+        let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
+        let tls = match self.acceptor(alpn)?.accept(socket).into_fallible().await {
+            Ok(tls) => tls,
+            Err((error, socket)) => {
+                // The connection is closed in any case.
+                let _ = tokio::time::timeout(ALERT_TIMEOUT, close(socket)).await;
+                return Err(error);
+            }
+        };
+        let mut common_name = None;
+        if let Some([der, ..]) = tls.get_ref().1.peer_certificates() {
+            let certificate = Certificate::parse(der).map_err(invalid)?;
+            if let Some(from) = from.filter(|_| self.settings.verify_client_address) {
+                address::check(certificate.hosts().map_err(invalid)?, from.ip()).await?;
+            }
+            common_name = certificate.common_name();
+        }
+        self.stream(tls.into(), common_name)
+    }
+
+    async fn connect<S: Socket>(&self, host: &str, socket: S) -> io::Result<Stream<S>> {
+        let verifier: Arc<dyn ServerCertVerifier> = match self.settings.skip_server_verification {
+            true => Arc::new(AnyServer),
+            false => self.verifier()?,
+        };
+        let identity = self.client_identity.as_ref().or(self.identity.as_ref());
+        let connector = client::configure(&self.provider, verifier, identity)?;
+        let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
+        let tls = connector.connect(client::server_name(host)?, socket).await?;
+        self.stream(tls.into(), None)
+    }
+
+    /// Prepares one incoming handshake.
+    fn acceptor(&self, alpn: Alpn) -> io::Result<TlsAcceptor> {
+        let identity = self
+            .identity
+            .as_ref()
+            .ok_or_else(|| io::Error::other("this member has no certificate"))?;
+        let builder = ServerConfig::builder_with_provider(self.provider.clone())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?;
+        let builder = match self.settings.ca_file {
+            Some(_) => builder.with_client_cert_verifier(self.verifier()?),
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(identity.last_valid()?);
+        if alpn == Alpn::PreferHttp2 {
+            config.alpn_protocols.push(b"h2".to_vec());
+        }
+        config
+            .alpn_protocols
+            .extend([b"http/1.1".to_vec(), b"http/1.0".to_vec()]);
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config).into())
+    }
+
+    fn verifier(&self) -> Result<Arc<Verifier>, SettingsError> {
+        Ok(Arc::new(Verifier {
+            provider: self.provider.clone(),
+            trust: self.trust.last_valid()?,
+            revoked: self
+                .revocations
+                .as_deref()
+                .map(Revocations::current)
+                .transpose()?,
+            allowed: self.settings.allowed.clone(),
+        }))
+    }
+
+    fn stream<S>(&self, tls: TlsStream<BufReader<S>>, common_name: Option<String>) -> io::Result<Stream<S>> {
+        let valid = match (&self.revocations, tls.get_ref().1.peer_certificates()) {
+            (Some(revocations), Some(chain)) => Some(revocations.watch(chain).map_err(invalid)?),
+            _ => None,
+        };
+        Ok(Stream {
+            tls: Box::new(tls),
+            common_name,
+            valid,
+        })
+    }
+}
+
+/// Waits for the client to close. Closing with unread data would reset the connection, and the client might
+/// miss the alert that says why it was refused.
+async fn close(mut socket: impl Socket) -> io::Result<u64> {
+    socket.shutdown().await?;
+    tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
+}
+
+fn invalid(error: CertificateError) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, rustls::Error::from(error))
+}
