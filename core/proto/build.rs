@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
     "v3lock.proto",
     "v3election.proto",
     "grpc/health/v1.proto",
+    "cfgstore/v1/access.proto",
     "cfgstore/v1/agent.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/schemas.proto",

@@ -23,14 +23,10 @@ pub(crate) const BUCKET_CHANGES: &[u8] = b"cfgstore_changes";
 pub(crate) const RULES_REVISION: &[u8] = b"revision";
 
 /// Buckets that etcd's tools require but cfgstore leaves empty.
-pub(crate) const EMPTY_BUCKETS: [&[u8]; 6] = [
-    b"alarm",
-    b"auth",
-    b"authRoles",
-    b"authUsers",
-    b"cluster",
-    b"members_removed",
-];
+pub(crate) const EMPTY_BUCKETS: [&[u8]; 3] = [b"alarm", b"cluster", b"members_removed"];
+
+/// The keys and values of a small bucket.
+pub(crate) type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
 pub(crate) const META_CONSISTENT_INDEX: &[u8] = b"consistent_index";
 pub(crate) const META_TERM: &[u8] = b"term";
@@ -159,14 +155,14 @@ pub(crate) fn decode_lease(bytes: &[u8]) -> Option<LeaseView> {
     Some(lease)
 }
 
-fn put_number(tag: u32, number: i64, out: &mut Vec<u8>) {
+pub(crate) fn put_number(tag: u32, number: i64, out: &mut Vec<u8>) {
     if number != 0 {
         encode_key(tag, WireType::Varint, out);
         encode_varint(number as u64, out);
     }
 }
 
-fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
     if !bytes.is_empty() {
         encode_key(tag, WireType::LengthDelimited, out);
         encode_varint(bytes.len() as u64, out);
@@ -174,14 +170,14 @@ fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-enum Field<'a> {
+pub(crate) enum Field<'a> {
     Number(u32, i64),
     Bytes(u32, &'a [u8]),
 }
 
 /// Calls `take` for each field. Returns `None` for malformed input or a wire type that etcd does not use
 /// here.
-fn each_field<'a>(mut bytes: &'a [u8], mut take: impl FnMut(Field<'a>)) -> Option<()> {
+pub(crate) fn each_field<'a>(mut bytes: &'a [u8], mut take: impl FnMut(Field<'a>)) -> Option<()> {
     while !bytes.is_empty() {
         match decode_key(&mut bytes).ok()? {
             (tag, WireType::Varint) => take(Field::Number(tag, decode_varint(&mut bytes).ok()? as i64)),

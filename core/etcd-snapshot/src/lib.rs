@@ -5,9 +5,10 @@
 //! are not compacted. [`EtcdSnapshot`] writes it, and [`SnapshotFile`] reads it. Both are compatible with
 //! etcd 3.4 to 3.6.
 //!
-//! A lease keeps its granted time to live but not its remaining time. Users, roles and alarms are not saved
-//! yet.
+//! A lease keeps its granted time to live but not its remaining time. Users, password hashes and roles are
+//! saved, and alarms are not.
 
+mod auth;
 mod bolt;
 mod content;
 mod error;

@@ -6,10 +6,11 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use cfgstore_store::codec::{self, LeaseView, RecordView, RuleItem};
-use cfgstore_store::{Ancestor, LoadError, RecordMeta, StateHeader, StateLoader, Store};
+use cfgstore_store::{Ancestor, AuthItem, LoadError, RecordMeta, StateHeader, StateLoader, Store};
 use sha2::{Digest, Sha256};
 
 use crate::TRAILER_BYTES;
+use crate::auth::{self, BUCKET_AUTH, BUCKET_ROLES, BUCKET_USERS};
 use crate::bolt::cursor::{Bucket, Entry};
 use crate::bolt::file::BoltFile;
 use crate::content::{
@@ -122,8 +123,8 @@ impl SnapshotFile {
         Ok(status)
     }
 
-    /// Loads the leases and all revisions that are not compacted. This needs memory for the state and,
-    /// temporarily, for two more copies of its keys.
+    /// Loads the leases, users, roles and all revisions that are not compacted. This needs memory for the
+    /// state and, temporarily, for two more copies of its keys.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -145,6 +146,9 @@ impl SnapshotFile {
             |rule| loader.rule(rule).map_err(state_error),
             survey.header.revision,
         )?;
+        for item in self.auth()? {
+            loader.rule(RuleItem::Auth(item)).map_err(state_error)?;
+        }
         let mut numbering = Numbering::new(compact_revision);
         // Sequence number of each key's newest record so far, which its next record links to.
         let mut newest: HashMap<Box<[u8]>, u64> = HashMap::new();
@@ -230,6 +234,49 @@ impl SnapshotFile {
             take(rule)
         })?;
         Ok(has_history)
+    }
+
+    /// Returns the users, the roles and the auth status, or nothing if the store has never had any.
+    fn auth(&self) -> Result<Vec<AuthItem>, SnapshotError> {
+        let (mut enabled, mut revision) = (false, 1);
+        self.decode_all(BUCKET_AUTH, |key, value| {
+            match key {
+                auth::ENABLED => enabled = value != [0],
+                auth::REVISION => revision = u64::from_be_bytes(value.try_into().ok()?).max(1),
+                _ => {}
+            }
+            Some(())
+        })?;
+        let mut items =
+            self.decode_all(BUCKET_USERS, |name, user| auth::decode_user(name, user, revision))?;
+        items.extend(self.decode_all(BUCKET_ROLES, auth::decode_role)?);
+        if enabled || revision > 1 {
+            items.push(AuthItem::Status {
+                enabled,
+                revision,
+                token_secret: None,
+            });
+        }
+        Ok(items)
+    }
+
+    /// Decodes each key and value of a bucket, which may be missing.
+    fn decode_all<T>(
+        &self,
+        name: &[u8],
+        mut decode: impl FnMut(&[u8], &[u8]) -> Option<T>,
+    ) -> Result<Vec<T>, SnapshotError> {
+        let mut decoded = Vec::new();
+        if let Some(bucket) = self.bucket(name) {
+            self.bolt.walk(bucket, |entry| {
+                decoded.push(decode(entry.key, entry.value).ok_or_else(|| {
+                    let (key, name) = (entry.key.escape_ascii(), name.escape_ascii());
+                    self.content_error(format!("the entry \"{key}\" of bucket \"{name}\" cannot be read"))
+                })?);
+                Ok(())
+            })?;
+        }
+        Ok(decoded)
     }
 
     fn decode_error(&self, entry: &Entry<'_>, error: &codec::DecodeError) -> SnapshotError {

@@ -8,10 +8,11 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::TRAILER_BYTES;
+use crate::auth;
 use crate::bolt::write::{Layout, PAGE_BYTES, Pages, Tree};
 use crate::content::{
     BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_MEMBERS, BUCKET_META, BUCKET_RULES, EMPTY_BUCKETS,
-    KeyValue, META_CLUSTER_ID, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACTION,
+    Entries, KeyValue, META_CLUSTER_ID, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACTION,
     META_SCHEDULED_COMPACTION, META_STORAGE_VERSION, META_TERM, RULES_REVISION, Revision, STORAGE_VERSION,
     SnapshotSource, encode_lease, encode_revision_key,
 };
@@ -101,6 +102,9 @@ fn write_trees(state: &State, source: &SnapshotSource, mut pages: Pages<'_>) -> 
         (BUCKET_RULES, write_entries(rules(state), &mut pages)?),
         (BUCKET_CHANGES, changes(state, &mut pages)?),
     ];
+    for (name, entries) in auth::buckets(state.auth()) {
+        buckets.push((name, write_entries(entries, &mut pages)?));
+    }
     for name in EMPTY_BUCKETS {
         buckets.push((name, Tree::new().finish(&mut pages)?));
     }
@@ -171,15 +175,13 @@ fn changes(state: &State, pages: &mut Pages<'_>) -> io::Result<u64> {
 
 fn rules(state: &State) -> Entries {
     let mut entries = vec![(RULES_REVISION.to_vec(), state.revision().to_be_bytes().to_vec())];
-    let _: Result<(), std::convert::Infallible> = codec::encode_rules(state, |item| {
+    let _: Result<(), std::convert::Infallible> = codec::encode_rules_without_auth(state, |item| {
         let number = entries.len() as u32;
         entries.push((number.to_be_bytes().to_vec(), item.to_vec()));
         Ok(())
     });
     entries
 }
-
-type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
 fn write_entries(mut entries: Entries, pages: &mut Pages<'_>) -> io::Result<u64> {
     entries.sort_unstable();

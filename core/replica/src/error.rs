@@ -335,6 +335,24 @@ pub enum ProposeError {
         "no space: the disk is too full to grow the log; free some space and writes resume automatically"
     )]
     NoSpace,
+    /// The command needs a feature that another member lacks. Nothing was written.
+    #[error(
+        "member {member_id:016x} runs a version of cfgstore without this feature; upgrade all members first"
+    )]
+    MemberTooOld {
+        /// The member.
+        member_id: u64,
+    },
+    /// The command is the first to use a feature, and a member did not confirm that it supports the feature.
+    /// Nothing was written.
+    #[error(
+        "all members must confirm their version before this feature is first used, but member \
+         {member_id:016x} does not respond; start it or remove it"
+    )]
+    MemberVersionUnknown {
+        /// The member.
+        member_id: u64,
+    },
     /// The member is shutting down; nothing was written.
     #[error("the member is shutting down")]
     ShuttingDown,

@@ -58,6 +58,7 @@ mod snapshot;
 mod space;
 mod stats;
 mod status;
+mod upgrade;
 mod wal;
 
 pub use bootstrap::discovery::Discovery;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{AlarmKind, Caller, Command, CommandError, Outcome, State};
+use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Mutex, oneshot, watch};
@@ -29,6 +29,7 @@ use crate::raft::types::Raft;
 use crate::raft_thread::Running;
 use crate::space::LogSpace;
 use crate::stats::{Counters, InProgress};
+use crate::upgrade::UpgradeCheck;
 use crate::wal::log::Owner;
 use crate::{MemberConfig, MemberInfo, MemberStats, MemberStatus, MembershipError};
 
@@ -62,6 +63,7 @@ pub(crate) struct Inner {
     pub(crate) listening: Vec<SocketAddr>,
     pub(crate) membership_status: MembershipStatus,
     pub(crate) changes: Changes,
+    pub(crate) upgrade: UpgradeCheck,
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
     pub(crate) published: Published,
@@ -96,7 +98,7 @@ impl Member {
     /// `Ok`.
     ///
     /// Commands proposed concurrently share log entries and disk syncs. Dropping the future does not withdraw
-    /// the command.
+    /// the command. The first command of a higher [`FeatureLevel`] needs a response from every member.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Applied, ProposeError> {
         self.propose_by(Origin::Client, caller, command).await
     }
@@ -110,13 +112,13 @@ impl Member {
     }
 
     /// Proposes a command that is written only in the term of `mandate`. [`ProposeError::NoLeader`] means
-    /// that the command was dropped.
+    /// that the command was dropped. The caller is [`Caller::internal`].
     pub async fn propose_as_leader(
         &self,
         mandate: Mandate,
         command: Command,
     ) -> Result<Applied, ProposeError> {
-        self.propose_by(Origin::Leader(mandate.0), Caller::default(), command)
+        self.propose_by(Origin::Leader(mandate.0), Caller::internal(), command)
             .await
     }
 
@@ -142,13 +144,32 @@ impl Member {
         is_led && !command.grows() || inner.space.has_space_for(command).await
     }
 
+    /// Checks that all members can apply a command of `level`.
+    async fn check_support(&self, level: FeatureLevel) -> Result<(), ProposeError> {
+        self.read_barrier().await.map_err(|error| match error {
+            ReadError::ShuttingDown => ProposeError::ShuttingDown,
+            ReadError::TooManyRequests => ProposeError::TooManyRequests,
+            _ => ProposeError::NoLeader { leader_id: None },
+        })?;
+        self.0.upgrade.allows(level).await
+    }
+
     async fn propose_by(
         &self,
         origin: Origin,
-        caller: Caller,
+        mut caller: Caller,
         command: Command,
     ) -> Result<Applied, ProposeError> {
         let inner = &self.0;
+        if FeatureLevel::of(&caller, &command) > FeatureLevel::Keys {
+            let current = self.state().feature_level();
+            current.adapt(&mut caller);
+            let needed = FeatureLevel::of(&caller, &command);
+            if needed > current {
+                // Boxing keeps this rare step out of the future of every write.
+                Box::pin(self.check_support(needed)).await?;
+            }
+        }
         if self.is_forbidden(&command).await || !self.has_space_for(&command).await {
             return Err(ProposeError::NoSpace);
         }
@@ -204,9 +225,15 @@ impl Member {
     }
 
     /// Subscribes to new revisions. Each is sent after [`Member::state`] contains it, and intermediate
-    /// revisions may be skipped.
+    /// revisions may be skipped. A change of users or roles sends the current revision again.
     pub fn applied(&self) -> watch::Receiver<i64> {
         self.0.published.revision()
+    }
+
+    /// Subscribes to the users and roles. Each version is sent after [`Member::state`] contains it, and
+    /// intermediate versions may be skipped.
+    pub fn auth_changes(&self) -> watch::Receiver<Arc<Auth>> {
+        self.0.published.auth()
     }
 
     /// Returns the current Raft term. Cheap enough to call for every response.

@@ -50,6 +50,7 @@ use crate::snapshot::transfer;
 use crate::space::DiskSpace;
 use crate::space::LogSpace;
 use crate::stats::Counters;
+use crate::upgrade::UpgradeCheck;
 use crate::wal::format::LogId;
 use crate::wal::index::next_index;
 use crate::wal::log::Log;
@@ -383,6 +384,12 @@ impl Parts {
             listening,
             membership_status: MembershipStatus::default(),
             changes,
+            upgrade: UpgradeCheck {
+                peers: services.peers.clone(),
+                published: self.published.clone(),
+                runtime: Handle::current(),
+                timeout: Duration::from_millis(self.config.propose_timeout_ms / 2),
+            },
             raft: services.raft.clone(),
             log: self.log.clone(),
             published: self.published.clone(),

@@ -38,8 +38,8 @@ pub(crate) struct DiskSpace {
 impl DiskSpace {
     pub(crate) fn measure(disk: &dyn Disk, dir: &Path, state: &State, segment_bytes: u64) -> DiskSpace {
         let history = state.history_bytes() + state.history_key_bytes();
-        let least_snapshot =
-            state.size_bytes() - state.history_bytes() + state.change_log_bytes() + SNAPSHOT_EXTRA_BYTES;
+        let beside_keys = state.change_log_bytes() + state.auth().size_bytes() as u64 + SNAPSHOT_EXTRA_BYTES;
+        let least_snapshot = state.size_bytes() - state.history_bytes() + beside_keys;
         DiskSpace {
             // If the free space is unknown, only a failed write reveals a full disk.
             free: disk.free_bytes(dir).unwrap_or(u64::MAX),

@@ -241,7 +241,7 @@ impl Context {
             return;
         }
         let raise = Command::Alarm(AlarmChange { alarm, raised: true });
-        match self.propose(Caller::default(), raise).await {
+        match self.propose(Caller::internal(), raise).await {
             Ok(_) => tracing::warn!("the data has reached its quota, and an alarm is raised"),
             Err(error) => tracing::warn!(%error, "cannot raise the quota alarm"),
         }

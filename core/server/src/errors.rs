@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
-use cfgstore_store::CommandError;
+use cfgstore_store::{AuthError, CommandError};
 use tonic::{Code, Status};
 
 use crate::service::validation;
@@ -42,6 +42,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
         E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
         E::NothingToValidate => return cfgstore_error(Code::Internal, &error),
+        E::Auth(error) => return of_auth(error),
         E::NoSpace => return no_space(),
         E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
         E::TooManyAlarms { .. } => return too_many_requests(),
@@ -52,7 +53,30 @@ pub(crate) fn of_command(error: CommandError) -> Status {
     Status::new(code, text)
 }
 
-fn cfgstore_error(code: Code, error: &CommandError) -> Status {
+/// Converts the refusal of a caller, or of a change of users or roles.
+pub(crate) fn of_auth(error: AuthError) -> Status {
+    use AuthError as E;
+    let (code, text) = match error {
+        E::PermissionDenied => (Code::PermissionDenied, "permission denied"),
+        E::UserEmpty => (Code::InvalidArgument, "user name is empty"),
+        E::RoleEmpty => (Code::InvalidArgument, "role name is empty"),
+        E::OldRevision => (Code::InvalidArgument, "revision of auth store is old"),
+        E::RootRequired | E::InvalidRange => (Code::InvalidArgument, "invalid auth management"),
+        E::UserNotFound => (Code::FailedPrecondition, "user name not found"),
+        E::UserExists => (Code::FailedPrecondition, "user name already exists"),
+        E::RoleNotFound => (Code::FailedPrecondition, "role name not found"),
+        E::RoleExists => (Code::FailedPrecondition, "role name already exists"),
+        E::RoleNotGranted => (Code::FailedPrecondition, "role is not granted to the user"),
+        E::PermissionNotGranted => (Code::FailedPrecondition, "permission is not granted to the role"),
+        E::RootUserMissing => (Code::FailedPrecondition, "root user does not exist"),
+        E::RootRoleMissing => (Code::FailedPrecondition, "root user does not have root role"),
+        E::NotEnabled => return auth_not_enabled(),
+        E::Limit { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
+    };
+    Status::new(code, format!("etcdserver: {text}"))
+}
+
+fn cfgstore_error(code: Code, error: &dyn std::error::Error) -> Status {
     Status::new(code, format!("cfgstore: {error}"))
 }
 
@@ -64,6 +88,9 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
         E::TooManyRequests => too_many_requests(),
         E::TooLarge { .. } => too_large(),
         E::NoSpace => no_space(),
+        E::MemberTooOld { .. } | E::MemberVersionUnknown { .. } => {
+            cfgstore_error(Code::FailedPrecondition, &error)
+        }
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
         E::Unavailable { reason } => {

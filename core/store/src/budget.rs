@@ -50,7 +50,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Caller, Command, Compare, CompareResult, CompareTarget, Put, Range};
+    use crate::caller::Caller;
+    use crate::command::{Command, Compare, CompareResult, CompareTarget, Put, Range};
     use crate::store::Store;
 
     const KEYS: usize = 1_000;

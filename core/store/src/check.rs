@@ -56,6 +56,7 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         Command::Compact(_)
         | Command::LeaseRevoke(_)
         | Command::Alarm(_)
+        | Command::Auth(_)
         | Command::SetRetention(_)
         | Command::NotificationProgress(_) => Ok(()),
     }

@@ -7,31 +7,10 @@
 use bytes::Bytes;
 
 use crate::alarm::Alarm;
+use crate::auth::AuthCommand;
 use crate::change_log::Retention;
 use crate::error::CommandError;
 use crate::rules::{DeadLetter, SchemaRule};
-
-/// The author and reason of a command. The default is an anonymous caller.
-///
-/// The caller travels with every command into the replicated log. It is not yet used for access control.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Caller {
-    /// The authenticated user.
-    pub user: Option<String>,
-    /// The name that the client reported. It is not verified.
-    pub client: Option<String>,
-    /// The client's network address, or for example `unix:uid=33` for a local process.
-    pub address: Option<String>,
-    /// The reason that the caller gave.
-    pub comment: Option<String>,
-}
-
-impl Caller {
-    /// Returns the author name that history queries match: the user, or else the client name.
-    pub fn name(&self) -> Option<&str> {
-        self.user.as_deref().or(self.client.as_deref())
-    }
-}
 
 /// An atomic change to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +41,8 @@ pub enum Command {
     NotificationProgress(NotificationProgress),
     /// Restores a range of keys to an earlier revision.
     Rollback(Rollback),
+    /// Changes users or roles.
+    Auth(AuthCommand),
 }
 
 /// A put, transaction or rollback together with the result of its schema validation.

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::auth::AuthError;
+
 /// The reason a command or read failed. The server maps each variant to etcd's exact text and code.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommandError {
@@ -154,4 +156,7 @@ pub enum CommandError {
     /// instead.
     #[error("the transaction writes; it has to be proposed as a command")]
     NotReadOnly,
+    /// The caller lacks a right, or a change of users or roles is invalid.
+    #[error(transparent)]
+    Auth(#[from] AuthError),
 }

@@ -66,7 +66,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Caller, Command, Compact, Put};
+    use crate::caller::Caller;
+    use crate::command::{Command, Compact, Put};
     use crate::store::Store;
 
     fn put(store: &mut Store) {

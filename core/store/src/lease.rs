@@ -1,7 +1,13 @@
 //! The replicated part of leases. The leader tracks their deadlines outside the store.
 
+use std::sync::Arc;
+
+use crate::auth::names_cost_bytes;
 use crate::key::Key;
 use crate::map::Map;
+
+/// The amount that each lease adds to the size of the state, without its owner.
+const LEASE_COST_BYTES: u64 = 128;
 
 /// A lease and the keys attached to it. Cloning is O(1).
 #[derive(Clone)]
@@ -12,6 +18,7 @@ pub struct Lease {
     pub ttl_secs: i64,
     /// The set of live keys attached to this lease.
     pub(crate) attached: Map<Key, ()>,
+    pub(crate) owner: Option<Arc<[String]>>,
 }
 
 impl Lease {
@@ -20,7 +27,21 @@ impl Lease {
             id,
             ttl_secs,
             attached: Map::default(),
+            owner: None,
         }
+    }
+
+    /// Returns the sorted roles of the narrowed caller that granted the lease, or `None` for other callers.
+    ///
+    /// etcd lets any user revoke an empty lease, or attach a key to it and thereby lock out its holder. To
+    /// isolate the processes of a host, a narrowed caller can use only the leases of its own set of roles,
+    /// and other callers can use such a lease only if they have all of these roles.
+    pub fn owner(&self) -> Option<&[String]> {
+        self.owner.as_deref()
+    }
+
+    pub(crate) fn cost_bytes(&self) -> u64 {
+        LEASE_COST_BYTES + self.owner().map_or(0, names_cost_bytes) as u64
     }
 
     /// Returns the number of attached keys.

@@ -24,7 +24,9 @@
 //! member computes the same state.
 
 mod alarm;
+mod auth;
 mod budget;
+mod caller;
 mod change_log;
 mod check;
 pub mod codec;
@@ -32,6 +34,7 @@ mod command;
 mod compact;
 mod error;
 mod events;
+mod feature;
 mod history;
 mod key;
 mod lease;
@@ -54,19 +57,25 @@ mod write_set;
 mod written;
 
 pub use alarm::{Alarm, AlarmKind, MAX_ALARMS};
+pub use auth::{
+    Access, Auth, AuthCommand, AuthError, AuthItem, KeySet, MAX_AUTH_BYTES, MAX_NAME_BYTES,
+    MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, User,
+};
 pub use budget::MAX_TXN_KEYS;
+pub use caller::Caller;
 pub use change_log::{
     ChangeFilter, Commit, DEFAULT_RETENTION_COUNT, LoggedChange, MAX_CHANGE_LOG_BYTES, MAX_RETENTION_RULES,
     PruningProgress, Retention, StoreTime,
 };
 pub use check::{CheckLimits, MAX_LEASE_TTL_SECS, MAX_TXN_DEPTH, check};
 pub use command::{
-    AlarmChange, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
+    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
     LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification, SetRetention,
     SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 pub use error::CommandError;
 pub use events::{Changes, Event, Events};
+pub use feature::FeatureLevel;
 pub use key::{Key, KeyRange, MAX_KEY_BYTES, prefix_range_end};
 pub use lease::Lease;
 pub use lineage::{Ancestor, MAX_ANCESTORS};

@@ -9,6 +9,7 @@ use crate::change_log::{Commit, LoggedChange};
 use crate::check::MAX_LEASE_TTL_SECS;
 use crate::codec::{ChangeView, LeaseView, RecordView, RuleItem};
 use crate::error::CommandError;
+use crate::feature::FeatureLevel;
 use crate::key::{Key, MAX_KEY_BYTES};
 use crate::lease::Lease;
 use crate::log::Log;
@@ -213,8 +214,8 @@ impl StateLoader {
         Ok(())
     }
 
-    /// Adds a rule item, at any time before the first change. Without [`RuleItem::Numbers`], as in a snapshot
-    /// from etcd, the history before this state is marked as unknown.
+    /// Adds a rule item, after the leases and before the first change. Without [`RuleItem::Numbers`], as in a
+    /// snapshot from etcd, the history before this state is marked as unknown.
     ///
     /// # Errors
     /// [`LoadError::Rule`].
@@ -247,6 +248,24 @@ impl StateLoader {
             }
             RuleItem::Notification { name, rule } => {
                 state.rules.load_notification(&name, rule);
+                Ok(())
+            }
+            RuleItem::FeatureLevel(level) => {
+                state.feature_level = state.feature_level.max(level);
+                Ok(())
+            }
+            RuleItem::Auth(item) => {
+                // A snapshot from etcd has users but no feature level.
+                state.feature_level = state.feature_level.max(FeatureLevel::Users);
+                Arc::make_mut(&mut state.auth).load(item);
+                Ok(())
+            }
+            RuleItem::LeaseOwner { id, roles } => {
+                // The lease may be gone if etcd has used the backup since.
+                if let Some(mut lease) = state.remove_lease(id) {
+                    lease.owner = Some(roles.into());
+                    state.add_lease(lease);
+                }
                 Ok(())
             }
             RuleItem::Ancestor(ancestor) => {

@@ -38,6 +38,8 @@ pub enum Outcome {
     Rules,
     /// Result of [`Command::Rollback`](crate::Command::Rollback).
     Rollback,
+    /// Result of [`Command::Auth`](crate::Command::Auth).
+    Auth,
 }
 
 /// The result of a put.

@@ -137,7 +137,8 @@ fn bound(name: &[u8], create_revision: i64) -> QueueEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Caller, Command, DeleteRange, LeaseGrant, Put};
+    use crate::caller::Caller;
+    use crate::command::{Command, DeleteRange, LeaseGrant, Put};
     use crate::store::Store;
 
     fn put(store: &mut Store, key: &str, lease: i64) -> i64 {

@@ -1,11 +1,14 @@
 //! An immutable version of the store.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
+use crate::auth::Auth;
 use crate::change_log::{ChangeLog, StoreTime};
+use crate::feature::FeatureLevel;
 use crate::key::Key;
 use crate::lease::Lease;
 use crate::lineage::Lineage;
@@ -15,9 +18,6 @@ use crate::queues::Queues;
 use crate::record::Record;
 use crate::rules::{NotificationRule, Rules, SchemaRule};
 use crate::written::Written;
-
-/// The amount that each lease adds to [`State::size_bytes`].
-const LEASE_COST_BYTES: u64 = 128;
 
 /// An immutable version of the store. Cloning is O(1). A reader may keep it for any time, on any thread,
 /// without blocking the writer or seeing later writes.
@@ -43,6 +43,8 @@ pub struct State {
     pub(crate) alarms: Alarms,
     pub(crate) change_log: ChangeLog,
     pub(crate) rules: Rules,
+    pub(crate) auth: Arc<Auth>,
+    pub(crate) feature_level: FeatureLevel,
     pub(crate) lineage: Lineage,
     pub(crate) written: Written,
     pub(crate) record_count: u64,
@@ -66,6 +68,8 @@ impl State {
             alarms: Alarms::default(),
             change_log: ChangeLog::new(0),
             rules: Rules::default(),
+            auth: Arc::default(),
+            feature_level: FeatureLevel::default(),
             lineage: Lineage::default(),
             written: Written::default(),
             record_count: 0,
@@ -174,16 +178,26 @@ impl State {
         self.rules.notifications()
     }
 
+    /// Returns the users and roles. Successive states share the `Arc` until a command changes them.
+    pub fn auth(&self) -> &Arc<Auth> {
+        &self.auth
+    }
+
+    /// Returns the highest level of any command so far, which every member must support.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.feature_level
+    }
+
     pub(crate) fn add_lease(&mut self, lease: Lease) {
-        self.size_bytes += LEASE_COST_BYTES;
-        self.live_bytes += LEASE_COST_BYTES;
+        self.size_bytes += lease.cost_bytes();
+        self.live_bytes += lease.cost_bytes();
         self.leases.insert(lease.id, lease);
     }
 
     pub(crate) fn remove_lease(&mut self, id: i64) -> Option<Lease> {
         let lease = self.leases.remove(&id)?;
-        self.size_bytes -= LEASE_COST_BYTES;
-        self.live_bytes -= LEASE_COST_BYTES;
+        self.size_bytes -= lease.cost_bytes();
+        self.live_bytes -= lease.cost_bytes();
         Some(lease)
     }
 }

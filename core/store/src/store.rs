@@ -1,12 +1,14 @@
 //! Applies commands to the state.
 
 use crate::alarm::{AlarmKind, MAX_ALARMS};
+use crate::caller::Caller;
 use crate::change_log::{MAX_RETENTION_RULES, Retention};
 use crate::check::{CheckLimits, check, check_txn};
 use crate::command::{
-    AlarmChange, Caller, Command, LeaseGrant, LeaseRevoke, PutViolation, SetRetention, SetSchema, Txn,
+    AlarmChange, Command, LeaseGrant, LeaseRevoke, PutViolation, SetRetention, SetSchema, Txn,
 };
 use crate::error::CommandError;
+use crate::feature::FeatureLevel;
 use crate::key::{KeyRange, MAX_KEY_BYTES};
 use crate::lease::Lease;
 use crate::outcome::{Outcome, TxnOutcome};
@@ -50,7 +52,7 @@ impl Store {
     /// Applies one command atomically. Keys and values are copied from `command`.
     ///
     /// `time_unix_ms` (the leader's clock; see [`StoreTime`](crate::StoreTime)) and `caller` come from the
-    /// replicated log entry. They affect only the change log.
+    /// replicated log entry. The change log records both, and the caller must pass [`State::authorize`].
     ///
     /// # Errors
     /// Every [`CommandError`] that [`check`] gives without limits, and those that depend on the state.
@@ -60,7 +62,10 @@ impl Store {
         caller: &Caller,
         command: &Command,
     ) -> Result<Outcome, CommandError> {
+        // A command that fails also raises the level, because it is in the log that every member must decode.
+        self.state.feature_level = self.state.feature_level.max(FeatureLevel::of(caller, command));
         check(command, &CheckLimits::NONE)?;
+        self.state.authorize(caller, command)?;
         self.check_alarms(command)?;
         let by = Origin { time_unix_ms, caller };
         match command {
@@ -75,9 +80,13 @@ impl Store {
                 self.write(by, command, &[])
             }
             Command::Compact(compact) => self.state.compact(compact.revision).map(|()| Outcome::Compact),
-            Command::LeaseGrant(grant) => self.lease_grant(grant),
+            Command::LeaseGrant(grant) => self.lease_grant(caller, grant),
             Command::LeaseRevoke(revoke) => self.lease_revoke(by, revoke),
             Command::Alarm(change) => self.alarm(change),
+            Command::Auth(command) => {
+                self.state.auth = self.state.auth.after(command)?;
+                Ok(Outcome::Auth)
+            }
             Command::SetSchema(set) => self.set_schema(set),
             Command::SetRetention(set) => self.set_retention(set),
             Command::SetNotification(set) => {
@@ -185,10 +194,11 @@ impl Store {
         Ok(Outcome::Rules)
     }
 
-    /// Rejects the command if an active alarm forbids it.
+    /// Rejects the command if an active alarm forbids it. No alarm forbids auth commands, because an operator
+    /// must be able to log in and to withdraw rights at any time.
     fn check_alarms(&self, command: &Command) -> Result<(), CommandError> {
         let alarms = &self.state.alarms;
-        if alarms.contains(AlarmKind::Corrupt) && !matches!(command, Command::Alarm(_)) {
+        if alarms.contains(AlarmKind::Corrupt) && !matches!(command, Command::Alarm(_) | Command::Auth(_)) {
             return Err(CommandError::Corrupt);
         }
         if command.grows() && (alarms.contains(AlarmKind::NoSpace) || alarms.contains(AlarmKind::DiskFull)) {
@@ -209,13 +219,15 @@ impl Store {
         Ok(Outcome::Alarm(Some(alarm)))
     }
 
-    fn lease_grant(&mut self, grant: &LeaseGrant) -> Result<Outcome, CommandError> {
+    fn lease_grant(&mut self, caller: &Caller, grant: &LeaseGrant) -> Result<Outcome, CommandError> {
         let &LeaseGrant { id, ttl_secs } = grant;
         if self.state.leases.contains_key(&id) {
             return Err(CommandError::LeaseExists { id });
         }
         let ttl_secs = ttl_secs.max(1);
-        self.state.add_lease(Lease::new(id, ttl_secs));
+        let mut lease = Lease::new(id, ttl_secs);
+        lease.owner = self.state.auth.access(caller)?.lease_owner().map(Into::into);
+        self.state.add_lease(lease);
         Ok(Outcome::LeaseGrant { id, ttl_secs })
     }
 

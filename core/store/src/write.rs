@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::caller::Caller;
 use crate::change_log::Commit;
-use crate::command::{Caller, DeleteRange, Put};
+use crate::command::{DeleteRange, Put};
 use crate::key::{Key, KeyRange};
 use crate::outcome::{DeleteRangeOutcome, PutOutcome};
 use crate::queues;

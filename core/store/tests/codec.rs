@@ -213,10 +213,6 @@ fn errors_report_reason_and_offset() {
         error(0, DecodeReason::UnknownVersion { found: 2 })
     );
     assert_eq!(
-        fails(&[1, 16]),
-        error(1, DecodeReason::UnknownFlags { found: 16 })
-    );
-    assert_eq!(
         fails(&[1, 0, 7]),
         error(
             2,
@@ -310,6 +306,7 @@ fn caller() -> impl Strategy<Value = Caller> {
         client,
         address,
         comment,
+        ..Caller::default()
     })
 }
 

@@ -21,11 +21,13 @@ pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer
             tokio::time::sleep(RETRY).await;
             continue;
         }
+        let mut caller = Caller::internal();
+        published.state().feature_level().adapt(&mut caller);
         let propose = |id| {
             let command = Command::LeaseRevoke(LeaseRevoke { id });
             (
                 id,
-                proposer.enqueue(Caller::default(), command, Origin::Leader(leader)),
+                proposer.enqueue(caller.clone(), command, Origin::Leader(leader)),
             )
         };
         let proposed: Vec<_> = ids.into_iter().map(propose).collect();

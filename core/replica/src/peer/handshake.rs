@@ -3,11 +3,15 @@
 //! A member refuses callers that belong to another cluster, were removed, have lost their data directory, or
 //! were restored from another backup. It accepts a caller that was added after its own last membership,
 //! because that caller may be the leader and bring it up to date.
+//!
+//! Each side must also support the [`FeatureLevel`] of the other side's store. A member that cannot apply the
+//! log would otherwise still forward requests, without the permission checks of the newer version.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_store::{FeatureLevel, State};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
@@ -15,6 +19,8 @@ use crate::identity::Identity;
 use crate::raft::state_machine::Published;
 
 const PROTOCOL: &str = "cfgstore-peer-protocol";
+/// The highest feature level that the caller supports. Programs that support only level 0 omit it.
+const FEATURE_LEVEL: &str = "cfgstore-feature-level";
 const CLUSTER: &str = "cfgstore-cluster-id";
 const FROM: &str = "cfgstore-from";
 const INCARNATION: &str = "cfgstore-from-life";
@@ -29,7 +35,6 @@ const REFUSAL: &str = "cfgstore-refusal";
 /// In the refusal of an unknown caller, the index of the membership that was checked.
 const MEMBERSHIP_INDEX: &str = "cfgstore-membership-index";
 
-const PROTOCOL_VERSION: &str = "2";
 /// Maximum number of distinct refusals that are logged, so that callers cannot exhaust memory.
 const LOGGED_REFUSALS: usize = 64;
 
@@ -46,16 +51,23 @@ pub(crate) enum Refused {
     OtherIncarnation(String),
 }
 
-/// Creates a request with the handshake metadata. `origin` is the origin of the sender's state.
-pub(crate) fn request<T>(identity: &Identity, origin: u64, to: u64, message: T) -> Request<T> {
+/// Returns the protocol version of a store at `level`. The level is part of the version because every
+/// program checks the version, including programs that know nothing of feature levels.
+fn protocol_version(level: FeatureLevel) -> u32 {
+    2 + level as u32
+}
+
+/// Creates a request with the handshake metadata. `state` is the sender's state.
+pub(crate) fn request<T>(identity: &Identity, state: &State, to: u64, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
-    metadata.insert(PROTOCOL, MetadataValue::from_static(PROTOCOL_VERSION));
+    metadata.insert(PROTOCOL, protocol_version(state.feature_level()).into());
+    metadata.insert(FEATURE_LEVEL, hex(FeatureLevel::SUPPORTED as u64));
     metadata.insert(CLUSTER, hex(identity.owner.group_id));
     metadata.insert(FROM, hex(identity.owner.member_id));
     metadata.insert(INCARNATION, hex(identity.incarnation));
     metadata.insert(TO, hex(to));
-    metadata.insert(ORIGIN, hex(origin));
+    metadata.insert(ORIGIN, hex(state.origin()));
     metadata.insert(SINCE, hex(identity.since));
     request
 }
@@ -119,17 +131,40 @@ impl Gate {
         }
     }
 
-    fn caller(&self, metadata: &MetadataMap) -> Result<CallerId, Status> {
-        let own = &self.identity.owner;
-        let protocol = metadata.get(PROTOCOL).and_then(|value| value.to_str().ok());
-        if protocol != Some(PROTOCOL_VERSION) {
+    fn check_versions(&self, metadata: &MetadataMap) -> Result<(), Status> {
+        let (oldest, newest) = (
+            protocol_version(FeatureLevel::Keys),
+            protocol_version(FeatureLevel::SUPPORTED),
+        );
+        let protocol = metadata
+            .get(PROTOCOL)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or("none");
+        if !protocol
+            .parse()
+            .is_ok_and(|version: u32| (oldest..=newest).contains(&version))
+        {
             let text = format!(
-                "peer protocol mismatch: the caller speaks version {}, this member speaks \
-                 {PROTOCOL_VERSION}; run compatible versions of cfgstore",
-                protocol.unwrap_or("none")
+                "peer protocol mismatch: the caller speaks version {protocol}, this member speaks {oldest} to \
+                 {newest}; run compatible versions of cfgstore"
             );
             return Err(refuse("protocol", text));
         }
+        let supported = number(metadata, FEATURE_LEVEL).unwrap_or(0);
+        let needed = self.published.state().feature_level() as u64;
+        if supported < needed {
+            let text = format!(
+                "the cluster uses feature level {needed}, but the caller supports only level {supported}; \
+                 upgrade cfgstore on the calling member"
+            );
+            return Err(refuse("protocol", text));
+        }
+        Ok(())
+    }
+
+    fn caller(&self, metadata: &MetadataMap) -> Result<CallerId, Status> {
+        self.check_versions(metadata)?;
+        let own = &self.identity.owner;
         let field = |key| {
             number(metadata, key)
                 .ok_or_else(|| refuse("protocol", format!("the call has no valid metadata {key}")))
@@ -231,7 +266,7 @@ fn refuse(check: &'static str, text: String) -> Status {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use cfgstore_store::{Ancestor, Store};
+    use cfgstore_store::{Ancestor, AuthCommand, Caller, Command, Store};
 
     use super::*;
     use crate::position::Position;
@@ -287,15 +322,21 @@ mod tests {
     }
 
     fn refusal(from: Identity, to: u64) -> Status {
-        gate().check(request(&from, 0, to, ())).unwrap_err()
+        gate()
+            .check(request(&from, &store(0).state(), to, ()))
+            .unwrap_err()
     }
 
     #[test]
     fn members_of_the_cluster_are_accepted() {
-        let passed = gate().check(request(&identity(9, 2, 22), 0, 1, ())).unwrap();
+        let passed = gate()
+            .check(request(&identity(9, 2, 22), &store(0).state(), 1, ()))
+            .unwrap();
         assert_eq!(passed.extensions().get::<CallerId>().unwrap().0, 2);
         // The incarnation of member 3 is not recorded yet.
-        gate().check(request(&identity(9, 3, 33), 0, 1, ())).unwrap();
+        gate()
+            .check(request(&identity(9, 3, 33), &store(0).state(), 1, ()))
+            .unwrap();
     }
 
     #[test]
@@ -324,6 +365,39 @@ mod tests {
     }
 
     #[test]
+    fn older_programs_are_excluded_once_the_feature_level_is_raised() {
+        let mut raised = store(0);
+        raised
+            .apply(0, &Caller::default(), &Command::Auth(AuthCommand::Disable))
+            .unwrap();
+        let raised_gate = Gate::new(
+            identity(9, 1, 11),
+            Published::new(Position::initial(raised.state())),
+        );
+        let from = |store: &Store| request(&identity(9, 2, 22), &store.state(), 1, ());
+        let from_older = || {
+            let mut request = from(&store(0));
+            request.metadata_mut().remove(FEATURE_LEVEL);
+            request
+        };
+        gate().check(from_older()).unwrap();
+        let status = raised_gate.check(from_older()).unwrap_err();
+        assert!(status.message().contains("upgrade cfgstore"), "{status}");
+
+        // Older programs accept only version 2.
+        assert_eq!(from(&store(0)).metadata().get(PROTOCOL).unwrap(), "2");
+        assert_eq!(from(&raised).metadata().get(PROTOCOL).unwrap(), "3");
+        let mut from_newer = from(&raised);
+        let next_version = protocol_version(FeatureLevel::SUPPORTED) + 1;
+        from_newer.metadata_mut().insert(PROTOCOL, next_version.into());
+        gate().check(from_newer).unwrap_err();
+
+        // A member that only lags is not excluded.
+        gate().check(from(&raised)).unwrap();
+        raised_gate.check(from(&store(0))).unwrap();
+    }
+
+    #[test]
     fn another_incarnation_is_refused_permanently() {
         let status = refusal(identity(9, 2, 23), 1);
         assert!(
@@ -347,7 +421,9 @@ mod tests {
 
     #[test]
     fn a_member_that_joined_later_passes() {
-        let passed = gate().check(request(&fourth(6), 0, 1, ())).unwrap();
+        let passed = gate()
+            .check(request(&fourth(6), &store(0).state(), 1, ()))
+            .unwrap();
         assert_eq!(passed.extensions().get::<CallerId>().unwrap().0, 4);
     }
 
@@ -364,8 +440,8 @@ mod tests {
     fn members_restored_from_different_backups_are_refused() {
         let from = identity(9, 2, 22);
         let check = |ours, theirs| {
-            let theirs = store(theirs).state().origin();
-            gate_with(ours).check(request(&from, theirs, 1, ()))
+            let theirs = store(theirs).state();
+            gate_with(ours).check(request(&from, &theirs, 1, ()))
         };
         check(7, 7).unwrap();
         for (ours, theirs) in [(7, 8), (7, 0), (0, 7)] {
@@ -376,8 +452,7 @@ mod tests {
         // A member without data accepts any origin.
         let empty = Position::initial(store(0).state());
         let gate = Gate::new(identity(9, 1, 11), Published::new(empty));
-        gate.check(request(&from, store(7).state().origin(), 1, ()))
-            .unwrap();
+        gate.check(request(&from, &store(7).state(), 1, ())).unwrap();
     }
 
     #[test]
@@ -386,8 +461,13 @@ mod tests {
         for cluster in 0..1000 {
             for _ in 0..2 {
                 assert!(
-                    gate.check(request(&identity(1000 + cluster, 2, 22), 0, 1, ()))
-                        .is_err()
+                    gate.check(request(
+                        &identity(1000 + cluster, 2, 22),
+                        &store(0).state(),
+                        1,
+                        ()
+                    ))
+                    .is_err()
                 );
             }
         }

@@ -177,8 +177,7 @@ impl Peers {
 
     /// Creates a request to `peer` with the handshake metadata.
     pub(crate) fn request<T>(&self, peer: &Peer, message: T) -> Request<T> {
-        let origin = self.0.published.state().origin();
-        handshake::request(&self.0.identity, origin, peer.id, message)
+        handshake::request(&self.0.identity, &self.0.published.state(), peer.id, message)
     }
 
     /// Returns the channel of a connection, and its generation for [`Peers::failed`].

@@ -10,6 +10,7 @@ use cfgstore_proto::cfgstore::peer::v1::join_server::{Join, JoinServer};
 use cfgstore_proto::cfgstore::peer::v1::leader_server::LeaderServer;
 use cfgstore_proto::cfgstore::peer::v1::raft_server::{self, RaftServer};
 use cfgstore_proto::cfgstore::peer::v1::snapshots_server::SnapshotsServer;
+use cfgstore_store::FeatureLevel;
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use tokio::task::JoinHandle;
@@ -234,6 +235,7 @@ impl Join for JoinService {
                 .collect(),
             applied_index: position.index(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: FeatureLevel::SUPPORTED as u32,
         }))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::State;
+use cfgstore_store::{Auth, State};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::alias::SnapshotOf;
@@ -39,6 +39,7 @@ struct PublishedInner {
     state: ArcSwap<State>,
     position: Mutex<Position>,
     revision: watch::Sender<i64>,
+    auth: watch::Sender<Arc<Auth>>,
     /// Index of the last applied entry.
     applied_index: watch::Sender<u64>,
 }
@@ -46,12 +47,14 @@ struct PublishedInner {
 impl Published {
     pub(crate) fn new(position: Position) -> Self {
         let revision = watch::Sender::new(position.state.revision());
+        let auth = watch::Sender::new(position.state.auth().clone());
         let applied_index = watch::Sender::new(position.index());
         let state = ArcSwap::new(position.state.clone());
         Self(Arc::new(PublishedInner {
             state,
             position: Mutex::new(position),
             revision,
+            auth,
             applied_index,
         }))
     }
@@ -71,6 +74,11 @@ impl Published {
         self.0.revision.subscribe()
     }
 
+    /// Subscribes to the users and roles, which are updated after the state is published.
+    pub(crate) fn auth(&self) -> watch::Receiver<Arc<Auth>> {
+        self.0.auth.subscribe()
+    }
+
     /// Subscribes to the applied index, which is updated after the state is published.
     pub(crate) fn applied_index(&self) -> watch::Receiver<u64> {
         self.0.applied_index.subscribe()
@@ -85,14 +93,19 @@ impl Published {
         crate::simulation::published(&position);
         let revision = position.state.revision();
         let index = position.index();
+        let auth = position.state.auth().clone();
         self.0.state.store(position.state.clone());
         // The old position is dropped outside the lock. It may be the last reference to a whole store, and
         // heartbeats need the lock.
         let before = std::mem::replace(&mut *self.lock(), position);
+        let auth_changed = !Arc::ptr_eq(before.state.auth(), &auth);
         drop(before);
+        if auth_changed {
+            self.0.auth.send_replace(auth);
+        }
         self.0
             .revision
-            .send_if_modified(|seen| std::mem::replace(seen, revision) != revision);
+            .send_if_modified(|seen| std::mem::replace(seen, revision) != revision || auth_changed);
         self.0.applied_index.send_replace(index);
     }
 }

@@ -120,7 +120,7 @@ fn rules_and_changes_round_trip() {
         };
         let caller = Caller {
             comment: Some("why".to_owned()),
-            ..Caller::default()
+            ..Caller::default()..Caller::default()
         };
         store.apply(7, &caller, &Command::Put(put)).unwrap();
     }

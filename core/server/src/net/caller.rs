@@ -50,6 +50,7 @@ pub(crate) fn of<T>(request: &Request<T>) -> Caller {
         client: text(metadata, CLIENT_NAME, MAX_CLIENT_NAME_BYTES),
         address: peer.and_then(|peer| peer.address.as_deref()).map(str::to_owned),
         comment: text(metadata, COMMENT, MAX_COMMENT_BYTES),
+        ..Caller::default()
     }
 }
 

@@ -19,7 +19,7 @@ mod time;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::command::Caller;
+use crate::caller::Caller;
 use crate::key::Key;
 use crate::map::Map;
 use crate::record::Record;
@@ -157,8 +157,8 @@ impl ChangeLog {
 
     /// Creates a commit with the given time, without advancing the store's time.
     pub fn past_commit(&mut self, time_unix_ms: i64, caller: &Caller) -> Arc<Commit> {
-        if *self.caller != *caller {
-            self.caller = Arc::new(caller.clone());
+        if !caller.is_logged_as(&self.caller) {
+            self.caller = Arc::new(caller.logged());
         }
         Arc::new(Commit {
             time_unix_ms,

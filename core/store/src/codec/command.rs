@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 
+use super::auth::put_auth_command;
 use super::input::{DecodeError, DecodeReason, Input};
 use super::rules::{put_caller, put_dead_letter};
-use super::{FORMAT_VERSION, flags, put_bytes, put_i64};
+use super::{FORMAT_VERSION, flags, put_bytes, put_count, put_i64};
 use crate::alarm::{Alarm, AlarmKind};
+use crate::caller::Caller;
 use crate::change_log::Retention;
 use crate::check::MAX_TXN_DEPTH;
 use crate::command::{
-    AlarmChange, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
+    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
     LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification, SetRetention,
     SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
@@ -29,6 +31,7 @@ const KIND_SET_RETENTION: u8 = 11;
 const KIND_SET_NOTIFICATION: u8 = 12;
 const KIND_NOTIFICATION_PROGRESS: u8 = 13;
 const KIND_ROLLBACK: u8 = 15;
+const KIND_AUTH: u8 = 16;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -116,6 +119,10 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             put_bytes(out, set.name.as_bytes());
             put_bytes(out, set.rule.as_deref().unwrap_or(b""));
         }
+        Command::Auth(command) => {
+            out.push(KIND_AUTH);
+            put_auth_command(command, out);
+        }
         Command::Rollback(rollback) => {
             out.push(KIND_ROLLBACK);
             put_i64(out, rollback.revision);
@@ -137,11 +144,6 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             }
         }
     }
-}
-
-fn put_count(out: &mut Vec<u8>, count: usize) {
-    let count = u32::try_from(count).expect("a list has fewer than 2^32 elements");
-    out.extend_from_slice(&count.to_le_bytes());
 }
 
 fn encode_put(put: &Put, out: &mut Vec<u8>) {
@@ -267,6 +269,7 @@ impl Decoder<'_> {
                 let rule = self.optional_bytes(is_set)?;
                 Command::SetNotification(SetNotification { name, rule })
             }
+            KIND_AUTH => Command::Auth(self.input.auth_command()?),
             KIND_ROLLBACK => Command::Rollback(Rollback {
                 revision: self.input.i64()?,
                 planned_at: self.input.i64()?,

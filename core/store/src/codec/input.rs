@@ -118,6 +118,18 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Reads a count and as many elements. The count is untrusted, so it is not used to preallocate.
+    pub fn list<T>(
+        &mut self,
+        element: fn(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        let mut list = Vec::new();
+        for _ in 0..self.u32()? {
+            list.push(element(self)?);
+        }
+        Ok(list)
+    }
+
     /// Reads a byte whose low `N` bits are flags.
     pub fn flags<const N: usize>(&mut self) -> Result<[bool; N], DecodeError> {
         let found = self.u8()?;

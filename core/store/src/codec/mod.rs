@@ -9,17 +9,22 @@
 //! input, and recurses no deeper than [`MAX_TXN_DEPTH`](crate::MAX_TXN_DEPTH). Checksums and framing are left
 //! to the log and file formats.
 //!
+//! Bits 4 to 7 of a caller, command kind 16 and rule kinds 7 to 11 appear only from
+//! [`FeatureLevel::Users`](crate::FeatureLevel::Users) onwards.
+//!
 //! # Command
 //!
 //! | field        | type     | meaning                                                               |
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth |
 //! | body         |          | by kind, see below                                                    |
 //!
 //! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
-//! bit 2 address, bit 3 comment.
+//! bit 2 address, bit 3 comment, bit 4 local user. With bit 5, the `u64` auth revision follows, which is not
+//! 0. With bit 6, the roles follow as `strings`, which is a `u32` count and as many `string`. Bit 7 marks an
+//! internal caller.
 //!
 //! Put: `u8` flags (bit 0 prev_kv, bit 1 ignore_value, bit 2 ignore_lease), `i64` lease, `bytes` key, `bytes`
 //! value.
@@ -44,6 +49,21 @@
 //! revision, a `u32` count of dead letters and the letters, a `u32` count of ids to remove and as many `u64`.
 //!
 //! Rollback: `i64` 2 revision, planned at, `bytes` 2 key, range_end.
+//!
+//! Auth: a `u8` operation and its fields. An optional secret is `u8` flags (bit 0 present) and, if present,
+//! `bytes`. A permission is a `u8` kind (0 read, 1 write, 2 both) and `bytes` 2 key, range_end.
+//!
+//! | operation                      | fields                                  |
+//! |--------------------------------|-----------------------------------------|
+//! | 1 enable, 2 disable            |                                         |
+//! | 3 initialise the token secret  | `bytes` secret                          |
+//! | 4 add a user                   | `string` user, optional secret (hash)   |
+//! | 5 delete a user                | `string` user                           |
+//! | 6 change a password            | `string` user, `bytes` hash             |
+//! | 7 grant, 8 revoke a role       | `string` 2 user, role                   |
+//! | 9 add, 10 delete a role        | `string` role                           |
+//! | 11 grant a permission          | `string` role, permission               |
+//! | 12 revoke a permission         | `string` role, `bytes` 2 key, range_end |
 //!
 //! Dead letter: `u64` id, `i64` 3 from revision, to revision and time in milliseconds since 1970, `string`
 //! reason.
@@ -110,7 +130,13 @@
 //! | 4    | a notification rule | `string` name, `bytes` rule, `i64` done through revision, `u64` id of the next dead letter, a `u32` count of dead letters and the letters |
 //! | 5    | the lag of history's age, unless it is 0 | `i64` milliseconds |
 //! | 6    | an ancestor    | `u64` cluster id (0 if unknown), `i64` revision, `u64` backup digest. Only restored stores have ancestors |
+//! | 7    | the feature level, unless it is 0 | `u8` level |
+//! | 8    | the owner of a lease | `i64` lease id, `strings` roles |
+//! | 9    | the auth status | `u8` flags (bit 0 enabled), `u64` auth revision, optional secret (for tokens) |
+//! | 10   | a user         | `string` name, optional secret (hash), `u64` password revision, `strings` roles |
+//! | 11   | a role         | `string` name, a `u32` count of permissions and the permissions |
 
+mod auth;
 mod command;
 mod input;
 mod record;
@@ -123,7 +149,9 @@ pub use record::{
     encode_record,
 };
 
-pub use rules::{ChangeView, RuleItem, decode_change, decode_rule, encode_change, encode_rules};
+pub use rules::{
+    ChangeView, RuleItem, decode_change, decode_rule, encode_change, encode_rules, encode_rules_without_auth,
+};
 
 /// The version byte of every format.
 const FORMAT_VERSION: u8 = 1;
@@ -133,6 +161,18 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).expect("a key or value is shorter than 4 GiB");
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(bytes);
+}
+
+fn put_count(out: &mut Vec<u8>, count: usize) {
+    let count = u32::try_from(count).expect("a list has fewer than 2^32 elements");
+    out.extend_from_slice(&count.to_le_bytes());
+}
+
+fn put_strings(out: &mut Vec<u8>, strings: &[String]) {
+    put_count(out, strings.len());
+    for string in strings {
+        put_bytes(out, string.as_bytes());
+    }
 }
 
 fn put_i64(out: &mut Vec<u8>, number: i64) {

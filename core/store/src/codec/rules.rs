@@ -2,11 +2,14 @@
 
 use bytes::Bytes;
 
-use super::input::{DecodeError, Input};
+use super::auth::{put_auth_status, put_role, put_user};
+use super::input::{DecodeError, DecodeReason, Input};
 use super::record::{RecordView, decode_record, encode_record};
-use super::{FORMAT_VERSION, flags, put_bytes, put_i64};
+use super::{FORMAT_VERSION, flags, put_bytes, put_i64, put_strings};
+use crate::auth::AuthItem;
+use crate::caller::Caller;
 use crate::change_log::{LoggedChange, PruningProgress, Retention, StoreTime};
-use crate::command::Caller;
+use crate::feature::FeatureLevel;
 use crate::lineage::Ancestor;
 use crate::rules::{DeadLetter, NotificationRule, SchemaRule};
 use crate::state::State;
@@ -17,12 +20,30 @@ const RULE_SCHEMA: u8 = 3;
 const RULE_NOTIFICATION: u8 = 4;
 const RULE_LAG: u8 = 5;
 const RULE_ANCESTOR: u8 = 6;
+const RULE_FEATURE_LEVEL: u8 = 7;
+const RULE_LEASE_OWNER: u8 = 8;
+const RULE_AUTH_STATUS: u8 = 9;
+const RULE_USER: u8 = 10;
+const RULE_ROLE: u8 = 11;
 
 pub(super) fn put_caller(caller: &Caller, out: &mut Vec<u8>) {
-    let texts = [&caller.user, &caller.client, &caller.address, &caller.comment];
-    out.push(flags(texts.map(Option::is_some)));
+    let texts = [
+        &caller.user,
+        &caller.client,
+        &caller.address,
+        &caller.comment,
+        &caller.local_user,
+    ];
+    let others = [caller.auth_revision != 0, caller.roles.is_some(), caller.internal];
+    out.push(flags(texts.map(Option::is_some)) | (flags(others) << texts.len()));
     for text in texts.into_iter().flatten() {
         put_bytes(out, text.as_bytes());
+    }
+    if caller.auth_revision != 0 {
+        out.extend_from_slice(&caller.auth_revision.to_le_bytes());
+    }
+    if let Some(roles) = &caller.roles {
+        put_strings(out, roles);
     }
 }
 
@@ -36,7 +57,16 @@ pub(super) fn put_dead_letter(letter: &DeadLetter, out: &mut Vec<u8>) {
 
 impl Input<'_> {
     pub(super) fn caller(&mut self) -> Result<Caller, DecodeError> {
-        let [user, client, address, comment] = self.flags()?;
+        let [
+            user,
+            client,
+            address,
+            comment,
+            local_user,
+            has_revision,
+            has_roles,
+            internal,
+        ] = self.flags()?;
         let mut text = |is_given: bool| {
             if is_given {
                 self.string().map(Some)
@@ -49,7 +79,19 @@ impl Input<'_> {
             client: text(client)?,
             address: text(address)?,
             comment: text(comment)?,
+            local_user: text(local_user)?,
+            auth_revision: if has_revision { self.auth_revision()? } else { 0 },
+            roles: has_roles.then(|| self.list(Input::string)).transpose()?,
+            internal,
         })
+    }
+
+    fn auth_revision(&mut self) -> Result<u64, DecodeError> {
+        let (offset, of) = (self.offset(), "auth revision");
+        match self.u64()? {
+            0 => self.fail(offset, DecodeReason::UnknownNumber { of, found: 0 }),
+            revision => Ok(revision),
+        }
     }
 
     pub(super) fn dead_letter(&mut self) -> Result<DeadLetter, DecodeError> {
@@ -149,20 +191,64 @@ pub enum RuleItem {
     },
     /// A store from which this one descends. Ancestors are listed oldest first.
     Ancestor(Ancestor),
+    /// [`State::feature_level`], unless it is the lowest.
+    FeatureLevel(FeatureLevel),
+    /// The [owner](crate::Lease::owner) of a lease.
+    LeaseOwner {
+        /// The id of the lease.
+        id: i64,
+        /// The sorted roles.
+        roles: Vec<String>,
+    },
+    /// A part of the users and roles.
+    Auth(AuthItem),
 }
 
-/// Calls `each` with every encoded item: the counters, the rules by kind and name, then the ancestors.
-///
-/// # Errors
-/// Stops at the first error from `each` and returns it.
-pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+/// Returns a function that encodes an item from its kind and a writer of its fields, and passes it to `each`.
+fn item_encoder<E>(
+    mut each: impl FnMut(&[u8]) -> Result<(), E>,
+) -> impl FnMut(u8, &WriteFields<'_>) -> Result<(), E> {
     let mut out = Vec::new();
-    let mut item = |kind: u8, fill: &dyn Fn(&mut Vec<u8>)| {
+    move |kind, fill| {
         out.clear();
         out.extend_from_slice(&[FORMAT_VERSION, kind]);
         fill(&mut out);
         each(&out)
-    };
+    }
+}
+
+type WriteFields<'a> = dyn Fn(&mut Vec<u8>) + 'a;
+
+/// Calls `each` with every encoded [`RuleItem`]. Equal states produce the same sequence.
+///
+/// # Errors
+/// Stops at the first error from `each` and returns it.
+pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+    // Users change rarely. At the start they keep their position, so a checkpoint need not rewrite them.
+    if state.feature_level() >= FeatureLevel::Users {
+        let mut item = item_encoder(&mut each);
+        let auth = state.auth();
+        item(RULE_AUTH_STATUS, &|out| put_auth_status(auth, out))?;
+        for (name, user) in auth.users() {
+            item(RULE_USER, &|out| put_user(name, user, out))?;
+        }
+        for (name, role) in auth.roles() {
+            item(RULE_ROLE, &|out| put_role(name, role, out))?;
+        }
+    }
+    encode_rules_without_auth(state, each)
+}
+
+/// Like [`encode_rules`], without [`RuleItem::Auth`]. A backup stores users and roles in etcd's format, and
+/// must not contain the token secret.
+///
+/// # Errors
+/// Stops at the first error from `each` and returns it.
+pub fn encode_rules_without_auth<E>(
+    state: &State,
+    each: impl FnMut(&[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut item = item_encoder(each);
     item(RULE_NUMBERS, &|out| {
         let numbers = state.change_log.numbers();
         put_i64(out, numbers.time.unix_ms);
@@ -207,6 +293,18 @@ pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), 
             out.extend_from_slice(&ancestor.cluster_id.to_le_bytes());
             put_i64(out, ancestor.revision);
             out.extend_from_slice(&ancestor.backup.to_le_bytes());
+        })?;
+    }
+    if state.feature_level() > FeatureLevel::Keys {
+        item(RULE_FEATURE_LEVEL, &|out| out.push(state.feature_level() as u8))?;
+    }
+    for (id, roles) in state
+        .leases()
+        .filter_map(|lease| Some((lease.id, lease.owner()?)))
+    {
+        item(RULE_LEASE_OWNER, &|out| {
+            put_i64(out, id);
+            put_strings(out, roles);
         })?;
     }
     Ok(())
@@ -266,8 +364,16 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             revision: input.i64()?,
             backup: input.u64()?,
         }),
+        RULE_FEATURE_LEVEL => RuleItem::FeatureLevel(input.one_of("feature level", &FeatureLevel::ALL)?),
+        RULE_LEASE_OWNER => RuleItem::LeaseOwner {
+            id: input.i64()?,
+            roles: input.list(Input::string)?,
+        },
+        RULE_AUTH_STATUS => RuleItem::Auth(input.auth_status()?),
+        RULE_USER => RuleItem::Auth(input.user()?),
+        RULE_ROLE => RuleItem::Auth(input.role()?),
         found => {
-            let reason = super::DecodeReason::UnknownNumber { of: "rule", found };
+            let reason = DecodeReason::UnknownNumber { of: "rule", found };
             return input.fail(input.offset() - 1, reason);
         }
     };

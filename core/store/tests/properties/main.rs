@@ -118,7 +118,9 @@ fn response(outcome: &Outcome) -> Response {
         &Outcome::LeaseGrant { id, ttl_secs } => Response::LeaseGrant { id, ttl_secs },
         Outcome::LeaseRevoke => Response::LeaseRevoke,
         &Outcome::Alarm(alarm) => Response::Alarm(alarm),
-        Outcome::Rules | Outcome::Rollback => unreachable!("neither is generated"),
+        Outcome::Rules | Outcome::Rollback | Outcome::Auth => {
+            unreachable!("these commands are not generated")
+        }
     }
 }
 

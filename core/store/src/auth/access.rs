@@ -1,0 +1,204 @@
+//! The rights of one caller. Every access decision, for reads and for commands, is made here.
+
+use std::ops::Bound;
+
+use super::error::require;
+use super::key_set::{End, is_covered};
+use super::{Auth, AuthError, KeySet, MAX_USER_ROLES, ROOT, Role};
+use crate::caller::Caller;
+use crate::key::KeyRange;
+use crate::lease::Lease;
+
+/// The rights of a caller in one version of the users and roles.
+#[derive(Clone, Copy, Debug)]
+pub struct Access<'a> {
+    auth: &'a Auth,
+    kind: Kind,
+    roles: &'a [String],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Root,
+    User,
+    Narrowed,
+    /// The name in a valid certificate, or a deleted user.
+    UnknownUser,
+}
+
+/// Selects the readable or the writable keys of a role.
+type Right = fn(&Role) -> &KeySet;
+
+impl Auth {
+    /// Returns the rights of a caller. While authentication is disabled, every caller has all rights unless
+    /// it is narrowed.
+    ///
+    /// # Errors
+    /// [`AuthError::UserEmpty`] for an anonymous caller, [`AuthError::OldRevision`] after a change of its
+    /// password, and [`AuthError::PermissionDenied`] if it is narrowed to a role that it does not have or if
+    /// its [author](Caller::author) is the name of another user.
+    pub fn access<'a>(&'a self, caller: &'a Caller) -> Result<Access<'a>, AuthError> {
+        let (kind, roles) = self.identify(caller)?;
+        if caller.local_user.is_some()
+            && let Some(author) = caller.author()
+        {
+            require(self.user(&author).is_none(), AuthError::PermissionDenied)?;
+        }
+        let access = Access {
+            auth: self,
+            kind,
+            roles,
+        };
+        match &caller.roles {
+            Some(roles) => access.narrowed(roles),
+            None => Ok(access),
+        }
+    }
+
+    fn identify(&self, caller: &Caller) -> Result<(Kind, &[String]), AuthError> {
+        if !self.enabled || caller.internal {
+            return Ok((Kind::Root, &[]));
+        }
+        let name = caller.user.as_deref().unwrap_or_default();
+        require(!name.is_empty(), AuthError::UserEmpty)?;
+        let Some(user) = self.user(name) else {
+            return Ok((Kind::UnknownUser, &[]));
+        };
+        let is_current = caller.auth_revision == 0 || caller.auth_revision >= user.password_revision;
+        require(is_current, AuthError::OldRevision)?;
+        let kind = if user.has_role(ROOT) {
+            Kind::Root
+        } else {
+            Kind::User
+        };
+        Ok((kind, &user.roles))
+    }
+}
+
+impl<'a> Access<'a> {
+    /// Narrows the rights of a user, whose own roles are sorted.
+    fn narrowed(self, roles: &'a [String]) -> Result<Access<'a>, AuthError> {
+        let is_held = |role: &String| match self.kind {
+            Kind::Root => self.auth.can_be_granted(role),
+            _ => self.roles.binary_search(role).is_ok(),
+        };
+        let is_valid = (1..=MAX_USER_ROLES).contains(&roles.len()) && roles.iter().all(is_held);
+        require(is_valid, AuthError::PermissionDenied)?;
+        let has_root = roles.iter().any(|role| role == ROOT);
+        let kind = if has_root { Kind::Root } else { Kind::Narrowed };
+        Ok(Access { kind, roles, ..self })
+    }
+
+    /// Returns whether the caller has all rights.
+    pub fn is_root(&self) -> bool {
+        self.kind == Kind::Root
+    }
+
+    /// Returns whether the caller acts with this role.
+    pub fn has_role(&self, role: &str) -> bool {
+        self.roles.iter().any(|own| own == role)
+    }
+
+    /// Returns whether the caller may read every key of a range.
+    pub fn may_read(&self, keys: KeyRange<'_>) -> bool {
+        self.covers(Role::readable, keys)
+    }
+
+    /// Returns all keys that the caller may read. The call copies and sorts the ranges of all its roles.
+    pub fn readable(&self) -> KeySet {
+        if self.is_root() {
+            return KeySet::all();
+        }
+        self.key_sets(Role::readable).flat_map(KeySet::ranges).collect()
+    }
+
+    /// Checks that the caller may administer the cluster.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`], or as in etcd [`AuthError::UserNotFound`] for an unknown user.
+    pub fn check_root(&self) -> Result<(), AuthError> {
+        require(self.kind != Kind::UnknownUser, AuthError::UserNotFound)?;
+        require(self.is_root(), AuthError::PermissionDenied)
+    }
+
+    /// Checks that the caller may read every key of a range.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`].
+    pub fn check_read(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
+        require(self.may_read(keys), AuthError::PermissionDenied)
+    }
+
+    /// Checks that the caller may put and delete every key of a range.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`].
+    pub fn check_write(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
+        require(self.covers(Role::writable, keys), AuthError::PermissionDenied)
+    }
+
+    /// Checks that the caller may see a lease and its keys.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`].
+    pub fn check_lease_read(&self, lease: &Lease) -> Result<(), AuthError> {
+        self.check_lease(Role::readable, lease)
+    }
+
+    /// Checks that the caller may renew a lease, revoke it, and attach keys to it.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`].
+    pub fn check_lease_write(&self, lease: &Lease) -> Result<(), AuthError> {
+        self.check_lease(Role::writable, lease)
+    }
+
+    /// Returns the [`Lease::owner`] of the leases that this caller grants.
+    pub(crate) fn lease_owner(&self) -> Option<Vec<String>> {
+        (self.kind == Kind::Narrowed).then(|| {
+            let mut roles = self.roles.to_vec();
+            roles.sort_unstable();
+            roles.dedup();
+            roles
+        })
+    }
+
+    fn check_lease(&self, right: Right, lease: &Lease) -> Result<(), AuthError> {
+        let may_use = match self.kind {
+            Kind::Root => return Ok(()),
+            Kind::Narrowed => self.lease_owner().as_deref() == lease.owner(),
+            Kind::User | Kind::UnknownUser => {
+                let owner = lease.owner().unwrap_or_default();
+                owner.iter().all(|role| self.roles.binary_search(role).is_ok())
+            }
+        };
+        require(may_use, AuthError::PermissionDenied)?;
+        // Each step skips a whole permitted range, so the work does not grow with the number of keys.
+        let mut from: Bound<&[u8]> = Bound::Unbounded;
+        while let Some((key, ())) = lease.attached.range::<[u8], _>((from, Bound::Unbounded)).next() {
+            match self
+                .end_of(right, key.as_bytes())
+                .ok_or(AuthError::PermissionDenied)?
+            {
+                End::Before(end) => from = Bound::Included(end),
+                End::Unbounded => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn covers(&self, right: Right, keys: KeyRange<'_>) -> bool {
+        self.is_root() || is_covered(keys, |key| self.end_of(right, key))
+    }
+
+    fn end_of(&self, right: Right, key: &[u8]) -> Option<&'a End> {
+        self.key_sets(right).find_map(|keys| keys.end_of(key))
+    }
+
+    fn key_sets(self, right: Right) -> impl Iterator<Item = &'a KeySet> {
+        self.roles
+            .iter()
+            .filter_map(move |name| self.auth.role(name))
+            .map(right)
+    }
+}

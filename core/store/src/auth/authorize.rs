@@ -1,0 +1,114 @@
+//! The rights that each command needs.
+
+use std::collections::BTreeSet;
+
+use super::{Access, AuthError};
+use crate::caller::Caller;
+use crate::command::{Command, DeleteRange, Put, Txn, TxnOp};
+use crate::key::KeyRange;
+use crate::state::State;
+
+impl State {
+    /// Checks that a caller may run a command. [`Store::apply`](crate::Store::apply) always makes this check.
+    /// A server also makes it before proposing, so that a refused caller causes no work.
+    ///
+    /// # Errors
+    /// The errors of [`Auth::access`](super::Auth::access) and of the checks of [`Access`].
+    pub fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), AuthError> {
+        Checker::new(self, caller)?.map_or(Ok(()), |mut checker| checker.command(command))
+    }
+
+    /// Like [`State::authorize`], for a transaction that need not become a command.
+    ///
+    /// # Errors
+    /// As [`State::authorize`].
+    pub fn authorize_txn(&self, caller: &Caller, txn: &Txn) -> Result<(), AuthError> {
+        Checker::new(self, caller)?.map_or(Ok(()), |mut checker| checker.txn(txn))
+    }
+}
+
+struct Checker<'a> {
+    state: &'a State,
+    access: Access<'a>,
+    /// The leases that were checked already, because many puts of a transaction may name the same one.
+    leases: BTreeSet<i64>,
+}
+
+impl<'a> Checker<'a> {
+    /// Returns `None` if the caller has all rights.
+    fn new(state: &'a State, caller: &'a Caller) -> Result<Option<Checker<'a>>, AuthError> {
+        let access = state.auth.access(caller)?;
+        Ok((!access.is_root()).then(|| Checker {
+            state,
+            access,
+            leases: BTreeSet::new(),
+        }))
+    }
+
+    fn command(&mut self, command: &Command) -> Result<(), AuthError> {
+        match command {
+            Command::Put(put) => self.put(put),
+            Command::DeleteRange(delete) => self.delete(delete),
+            Command::Txn(txn) => self.txn(txn),
+            Command::Validated(validated) => self.command(&validated.command),
+            // The result of a rollback shows which keys differed.
+            Command::Rollback(rollback) => {
+                self.write(KeyRange::new(&rollback.key, &rollback.range_end), true)
+            }
+            Command::LeaseGrant(_) => Ok(()),
+            Command::LeaseRevoke(revoke) => self.lease(revoke.id),
+            // Rules constrain and observe the writers of a range, so those writers must not control them.
+            Command::SetSchema(_)
+            | Command::SetRetention(_)
+            | Command::SetNotification(_)
+            | Command::NotificationProgress(_)
+            | Command::Compact(_)
+            | Command::Alarm(_)
+            | Command::Auth(_) => self.access.check_root(),
+        }
+    }
+
+    /// Checks both branches, so that the result does not depend on the data.
+    fn txn(&mut self, txn: &Txn) -> Result<(), AuthError> {
+        for compare in &txn.compare {
+            self.access
+                .check_read(KeyRange::new(&compare.key, &compare.range_end))?;
+        }
+        txn.success
+            .iter()
+            .chain(&txn.failure)
+            .try_for_each(|op| match op {
+                TxnOp::Range(range) => self
+                    .access
+                    .check_read(KeyRange::new(&range.key, &range.range_end)),
+                TxnOp::Put(put) => self.put(put),
+                TxnOp::DeleteRange(delete) => self.delete(delete),
+                TxnOp::Txn(nested) => self.txn(nested),
+            })
+    }
+
+    /// `ignore_value` and `ignore_lease` need no further right: they reveal no value and attach no key.
+    fn put(&mut self, put: &Put) -> Result<(), AuthError> {
+        self.write(KeyRange::Single(&put.key), put.prev_kv)?;
+        self.lease(put.lease)
+    }
+
+    fn delete(&self, delete: &DeleteRange) -> Result<(), AuthError> {
+        self.write(KeyRange::new(&delete.key, &delete.range_end), delete.prev_kv)
+    }
+
+    fn write(&self, keys: KeyRange<'_>, also_reads: bool) -> Result<(), AuthError> {
+        if also_reads {
+            self.access.check_read(keys)?;
+        }
+        self.access.check_write(keys)
+    }
+
+    /// A lease that does not exist passes, and the command then fails with its usual error.
+    fn lease(&mut self, id: i64) -> Result<(), AuthError> {
+        match self.state.lease(id) {
+            Some(lease) if self.leases.insert(id) => self.access.check_lease_write(lease),
+            _ => Ok(()),
+        }
+    }
+}

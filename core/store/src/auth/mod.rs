@@ -1,0 +1,203 @@
+//! Users, roles and permissions, with the semantics of etcd's Auth service.
+//!
+//! The store keeps password hashes but neither computes nor verifies them. The server authenticates a client
+//! and describes it as a [`Caller`](crate::Caller), and [`Access`] decides what that caller may do.
+
+mod access;
+mod authorize;
+mod command;
+mod error;
+mod key_set;
+mod role;
+mod user;
+
+pub use access::Access;
+pub use command::AuthCommand;
+pub use error::AuthError;
+pub use key_set::KeySet;
+pub use role::{Permission, PermissionKind, Role};
+pub use user::{Secret, User};
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::map::Map;
+
+/// The name of the role that has all rights, and of the user that must have it while authentication is
+/// enabled. The role can be granted without being added first.
+pub const ROOT: &str = "root";
+
+/// Maximum length of the name of a user or a role, in bytes.
+pub const MAX_NAME_BYTES: usize = 1_024;
+
+/// Maximum number of roles of one user.
+pub const MAX_USER_ROLES: usize = 1_024;
+
+/// Maximum number of permissions of one role.
+pub const MAX_ROLE_PERMISSIONS: usize = 4_096;
+
+/// Maximum of [`Auth::size_bytes`].
+pub const MAX_AUTH_BYTES: usize = 16 << 20;
+
+/// The overhead of each user, role, granted role and permission in [`Auth::size_bytes`].
+const ENTRY_COST_BYTES: usize = 64;
+
+/// An immutable version of the users and roles.
+#[derive(Clone)]
+pub struct Auth {
+    enabled: bool,
+    revision: u64,
+    token_secret: Option<Secret>,
+    users: Map<Arc<str>, Arc<User>>,
+    roles: Map<Arc<str>, Arc<Role>>,
+    size_bytes: usize,
+}
+
+/// A part of [`Auth`] in a snapshot, a checkpoint or a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuthItem {
+    /// Everything except the users and roles.
+    Status {
+        /// [`Auth::is_enabled`].
+        enabled: bool,
+        /// [`Auth::revision`].
+        revision: u64,
+        /// [`Auth::token_secret`].
+        token_secret: Option<Secret>,
+    },
+    /// A user and its name.
+    User(String, User),
+    /// The name of a role and its permissions.
+    Role(String, Vec<Permission>),
+}
+
+impl Default for Auth {
+    fn default() -> Auth {
+        Auth {
+            enabled: false,
+            revision: 1,
+            token_secret: None,
+            users: Map::default(),
+            roles: Map::default(),
+            size_bytes: 0,
+        }
+    }
+}
+
+impl Auth {
+    /// Returns whether clients must authenticate.
+    pub fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    /// Returns a counter of changes that starts at 1. As in etcd, enabling authentication does not count.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Returns the key with which the members sign tokens; see [`AuthCommand::InitTokenSecret`].
+    pub fn token_secret(&self) -> Option<&Secret> {
+        self.token_secret.as_ref()
+    }
+
+    /// Returns a user, if it exists.
+    pub fn user(&self, name: &str) -> Option<&User> {
+        self.users.get(name).map(Arc::as_ref)
+    }
+
+    /// Returns all users, by name.
+    pub fn users(&self) -> impl Iterator<Item = (&str, &User)> {
+        self.users.iter().map(|(name, user)| (&**name, &**user))
+    }
+
+    /// Returns a role, if it was added.
+    pub fn role(&self, name: &str) -> Option<&Role> {
+        self.roles.get(name).map(Arc::as_ref)
+    }
+
+    /// Returns all roles that were added, by name.
+    pub fn roles(&self) -> impl Iterator<Item = (&str, &Role)> {
+        self.roles.iter().map(|(name, role)| (&**name, &**role))
+    }
+
+    /// Returns the size of all users and roles, which is more than they need in a snapshot.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// Adds a stored item. The limits do not apply, so that every backup of etcd can be restored.
+    pub(crate) fn load(&mut self, item: AuthItem) {
+        match item {
+            AuthItem::Status {
+                enabled,
+                revision,
+                token_secret,
+            } => {
+                self.enabled = enabled;
+                self.revision = revision;
+                self.token_secret = token_secret;
+            }
+            AuthItem::User(name, mut user) => {
+                user.roles.sort_unstable();
+                user.roles.dedup();
+                self.set_user(&name, Some(user));
+            }
+            AuthItem::Role(name, permissions) => self.set_role(&name, Some(Role::new(permissions))),
+        }
+    }
+
+    fn can_be_granted(&self, role: &str) -> bool {
+        role == ROOT || self.roles.contains_key(role)
+    }
+
+    fn set_user(&mut self, name: &str, user: Option<User>) {
+        replace(
+            &mut self.users,
+            &mut self.size_bytes,
+            name,
+            user,
+            User::size_bytes,
+        );
+    }
+
+    fn set_role(&mut self, name: &str, role: Option<Role>) {
+        replace(
+            &mut self.roles,
+            &mut self.size_bytes,
+            name,
+            role,
+            Role::size_bytes,
+        );
+    }
+}
+
+/// Inserts, replaces or removes an entry, and keeps `total_bytes` current.
+fn replace<T>(
+    map: &mut Map<Arc<str>, Arc<T>>,
+    total_bytes: &mut usize,
+    name: &str,
+    entry: Option<T>,
+    size_bytes: fn(&T) -> usize,
+) {
+    let cost = |entry: &T| ENTRY_COST_BYTES + name.len() + size_bytes(entry);
+    *total_bytes += entry.as_ref().map_or(0, cost);
+    let before = match entry {
+        Some(entry) => map.insert(name.into(), Arc::new(entry)),
+        None => map.remove(name),
+    };
+    *total_bytes -= before.as_deref().map_or(0, cost);
+}
+
+/// Returns the amount that a list of role names adds to a size.
+pub(crate) fn names_cost_bytes(names: &[String]) -> usize {
+    names.iter().map(|name| ENTRY_COST_BYTES + name.len()).sum()
+}
+
+impl fmt::Debug for Auth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Auth")
+            .field("enabled", &self.enabled)
+            .field("revision", &self.revision)
+            .finish_non_exhaustive()
+    }
+}

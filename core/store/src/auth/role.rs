@@ -1,0 +1,122 @@
+//! Roles and their permissions.
+
+use bytes::Bytes;
+
+use super::{ENTRY_COST_BYTES, KeySet};
+use crate::key::{KeyRange, prefix_range_end};
+
+/// The prefix under which cfgstore's clients keep the queue of each lock, followed by the lock's name.
+const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
+
+/// The operations that a permission allows. The numbers are etcd's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PermissionKind {
+    /// Reading, comparing and watching.
+    Read = 0,
+    /// Putting and deleting.
+    Write = 1,
+    /// Both.
+    ReadWrite = 2,
+}
+
+impl PermissionKind {
+    /// All kinds, each at the index of its number.
+    pub const ALL: [PermissionKind; 3] = [
+        PermissionKind::Read,
+        PermissionKind::Write,
+        PermissionKind::ReadWrite,
+    ];
+}
+
+/// A right on a [`KeyRange`]. A right on more than a single key extends to the locks of cfgstore's clients
+/// whose names are in the range, so an application needs only one permission for its prefix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Permission {
+    /// The allowed operations.
+    pub kind: PermissionKind,
+    /// The key or the start of the range.
+    pub key: Bytes,
+    /// The end of the range.
+    pub range_end: Bytes,
+}
+
+impl Permission {
+    /// Returns the keys to which the permission applies.
+    pub fn keys(&self) -> KeyRange<'_> {
+        KeyRange::new(&self.key, &self.range_end)
+    }
+
+    /// Returns the implied permission on locks. A single key implies none, because the range of its queue
+    /// also contains the queues of longer names.
+    fn on_locks(&self) -> Option<Permission> {
+        let lock_key = |name: &[u8]| Bytes::from([LOCK_PREFIX, name].concat());
+        let range_end = match self.keys() {
+            KeyRange::Single(_) => return None,
+            KeyRange::From(_) => prefix_range_end(LOCK_PREFIX),
+            KeyRange::Between(_, end) => lock_key(end),
+        };
+        Some(Permission {
+            kind: self.kind,
+            key: lock_key(&self.key),
+            range_end,
+        })
+    }
+}
+
+/// A set of permissions.
+///
+/// The ranges are merged per role and not per user. A change of a role therefore costs the same for any
+/// number of users, and a caller can be narrowed to any set of roles without preparation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Role {
+    permissions: Vec<Permission>,
+    readable: KeySet,
+    writable: KeySet,
+}
+
+impl Role {
+    pub(super) fn new(mut permissions: Vec<Permission>) -> Role {
+        permissions.sort_by(|a, b| a.key.cmp(&b.key));
+        let implied: Vec<Permission> = permissions.iter().filter_map(Permission::on_locks).collect();
+        let all_except = |kind| {
+            let others = permissions
+                .iter()
+                .chain(&implied)
+                .filter(|permission| permission.kind != kind);
+            others.map(Permission::keys).collect::<KeySet>()
+        };
+        Role {
+            readable: all_except(PermissionKind::Write),
+            writable: all_except(PermissionKind::Read),
+            permissions,
+        }
+    }
+
+    /// Returns the permissions as they were granted, sorted by key.
+    pub fn permissions(&self) -> &[Permission] {
+        &self.permissions
+    }
+
+    /// Returns the permissions that are not for exactly this range.
+    pub(super) fn permissions_except(&self, keys: KeyRange<'_>) -> Vec<Permission> {
+        let others = self
+            .permissions
+            .iter()
+            .filter(|permission| permission.keys() != keys);
+        others.cloned().collect()
+    }
+
+    pub(super) fn readable(&self) -> &KeySet {
+        &self.readable
+    }
+
+    pub(super) fn writable(&self) -> &KeySet {
+        &self.writable
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        let cost =
+            |permission: &Permission| ENTRY_COST_BYTES + permission.key.len() + permission.range_end.len();
+        self.permissions.iter().map(cost).sum()
+    }
+}
