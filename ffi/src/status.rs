@@ -48,6 +48,10 @@ pub enum cfgstore_status_t {
     CFGSTORE_SEALED = 16,
     /// A value violates its schema; the message says where and what. Nothing was written.
     CFGSTORE_SCHEMA_VIOLATION = 17,
+    /// The store needs a user and the caller named none, or it does not accept the user's password.
+    CFGSTORE_UNAUTHENTICATED = 18,
+    /// The TLS handshake failed, for example because one side does not trust the other's certificate.
+    CFGSTORE_TLS = 19,
     /// As CFGSTORE_UNAVAILABLE, and the write may have happened.
     CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED = 105,
     /// As CFGSTORE_TIMEOUT, and the write may have happened.
@@ -88,7 +92,7 @@ const fn uncertain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKi
     }
 }
 
-const STATUSES: [StatusInfo; 23] = [
+const STATUSES: [StatusInfo; 25] = [
     StatusInfo {
         status: CFGSTORE_OK,
         name: c"CFGSTORE_OK",
@@ -128,6 +132,12 @@ const STATUSES: [StatusInfo; 23] = [
         c"CFGSTORE_SCHEMA_VIOLATION",
         ErrorKind::SchemaViolation,
     ),
+    certain(
+        CFGSTORE_UNAUTHENTICATED,
+        c"CFGSTORE_UNAUTHENTICATED",
+        ErrorKind::Unauthenticated,
+    ),
+    certain(CFGSTORE_TLS, c"CFGSTORE_TLS", ErrorKind::Tls),
     uncertain(
         CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED,
         c"CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED",
@@ -245,7 +255,7 @@ mod tests {
         for known in &STATUSES {
             assert_eq!(known.name.to_str().unwrap(), format!("{:?}", known.status));
         }
-        for invalid in [-1, 18, 101, 116, i32::MAX, i32::MIN] {
+        for invalid in [-1, 20, 101, 116, i32::MAX, i32::MIN] {
             assert!(!cfgstore_status_retryable(invalid) && !cfgstore_status_maybe_committed(invalid));
             assert_eq!(cfgstore_status_kind(invalid), CFGSTORE_INTERNAL);
         }

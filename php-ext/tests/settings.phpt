@@ -17,7 +17,7 @@ check('a prefix set at run time', cfgstore_get('a') === 1 && (new Cfgstore\Clien
 ini_set('cfgstore.prefix', '/nothing/');
 check('the prefix can change again', cfgstore_get('a', 'none') === 'none');
 ini_restore('cfgstore.prefix');
-foreach (['ftp://x', 'http://', 'unix://relative', 'https://a', 'http://a:b', ['http://a', 7]] as $endpoints) {
+foreach (['ftp://x', 'http://', 'unix://relative', 'https://shop:x@a', 'http://a:b', ['http://a', 7]] as $endpoints) {
     echo failure(fn () => new Cfgstore\Client(endpoints: $endpoints)), "\n";
 }
 echo failure(fn () => new Cfgstore\Client(timeout: -1.0)), "\n";
@@ -72,7 +72,7 @@ ok - the prefix can change again
 InvalidArgumentException: %s
 InvalidArgumentException: %s
 InvalidArgumentException: %s
-UnsupportedException: %s
+InvalidArgumentException: %s
 InvalidArgumentException: %s
 TypeError: Cfgstore\Client::__construct(): Argument #2 ($endpoints) must contain strings only, int given
 InvalidArgumentException: timeout is -1; expected a number of seconds from 0 to 86400

@@ -43,6 +43,12 @@ fn doc(kind: ErrorKind) -> &'static str {
             "A value violates its schema. violations: a tuple of (key, path, message) for the first violations; the path is a JSON \
              Pointer into the value."
         }
+        ErrorKind::Unauthenticated => {
+            "The store needs a user and the caller named none, or it does not accept the user's password."
+        }
+        ErrorKind::Tls => {
+            "The TLS handshake failed, for example because one side does not trust the other's certificate."
+        }
     }
 }
 

@@ -7,7 +7,7 @@ import cfgstore
 from support import TIMEOUT, ServerProcess
 
 KINDS = """NotFound Conflict InvalidArgument TooLarge Unavailable Timeout Denied Compacted LockLost Exhausted Corrupt
-    NotSynced Unsupported Canceled Internal Sealed SchemaViolation""".split()
+    NotSynced Unsupported Canceled Internal Sealed SchemaViolation Unauthenticated Tls""".split()
 
 
 class Errors(unittest.TestCase):

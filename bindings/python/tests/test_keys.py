@@ -93,7 +93,7 @@ class Keys(StoreTest):
         for call in [lambda: self.config.get(1), lambda: self.config.put_bytes("a", "text"), lambda: self.config.get()]:
             self.assertRaises(TypeError, call)
         self.assertRaises(cfgstore.TooLarge, self.config.get, "k" * 70_000)
-        self.assertRaises(cfgstore.Unsupported, cfgstore.open, "https://a")
+        self.assertRaises(cfgstore.InvalidArgument, cfgstore.open, "https://a", user="shop")
         self.assertEqual(self.config.all(), {})
 
     def test_a_closed_client_raises(self):

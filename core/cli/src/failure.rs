@@ -139,7 +139,7 @@ impl From<Error> for Failure {
             ErrorKind::InvalidArgument | ErrorKind::TooLarge | ErrorKind::SchemaViolation => 2,
             ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::Exhausted | ErrorKind::NotSynced => 3,
             ErrorKind::Conflict => 4,
-            ErrorKind::Denied => 5,
+            ErrorKind::Denied | ErrorKind::Unauthenticated | ErrorKind::Tls => 5,
             ErrorKind::LockLost => LOCK_NOT_HELD,
             _ => OTHER,
         };

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::TlsOptions;
+use crate::error::{Error, Result};
 
 /// The servers that a client connects to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,6 +28,8 @@ pub struct MemberAddress {
     pub host: String,
     /// TCP port.
     pub port: u16,
+    /// Whether the scheme is `https`.
+    pub tls: bool,
 }
 
 const DEFAULT_PORT: u16 = 2379;
@@ -37,8 +40,14 @@ impl Address {
     /// - empty: the embedded store of this host;
     /// - `unix:///run/cfgstore/cfgstore.sock`: that socket;
     /// - `http://a:2379,http://b:2379`: those members. The scheme and the port 2379 may be left out;
-    /// - `agent:http://a:2379,http://b:2379`: the same, through an agent of this host.
+    /// - `https://a:2379,https://b:2379`: the same, with TLS;
+    /// - `agent:http://a:2379,http://b:2379`: those members, through an agent of this host.
     pub fn parse(text: &str) -> Result<Address> {
+        Address::parse_with(text, &TlsOptions::default())
+    }
+
+    /// Like [`Address::parse`], but a member without a scheme uses TLS if any of the TLS options is set.
+    pub fn parse_with(text: &str, tls: &TlsOptions) -> Result<Address> {
         let text = text.trim();
         if text.is_empty() {
             return Ok(Address::Embedded);
@@ -53,17 +62,23 @@ impl Address {
             return Ok(Address::Unix(path.into()));
         }
         if let Some(members) = text.strip_prefix("agent:") {
-            return Ok(Address::Agent(Address::members(members)?));
+            return Ok(Address::Agent(Address::members(members, tls)?));
         }
-        Ok(Address::Members(Address::members(text)?))
+        Ok(Address::Members(Address::members(text, tls)?))
     }
 
-    fn members(text: &str) -> Result<Vec<MemberAddress>> {
+    fn members(text: &str, tls: &TlsOptions) -> Result<Vec<MemberAddress>> {
+        if text.contains('@') {
+            // The message omits the address, because it may contain a password.
+            return Err(Error::invalid(
+                "an address cannot contain a user or a password; use their own settings",
+            ));
+        }
         let members = text
             .split(',')
             .map(str::trim)
             .filter(|part| !part.is_empty())
-            .map(MemberAddress::parse)
+            .map(|part| MemberAddress::parse(part, *tls != TlsOptions::default()))
             .collect::<Result<Vec<_>>>()?;
         if members.is_empty() {
             return Err(Error::invalid(format!("address {text:?} names no member")));
@@ -73,25 +88,20 @@ impl Address {
 }
 
 impl MemberAddress {
-    fn parse(text: &str) -> Result<MemberAddress> {
+    fn parse(text: &str, tls_by_default: bool) -> Result<MemberAddress> {
         let bad = |why: &str| {
             Error::invalid(format!(
-                "address {text:?} {why}; expected nothing, unix:///path, or http://host:port[,http://host:port…]"
+                "address {text:?} {why}; expected nothing, unix:///path, or http[s]://host:port[,…]"
             ))
         };
-        let rest = match text.split_once("://") {
-            Some(("http", rest)) => rest,
-            Some(("https", _)) => {
-                return Err(Error::new(
-                    ErrorKind::Unsupported,
-                    format!("address {text:?}: TLS is not supported yet; use http:// or a unix socket"),
-                ));
-            }
+        let (tls, rest) = match text.split_once("://") {
+            Some(("http", rest)) => (false, rest),
+            Some(("https", rest)) => (true, rest),
             Some(_) => return Err(bad("has an unknown scheme")),
-            None => text,
+            None => (tls_by_default, text),
         };
         let authority = rest.strip_suffix('/').unwrap_or(rest);
-        if authority.contains(['/', '?', '#', '@']) {
+        if authority.contains(['/', '?', '#']) {
             return Err(bad("has more than a host and a port"));
         }
         let (host, port) = match authority.strip_prefix('[') {
@@ -129,12 +139,14 @@ impl MemberAddress {
         Ok(MemberAddress {
             host: host.to_owned(),
             port,
+            tls,
         })
     }
 
-    /// Returns `http://host:port`.
+    /// Returns `http://host:port` or `https://host:port`.
     pub fn url(&self) -> String {
-        format!("http://{}", self.authority())
+        let scheme = if self.tls { "https" } else { "http" };
+        format!("{scheme}://{}", self.authority())
     }
 
     /// Returns `host:port`, with brackets around an IPv6 address.
@@ -150,6 +162,7 @@ impl MemberAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::ErrorKind;
 
     fn members(text: &str) -> Vec<String> {
         match Address::parse(text).unwrap() {
@@ -200,9 +213,23 @@ mod tests {
                 "{text}"
             );
         }
-        assert_eq!(
-            Address::parse("https://a").unwrap_err().kind,
-            ErrorKind::Unsupported
-        );
+    }
+
+    #[test]
+    fn a_password_in_an_address_is_not_repeated() {
+        let error = Address::parse("https://shop:hunter2,x@a").unwrap_err();
+        assert!(!error.message.contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn tls_options_make_https_the_default_scheme() {
+        let urls = |tls: &TlsOptions| match Address::parse_with("a:1,http://b:1,https://c:1", tls).unwrap() {
+            Address::Members(members) => members.iter().map(MemberAddress::url).collect::<Vec<_>>(),
+            other => panic!("{other:?}"),
+        };
+        let mut tls = TlsOptions::default();
+        assert_eq!(urls(&tls), ["http://a:1", "http://b:1", "https://c:1"]);
+        tls.ca_file = Some("ca.crt".into());
+        assert_eq!(urls(&tls), ["https://a:1", "http://b:1", "https://c:1"]);
     }
 }

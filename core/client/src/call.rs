@@ -17,6 +17,10 @@ use crate::refusal::{Effect, Failure, advice};
 /// Maximum size of a response message.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
+/// Number of rejected tokens after which a call fails. Even a new token can be rejected, because each change
+/// to a user or a role invalidates all JWTs.
+pub(crate) const MAX_REJECTED_TOKENS: usize = 5;
+
 /// Describes a call, for error messages and retry decisions.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
@@ -144,9 +148,10 @@ impl Client {
         // informative.
         let mut last: Option<Error> = None;
         let mut reason: Option<Error> = None;
+        let mut rejected_tokens = 0;
         loop {
             let began = Instant::now();
-            let connection = self.connections().shared(deadline).await;
+            let connection = self.shared_connection(deadline).await;
             let before = reason.as_ref().or(last.as_ref());
             let connection = connection.map_err(|error| with_previous(before, error))?;
             let response =
@@ -154,20 +159,25 @@ impl Client {
             let error = match response {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => {
-                    let failure = Failure::of(&status);
+                    let failure = connection.failure(&status);
+                    let needs_login = failure.needs_login();
+                    rejected_tokens += usize::from(needs_login);
                     let read_elsewhere = failure.read_may_succeed_elsewhere();
                     let mut error = call.error(&connection, &failure);
                     error.violations = self.below_prefix(failure.violations);
                     let retry = match failure.effect {
                         Effect::Refused => false,
-                        Effect::NotDone => true,
+                        Effect::NotDone => rejected_tokens < MAX_REJECTED_TOKENS,
                         Effect::Unknown => !call.writes && read_elsewhere,
                     };
-                    if failure.broken || retry {
+                    if failure.broken || (retry && !needs_login) {
                         self.connections().abandon(&connection);
                     }
                     if !retry {
                         return Err(error);
+                    }
+                    if needs_login {
+                        continue;
                     }
                     if failure.broken {
                         with_previous(reason.as_ref(), last.insert(error).clone())

@@ -1,7 +1,7 @@
 //! The asynchronous client.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,11 +9,13 @@ use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use tokio::time::Instant;
+use tonic::codegen::http::HeaderMap;
 
 use crate::blocking::LONGEST_WAIT;
 use crate::call::{Call, attempt, on};
 use crate::comment::Comment;
-use crate::connection::{Connection, Connections};
+use crate::connection::Connection;
+use crate::connections::Connections;
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::{Keyspace, after_reserved};
 use crate::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
@@ -32,6 +34,7 @@ use crate::watch::{Watch, WatchOptions};
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
+    metadata: Option<Arc<HeaderMap>>,
 }
 
 struct Shared {
@@ -40,6 +43,8 @@ struct Shared {
     connections: Connections,
     /// Cluster id in the last write response, or 0 before the first.
     cluster_id: AtomicU64,
+    /// Set by [`Client::store_revision`], so that it causes only one refusal in the audit log.
+    revision_key_is_denied: AtomicBool,
     /// Whether the runtime keeps running between calls, which lease renewal requires.
     always_driven: bool,
 }
@@ -75,9 +80,20 @@ impl Client {
                 keyspace,
                 connections,
                 cluster_id: AtomicU64::new(0),
+                revision_key_is_denied: AtomicBool::new(false),
                 always_driven,
             }),
+            metadata: None,
         })
+    }
+
+    /// Returns a client that shares this one's connection and login, and adds `metadata` to its calls, watches
+    /// and locks. A token in `metadata` replaces the client's own, and is not renewed.
+    pub fn with_metadata(&self, metadata: HeaderMap) -> Client {
+        Client {
+            shared: self.shared.clone(),
+            metadata: Some(Arc::new(metadata)),
+        }
     }
 
     /// Returns the client's options.
@@ -96,12 +112,37 @@ impl Client {
         self.shared.cluster_id.store(id, Ordering::Relaxed);
     }
 
+    pub(crate) fn revision_key_is_denied(&self) -> &AtomicBool {
+        &self.shared.revision_key_is_denied
+    }
+
+    /// Returns a client for calls that need no user. They work while no member is available for a login.
+    pub(crate) fn without_login(&self) -> Result<Client> {
+        if self.options().credentials.is_none() {
+            return Ok(self.clone());
+        }
+        let connections = Connections::new(self.options(), self.always_driven()).without_login();
+        Client::with_connections(self.options().clone(), connections, self.always_driven())
+    }
+
     pub(crate) fn keyspace(&self) -> &Keyspace {
         &self.shared.keyspace
     }
 
     pub(crate) fn connections(&self) -> &Connections {
         &self.shared.connections
+    }
+
+    /// See [`Connections::shared`].
+    pub(crate) async fn shared_connection(&self, deadline: Instant) -> Result<Connection> {
+        let connection = self.connections().shared(deadline).await?;
+        Ok(connection.with_metadata(self.metadata.clone()))
+    }
+
+    /// See [`Connections::dedicated`].
+    pub(crate) async fn dedicated_connection(&self, deadline: Instant) -> Result<Connection> {
+        let connection = self.connections().dedicated(deadline).await?;
+        Ok(connection.with_metadata(self.metadata.clone()))
     }
 
     pub(crate) fn always_driven(&self) -> bool {
@@ -191,10 +232,13 @@ impl Client {
         })
     }
 
-    /// Returns the store's current revision.
-    pub async fn revision(&self) -> Result<i64> {
-        // Any key will do, whether or not it exists.
-        Ok(self.range(&Range::key("\0").keys_only()).await?.revision)
+    /// Connects and checks the credentials now instead of at the first call. Fails with
+    /// [`ErrorKind::Unauthenticated`] if the server rejects them.
+    pub async fn login(&self) -> Result<()> {
+        if self.options().credentials.is_some() {
+            self.connections().shared_for_stream(self.deadline()).await?;
+        }
+        Ok(())
     }
 
     /// Sends a raw range request, without applying the prefix or hiding reserved keys. This is used to copy a

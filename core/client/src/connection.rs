@@ -6,35 +6,33 @@
 use std::error::Error as _;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use cfgstore_common::IgnorePoison;
+use cfgstore_tls::Connector;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderValue, Request, Response, Uri};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use tower::Service;
 
-use crate::address::{Address, MemberAddress};
-use crate::autostart::Autostart;
+use crate::TlsOptions;
 use crate::endpoint::Endpoint;
-use crate::error::{Error, ErrorKind, Result};
 use crate::fork::SocketFd;
-use crate::interrupt;
+use crate::login::{Token, has_token};
 use crate::options::Options;
-use crate::pin::ClusterPin;
-use crate::trust::UntrustedPath;
+use crate::refusal::{Effect, Failure, NO_USER};
+use crate::tls::TlsSocket;
 
 /// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]
-struct Windows {
+pub(crate) struct Windows {
     stream: u32,
     connection: u32,
 }
@@ -46,7 +44,7 @@ impl Windows {
         connection: 8 << 20,
     };
     /// Keeps thousands of stalled streams from exhausting the connection's window.
-    const FORWARDED: Windows = Windows {
+    pub const FORWARDED: Windows = Windows {
         stream: 256 << 10,
         connection: 1 << 30,
     };
@@ -55,9 +53,6 @@ impl Windows {
 /// Idle time before a TCP connection with an open call is pinged. etcd requires at least 5 s.
 const PING_AFTER: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
-
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_LAST: Duration = Duration::from_millis(500);
 
 /// Request header that carries the client's self-reported name.
 const CLIENT_NAME_HEADER: &str = "cfgstore-client-name";
@@ -90,12 +85,21 @@ fn was_refused(error: &hyper::Error) -> bool {
     cause.and_then(h2::Error::reason) == Some(h2::Reason::REFUSED_STREAM)
 }
 
+/// A socket with or without TLS. The trait object keeps HTTP/2 from being compiled for each.
+trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
+
 /// One connection to one endpoint. Cheap to clone; closed when the last clone and the last call on it are
 /// gone.
 #[derive(Clone)]
 pub(crate) struct Connection {
     requests: http2::SendRequest<Body>,
     shared: Arc<Shared>,
+    /// The token that requests on this clone carry.
+    token: Option<Arc<Token>>,
+    /// Further headers for requests on this clone.
+    metadata: Option<Arc<HeaderMap>>,
 }
 
 struct Shared {
@@ -107,13 +111,21 @@ struct Shared {
 
 impl Connection {
     /// Boxed, so that the HTTP/2 connection is compiled in this crate and not again in each that makes calls.
-    fn open<'a>(endpoint: &'a Endpoint, setup: &'a Setup) -> BoxFuture<'a, std::io::Result<Connection>> {
+    pub fn open<'a>(endpoint: &'a Endpoint, setup: &'a Setup) -> BoxFuture<'a, std::io::Result<Connection>> {
         Connection::open_unboxed(endpoint, setup).boxed()
     }
 
     async fn open_unboxed(endpoint: &Endpoint, setup: &Setup) -> std::io::Result<Connection> {
         let socket = endpoint.connect(setup.may_spawn, setup.connect_timeout).await?;
         let second = socket.second_fd()?;
+        let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
+            Endpoint::Tcp(member) if member.tls => {
+                let (socket, acceptance) =
+                    TlsSocket::connect(setup.connector()?, &member.host, socket).await?;
+                (Box::new(socket), Some(acceptance))
+            }
+            Endpoint::Tcp(_) | Endpoint::Unix(_) => (Box::new(socket), None),
+        };
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
@@ -130,7 +142,11 @@ impl Connection {
             .map_err(std::io::Error::other)?;
         // Errors are reported through the calls on the connection.
         tokio::spawn(driver);
-        let origin = format!("http://{}", endpoint.authority())
+        if let Some(acceptance) = acceptance {
+            acceptance.wait().await?;
+        }
+        let origin = endpoint
+            .origin()
             .parse()
             .unwrap_or_else(|_| Uri::from_static("http://localhost"));
         let shared = Shared {
@@ -142,7 +158,51 @@ impl Connection {
         Ok(Connection {
             requests,
             shared: Arc::new(shared),
+            token: None,
+            metadata: None,
         })
+    }
+
+    pub fn with_token(self, token: Arc<Token>) -> Connection {
+        let token = Some(token);
+        Connection { token, ..self }
+    }
+
+    /// Adds headers to each request. A token among them replaces the client's own.
+    pub fn with_metadata(mut self, metadata: Option<Arc<HeaderMap>>) -> Connection {
+        if metadata.as_deref().is_some_and(has_token) {
+            self.token = None;
+        }
+        Connection { metadata, ..self }
+    }
+
+    pub fn without_token(self) -> Connection {
+        Connection { token: None, ..self }
+    }
+
+    /// Classifies a failed call. If the server rejected the client's token, the next call logs in again.
+    pub fn failure(&self, status: &Status) -> Failure {
+        self.check_token(Failure::of(status))
+    }
+
+    /// Like [`Connection::failure`], for a failure that was reported inside a stream.
+    pub fn check_token(&self, mut failure: Failure) -> Failure {
+        match &self.token {
+            Some(token) if failure.needs_login() || failure.text == NO_USER => {
+                token.reject();
+                failure.effect = Effect::NotDone;
+            }
+            // Only the owner of a token can replace it.
+            None if failure.needs_login() && self.metadata.as_deref().is_some_and(has_token) => {
+                failure.effect = Effect::Refused;
+            }
+            _ => {}
+        }
+        failure
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.requests.is_closed()
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -181,6 +241,12 @@ impl Service<Request<Body>> for Connection {
         if let Some(name) = &self.shared.client_name {
             headers.insert(CLIENT_NAME_HEADER, name.clone());
         }
+        if let Some(token) = &self.token {
+            token.add_to(headers);
+        }
+        if let Some(metadata) = &self.metadata {
+            headers.extend(HeaderMap::clone(metadata));
+        }
         let response = self.requests.try_send_request(request);
         Box::pin(async move {
             response.await.map_err(|mut error| {
@@ -195,231 +261,34 @@ impl Service<Request<Body>> for Connection {
 }
 
 /// The client options that apply to each connection.
-struct Setup {
-    windows: Windows,
+pub(crate) struct Setup {
+    pub windows: Windows,
     may_spawn: bool,
     client_name: Option<HeaderValue>,
-    connect_timeout: Duration,
+    pub connect_timeout: Duration,
+    tls: TlsOptions,
+    connector: OnceLock<Connector>,
 }
 
-/// The endpoints of a client and its connection to one of them.
-pub(crate) struct Connections {
-    endpoints: Vec<Endpoint>,
-    setup: Setup,
-    autostart: Option<Autostart>,
-    /// Command that starts the server, for error messages.
-    program: String,
-    shared: Mutex<Option<Connection>>,
-    /// Held while connecting, so that concurrent calls share one new connection.
-    connecting: tokio::sync::Mutex<()>,
-    /// The endpoint to try first, modulo their number.
-    preferred: AtomicUsize,
-    /// If set, only servers of this cluster are accepted.
-    cluster: Option<ClusterPin>,
-    /// Whether unreachable endpoints are tried again until the deadline, rather than each once.
-    persistent: bool,
-}
-
-impl Connections {
-    pub fn new(options: &Options, may_spawn: bool) -> Connections {
-        Connections {
-            endpoints: Endpoint::of(options),
-            setup: Setup {
-                windows: Windows::OWN,
-                may_spawn,
-                client_name: client_name(&options.client_name),
-                connect_timeout: options.connect_timeout,
-            },
-            autostart: Autostart::of(options),
-            program: match &options.address {
-                Address::Agent(members) => {
-                    let urls: Vec<String> = members.iter().map(MemberAddress::url).collect();
-                    let dir = options.host_paths();
-                    let dir = dir.data_dir().display();
-                    format!("cfgstored --endpoints {} --data-dir {dir}", urls.join(","))
-                }
-                Address::Embedded | Address::Unix(_) | Address::Members(_) => "cfgstored".to_owned(),
-            },
-            shared: Mutex::default(),
-            connecting: tokio::sync::Mutex::default(),
-            preferred: AtomicUsize::new(0),
-            cluster: None,
-            persistent: true,
+impl Setup {
+    pub fn new(options: &Options, may_spawn: bool) -> Setup {
+        Setup {
+            windows: Windows::OWN,
+            may_spawn,
+            client_name: client_name(&options.client_name),
+            connect_timeout: options.connect_timeout,
+            tls: options.tls.clone(),
+            connector: OnceLock::new(),
         }
     }
 
-    /// Treats endpoints of other clusters as unreachable.
-    pub fn pinned_to(mut self, cluster: ClusterPin) -> Connections {
-        self.cluster = Some(cluster);
-        self
-    }
-
-    /// Sizes the windows so that a stalled stream does not block the others on its connection.
-    pub fn for_slow_readers(mut self) -> Connections {
-        self.setup.windows = Windows::FORWARDED;
-        self
-    }
-
-    /// Tries each endpoint once instead of retrying until the deadline.
-    pub fn without_retries(mut self) -> Connections {
-        self.persistent = false;
-        self
-    }
-
-    pub fn endpoints(&self) -> &[Endpoint] {
-        &self.endpoints
-    }
-
-    /// Returns the shared connection, reconnecting if it is closed.
-    pub async fn shared(&self, deadline: Instant) -> Result<Connection> {
-        if let Some(connection) = self.open_shared() {
-            return Ok(connection);
+    /// Reads the TLS files at first use, so that a client of a unix socket never needs them.
+    fn connector(&self) -> std::io::Result<&Connector> {
+        if let Some(connector) = self.connector.get() {
+            return Ok(connector);
         }
-        if interrupt::has_interrupted() && self.connecting.try_lock().is_err() {
-            // The lock may be held by the interrupted call, which cannot resume until this call returns.
-            return self.dedicated(deadline).await;
-        }
-        let Ok(_connecting) = timeout_at(deadline, self.connecting.lock()).await else {
-            return Err(self.unreachable("another call of this client is still connecting", None));
-        };
-        if let Some(connection) = self.open_shared() {
-            return Ok(connection);
-        }
-        let connection = self.dedicated(deadline).await?;
-        *self.shared.lock().ignore_poison() = Some(connection.clone());
-        Ok(connection)
-    }
-
-    fn open_shared(&self) -> Option<Connection> {
-        let mut shared = self.shared.lock().ignore_poison();
-        if shared
-            .as_ref()
-            .is_some_and(|connection| connection.requests.is_closed())
-        {
-            *shared = None;
-        }
-        shared.clone()
-    }
-
-    /// Stops using a connection for new calls, and tries another endpoint first.
-    pub fn abandon(&self, connection: &Connection) {
-        let mut shared = self.shared.lock().ignore_poison();
-        if shared.as_ref().is_some_and(|shared| shared.is_same(connection)) {
-            *shared = None;
-        }
-        if self.first_endpoint() == connection.endpoint() {
-            self.prefer_next();
-        }
-    }
-
-    fn first_endpoint(&self) -> &Endpoint {
-        &self.endpoints[self.preferred.load(Ordering::Relaxed) % self.endpoints.len()]
-    }
-
-    fn prefer_next(&self) {
-        self.preferred.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Opens an unshared connection to the first endpoint that is reachable before the deadline.
-    pub async fn dedicated(&self, deadline: Instant) -> Result<Connection> {
-        let began = Instant::now();
-        let mut backoff = BACKOFF_FIRST;
-        loop {
-            let mut last = None;
-            for _ in 0..self.endpoints.len() {
-                let endpoint = self.first_endpoint();
-                let bound = self
-                    .setup
-                    .connect_timeout
-                    .min(deadline.saturating_duration_since(Instant::now()));
-                let error = match timeout(bound, self.open(endpoint)).await {
-                    Ok(Ok(connection)) => return Ok(connection),
-                    Ok(Err(error)) => error,
-                    Err(_) => {
-                        std::io::Error::new(std::io::ErrorKind::TimedOut, "the connection attempt timed out")
-                    }
-                };
-                if let Some(error) = permanent_error(endpoint, &error) {
-                    return Err(error);
-                }
-                last = Some((endpoint, error));
-                self.prefer_next();
-            }
-            if let Some(autostart) = &self.autostart {
-                autostart.ensure(deadline).await?;
-                // The server is ready, so this fails only if it exits immediately.
-                if let Ok(Ok(connection)) =
-                    timeout_at(deadline, Connection::open(&self.endpoints[0], &self.setup)).await
-                {
-                    return Ok(connection);
-                }
-            }
-            let next = Instant::now() + jittered(backoff);
-            if next >= deadline || !self.persistent {
-                let tried = format!("tried for {:.1} s", began.elapsed().as_secs_f64());
-                return Err(self.unreachable(&tried, last));
-            }
-            tokio::time::sleep_until(next).await;
-            backoff = (backoff * 2).min(BACKOFF_LAST);
-        }
-    }
-
-    async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Connection> {
-        let connection = Connection::open(endpoint, &self.setup).await?;
-        if let Some(cluster) = &self.cluster {
-            cluster.check(&connection).await?;
-        }
-        Ok(connection)
-    }
-
-    fn unreachable(&self, tried: &str, last: Option<(&Endpoint, std::io::Error)>) -> Error {
-        let named: Vec<String> = self.endpoints.iter().map(Endpoint::to_string).collect();
-        let cause = match last {
-            Some((endpoint, error)) if self.endpoints.len() > 1 => format!(" (last, {endpoint}: {error})"),
-            Some((_, error)) => format!(": {error}"),
-            None => String::new(),
-        };
-        let next = match self.endpoints[0] {
-            Endpoint::Unix(_) if self.autostart.is_none() => {
-                format!("; start {}, or turn autostart on", self.program)
-            }
-            Endpoint::Unix(_) => String::new(),
-            Endpoint::Tcp(_) => "; are the members running, and is the address right?".to_owned(),
-        };
-        Error::new(
-            ErrorKind::Unavailable,
-            format!(
-                "cannot reach cfgstored at {}{cause}; {tried}{next}",
-                named.join(", ")
-            ),
-        )
-    }
-}
-
-/// Returns an error if retrying the connection cannot help.
-fn permanent_error(endpoint: &Endpoint, error: &std::io::Error) -> Option<Error> {
-    use std::io::ErrorKind as Io;
-    if let Some(untrusted) = error
-        .get_ref()
-        .and_then(|cause| cause.downcast_ref::<UntrustedPath>())
-    {
-        return Some(Error::new(
-            ErrorKind::Denied,
-            format!("{endpoint} is not trusted: {untrusted}"),
-        ));
-    }
-    match error.kind() {
-        Io::PermissionDenied => Some(Error::new(
-            ErrorKind::Denied,
-            format!(
-                "no permission to connect to {endpoint} as user {}: {error}; add the user to the socket's group",
-                crate::sys::effective_user_id()
-            ),
-        )),
-        Io::InvalidInput if endpoint.is_unix() => Some(Error::invalid(format!(
-            "{endpoint} cannot be a socket: {error}; its path may have at most 107 bytes"
-        ))),
-        _ => None,
+        let connector = Connector::new(&self.tls).map_err(std::io::Error::other)?;
+        Ok(self.connector.get_or_init(|| connector))
     }
 }
 

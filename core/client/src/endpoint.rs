@@ -38,11 +38,11 @@ impl Endpoint {
         matches!(self, Endpoint::Unix(_))
     }
 
-    /// Returns the `:authority` header for requests.
-    pub fn authority(&self) -> String {
+    /// Returns the scheme and authority for requests.
+    pub fn origin(&self) -> String {
         match self {
-            Endpoint::Unix(_) => "localhost".to_owned(),
-            Endpoint::Tcp(member) => member.authority(),
+            Endpoint::Unix(_) => "http://localhost".to_owned(),
+            Endpoint::Tcp(member) => member.url(),
         }
     }
 
@@ -63,7 +63,7 @@ impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Endpoint::Unix(path) => write!(f, "unix://{}", path.display()),
-            Endpoint::Tcp(member) => write!(f, "http://{}", member.authority()),
+            Endpoint::Tcp(member) => f.write_str(&member.url()),
         }
     }
 }

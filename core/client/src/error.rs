@@ -42,11 +42,15 @@ pub enum ErrorKind {
     Sealed = 16,
     /// A value violates its schema.
     SchemaViolation = 17,
+    /// The store needs a user and the caller named none, or it does not accept the user's password.
+    Unauthenticated = 18,
+    /// The TLS handshake failed, for example because one side does not trust the other's certificate.
+    Tls = 19,
 }
 
 impl ErrorKind {
     /// All kinds, in numeric order.
-    pub const ALL: [ErrorKind; 17] = [
+    pub const ALL: [ErrorKind; 19] = [
         ErrorKind::NotFound,
         ErrorKind::Conflict,
         ErrorKind::InvalidArgument,
@@ -64,6 +68,8 @@ impl ErrorKind {
         ErrorKind::Internal,
         ErrorKind::Sealed,
         ErrorKind::SchemaViolation,
+        ErrorKind::Unauthenticated,
+        ErrorKind::Tls,
     ];
 
     /// Returns the variant's name.
@@ -86,6 +92,8 @@ impl ErrorKind {
             ErrorKind::Internal => "Internal",
             ErrorKind::Sealed => "Sealed",
             ErrorKind::SchemaViolation => "SchemaViolation",
+            ErrorKind::Unauthenticated => "Unauthenticated",
+            ErrorKind::Tls => "Tls",
         }
     }
 

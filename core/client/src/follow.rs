@@ -13,7 +13,7 @@ use crate::connection::{Connection, jittered};
 use crate::error::{Error, ErrorKind, Result};
 use crate::history::{HistoryChange, HistoryQuery, change_from_wire};
 use crate::keyspace::Span;
-use crate::refusal::{Effect, Failure};
+use crate::refusal::Effect;
 use crate::replaced::{self, StoreRevision};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
@@ -114,7 +114,7 @@ impl ChangeFollower {
 
     async fn connect(&mut self) -> Result<()> {
         let deadline = self.client.deadline();
-        let connection = match self.client.connections().dedicated(deadline).await {
+        let connection = match self.client.dedicated_connection(deadline).await {
             Ok(connection) => connection,
             Err(error) if self.was_open && error.retryable() => {
                 self.wait().await;
@@ -168,7 +168,7 @@ impl ChangeFollower {
     async fn handle_failure(&mut self, connection: &Connection, status: &Status) -> Result<()> {
         self.open = None;
         self.client.connections().abandon(connection);
-        let failure = Failure::of(status);
+        let failure = connection.failure(status);
         if self.was_open && failure.effect != Effect::Refused {
             self.wait().await;
             return Ok(());

@@ -156,7 +156,7 @@ pub(crate) fn after_reserved() -> Bytes {
 }
 
 /// Returns the smallest key that sorts after all keys with `prefix`.
-fn end_of_prefix(prefix: &[u8]) -> Bytes {
+pub(crate) fn end_of_prefix(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|&byte| byte != 0xff) {
         Some(last) => {
             let mut end = prefix[..=last].to_vec();

@@ -15,6 +15,9 @@
 //! With a [keyring](Options::keyring), values are sealed (encrypted) when written and opened (decrypted) when
 //! read.
 //!
+//! With [credentials](Options::credentials), the client logs in at its first call, and again whenever a server
+//! rejects its token.
+//!
 //! Every failure is an [`Error`] with a [`kind`](ErrorKind) that C, PHP and Python share, and reports whether
 //! a write may have happened.
 
@@ -28,6 +31,8 @@ mod client;
 mod cluster;
 mod comment;
 mod connection;
+mod connections;
+mod credentials;
 mod difference;
 mod endpoint;
 mod error;
@@ -40,6 +45,7 @@ mod keyspace;
 mod kv;
 mod leases;
 mod lock;
+mod login;
 mod maintenance;
 mod notification_target;
 mod notifications;
@@ -47,16 +53,21 @@ mod options;
 mod pin;
 mod refusal;
 mod replaced;
+mod revision;
 mod schemas;
+mod security;
 mod status;
 mod sys;
+mod tls;
 pub mod trust;
 mod txn;
 pub mod upstream;
+mod users;
 mod watch;
 
 pub use cfgstore_documents as documents;
 pub use cfgstore_seal::{self as seal, LiveKeyring};
+pub use cfgstore_tls::ClientSettings as TlsOptions;
 
 pub use address::{Address, MemberAddress};
 pub use apply::{Applied, Apply};
@@ -64,6 +75,7 @@ pub use blame::{Blame, BlamedLeaf};
 pub use client::Client;
 pub use cluster::{Member, Members};
 pub use comment::{MAX_COMMENT_BYTES, checked_comment};
+pub use credentials::{Credentials, Password, Secret};
 pub use difference::{Diff, DifferenceKind, KeyDifference};
 pub use error::{Error, ErrorKind, Result, RevisionConflict};
 pub use follow::ChangeFollower;
@@ -77,9 +89,12 @@ pub use notification_target::NotificationTarget;
 pub use notifications::{DeadLetter, NotificationRule, NotificationStatus};
 pub use options::Options;
 pub use pin::{ANCESTORS_HEADER, ClusterPin};
+pub use replaced::StoreRevision;
 pub use schemas::{BoundSchema, Violation, Violations};
+pub use security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use status::{AgentStatus, Status};
 pub use txn::{Txn, TxnOutcome};
+pub use users::{Access, AuthStatus, Permission};
 pub use watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
 
 /// Version of the client core.

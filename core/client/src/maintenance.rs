@@ -160,7 +160,7 @@ impl Client {
 
     /// Streams a snapshot of the whole store from one member, in etcd's file format.
     pub async fn snapshot(&self) -> Result<Snapshot> {
-        let connection = self.connections().dedicated(self.deadline()).await?;
+        let connection = self.dedicated_connection(self.deadline()).await?;
         let mut service = on!(MaintenanceClient, connection.clone());
         let chunks = self
             .with_timeout(&connection, service.snapshot(pb::SnapshotRequest {}))

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use cfgstore_seal::LiveKeyring;
 
+use crate::TlsOptions;
 use crate::address::Address;
+use crate::credentials::Credentials;
 use crate::host::{self, HostPaths};
 
 /// Settings for a client. Start from [`Options::default`].
@@ -14,6 +16,12 @@ use crate::host::{self, HostPaths};
 pub struct Options {
     /// Servers to connect to. Default: this host's embedded store.
     pub address: Address,
+    /// Settings for `https://` members. Default: the system's certificate authorities, and no client
+    /// certificate.
+    pub tls: TlsOptions,
+    /// User and password for every kind of address. They have no effect while the store has authentication
+    /// disabled. Default: none, so the server identifies the client by its certificate or its unix user.
+    pub credentials: Option<Credentials>,
     /// Keyring that seals matching values before they leave the process and decrypts values that are read.
     /// Its patterns match full keys, including the prefix. Keys under
     /// [`RESERVED_PREFIX`](crate::RESERVED_PREFIX) are never sealed. Default: none, so sealed values are
@@ -39,7 +47,7 @@ pub struct Options {
     pub client_name: String,
     /// Timeout for a whole call, including connecting and retries. Default: 5 s.
     pub call_timeout: Duration,
-    /// Timeout for one connection attempt. Default: 1 s.
+    /// Timeout for one connection attempt, including its TLS handshake. Default: 1 s.
     pub connect_timeout: Duration,
     /// Timeout for an autostarted `cfgstored` to become ready. `call_timeout` also applies. Default: 10 s.
     pub start_timeout: Duration,
@@ -49,6 +57,8 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             address: Address::Embedded,
+            tls: TlsOptions::default(),
+            credentials: None,
             keyring: None,
             prefix: Vec::new(),
             data_dir: None,

@@ -6,10 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
+use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use crate::call::on;
+use crate::call::{Call, on};
 use crate::connection::Connection;
+use crate::error::ErrorKind;
 use crate::fork::SocketFd;
 
 /// Metadata key of the `MemberList` response that lists the cluster's ancestors: the clusters from whose
@@ -63,7 +65,7 @@ impl ClusterPin {
         let response = on!(ClusterClient, connection.clone())
             .member_list(request)
             .await
-            .map_err(|status| io::Error::other(status.message().to_owned()))?;
+            .map_err(|status| list_failed(connection, &status))?;
         let ancestors = ancestors(response.metadata());
         let found = response.into_inner().header.map_or(0, |header| header.cluster_id);
         self.accept(found, &ancestors, connection.socket())
@@ -88,6 +90,16 @@ impl ClusterPin {
         pinned.sockets.retain(|socket| socket.strong_count() > 0);
         pinned.sockets.push(Arc::downgrade(socket));
         Ok(())
+    }
+}
+
+/// Keeps the type of an error that concerns the client's identity, because all members would repeat it.
+fn list_failed(connection: &Connection, status: &Status) -> io::Error {
+    let failure = connection.failure(status);
+    if matches!(failure.kind, ErrorKind::Unauthenticated | ErrorKind::Denied) && !failure.needs_login() {
+        io::Error::other(Call::read("member list", b"").error(connection, &failure))
+    } else {
+        io::Error::other(status.message().to_owned())
     }
 }
 

@@ -34,11 +34,24 @@ pub(crate) struct Failure {
 
 use Effect::{NotDone, Refused, Unknown};
 
+/// etcd's error for an anonymous call while authentication is enabled.
+pub(crate) const NO_USER: &str = "etcdserver: user name is empty";
+
 /// etcd's exact error messages. They are part of its API, and clients match on them.
 const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     (
+        "auth: authentication failed, password was given for no password user",
+        ErrorKind::Unauthenticated,
+        Refused,
+    ),
+    (
+        "auth: revision in header is old",
+        ErrorKind::Unauthenticated,
+        NotDone,
+    ),
+    (
         "etcdserver: authentication failed, invalid user ID or password",
-        ErrorKind::Denied,
+        ErrorKind::Unauthenticated,
         Refused,
     ),
     (
@@ -47,7 +60,11 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
         Unknown,
     ),
     ("etcdserver: corrupt cluster", ErrorKind::Corrupt, Refused),
-    ("etcdserver: invalid auth token", ErrorKind::Denied, Refused),
+    (
+        "etcdserver: invalid auth token",
+        ErrorKind::Unauthenticated,
+        NotDone,
+    ),
     ("etcdserver: key not found", ErrorKind::NotFound, Refused),
     ("etcdserver: leader changed", ErrorKind::Unavailable, Unknown),
     ("etcdserver: lease already exists", ErrorKind::Conflict, Refused),
@@ -89,6 +106,17 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
         Refused,
     ),
     (
+        "etcdserver: revision of auth store is old",
+        ErrorKind::Unauthenticated,
+        NotDone,
+    ),
+    (
+        "etcdserver: role name already exists",
+        ErrorKind::Conflict,
+        Refused,
+    ),
+    ("etcdserver: role name not found", ErrorKind::NotFound, Refused),
+    (
         "etcdserver: rpc not supported for learner",
         ErrorKind::Unavailable,
         NotDone,
@@ -101,11 +129,20 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     ),
     ("etcdserver: too many requests", ErrorKind::Exhausted, NotDone),
     ("etcdserver: unhealthy cluster", ErrorKind::Unavailable, NotDone),
-    ("etcdserver: user name is empty", ErrorKind::Denied, Refused),
+    (
+        "etcdserver: user name already exists",
+        ErrorKind::Conflict,
+        Refused,
+    ),
+    (NO_USER, ErrorKind::Unauthenticated, Refused),
+    ("etcdserver: user name not found", ErrorKind::NotFound, Refused),
 ];
 
 /// Prefix of an agent's error for a request that reached no member and therefore had no effect.
 pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
+
+/// Prefix of an agent's error when its TLS handshake failed with every member.
+pub(crate) const TLS_FAILED: &str = "cfgstore agent: TLS: ";
 
 /// Prefix of a member's error for a key that changed after the caller's revision.
 pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since revision ";
@@ -120,6 +157,9 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     }
     if text.starts_with(NOTHING_SENT) {
         return (ErrorKind::Unavailable, NotDone);
+    }
+    if text.starts_with(TLS_FAILED) {
+        return (ErrorKind::Tls, Refused);
     }
     // Our members abort only a request that conflicted with concurrent writes, and then it had no effect.
     if code == Code::Aborted && text.starts_with("cfgstore: ") {
@@ -141,7 +181,8 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
         }
         Code::NotFound => (ErrorKind::NotFound, Refused),
         Code::AlreadyExists => (ErrorKind::Conflict, Refused),
-        Code::PermissionDenied | Code::Unauthenticated => (ErrorKind::Denied, Refused),
+        Code::PermissionDenied => (ErrorKind::Denied, Refused),
+        Code::Unauthenticated => (ErrorKind::Unauthenticated, Refused),
         Code::Unimplemented => (ErrorKind::Unsupported, Refused),
         Code::ResourceExhausted => (ErrorKind::Exhausted, Refused),
         Code::Unavailable | Code::Aborted => (ErrorKind::Unavailable, Unknown),
@@ -197,6 +238,12 @@ impl Failure {
         }
     }
 
+    /// Returns whether the call can be repeated on the same connection with a new token. The token may be
+    /// that of an agent, which replaces it by itself.
+    pub fn needs_login(&self) -> bool {
+        self.kind == ErrorKind::Unauthenticated && self.effect == NotDone
+    }
+
     /// Returns whether another attempt at a read may succeed.
     pub fn read_may_succeed_elsewhere(&self) -> bool {
         self.effect != Refused && self.kind != ErrorKind::Canceled && self.kind != ErrorKind::Internal
@@ -226,6 +273,7 @@ pub(crate) fn advice(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::Compacted => "; that history is gone: read the current state and continue from there",
         ErrorKind::Denied => "; ask an administrator for permission",
+        ErrorKind::Unauthenticated => "; check the user and password, or the client certificate",
         ErrorKind::TooLarge => "; store less under one key, or change fewer keys at once",
         ErrorKind::Exhausted => "; free space or wait, then try again",
         ErrorKind::Unsupported => {

@@ -16,14 +16,16 @@ use crate::error::{Error, ErrorKind};
 
 /// The cluster id and current revision of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct StoreRevision {
+pub struct StoreRevision {
+    /// Revisions of different clusters are not comparable.
     pub cluster_id: u64,
+    /// The revision of the latest write.
     pub revision: i64,
 }
 
 impl StoreRevision {
     /// Fetches both with a linearizable read, so a lagging member responds only after it has caught up.
-    pub async fn read(
+    pub(crate) async fn read(
         connection: Connection,
         key: Bytes,
         deadline: Instant,

@@ -86,6 +86,7 @@ impl Client {
     /// Returns the agent's status without contacting the members, or `None` if the server is not an agent.
     pub async fn agent_status(&self) -> Result<Option<AgentStatus>> {
         let response = self
+            .without_login()?
             .call(Call::read("agent status", b""), |connection| async move {
                 on!(AgentClient, connection).status(agent::StatusRequest {}).await
             })

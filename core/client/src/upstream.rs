@@ -16,27 +16,36 @@ use tonic::codegen::http::{HeaderMap, Method, Request, Response, Uri, Version};
 use tonic::{Code, Status};
 use tower::Service as _;
 
-use crate::connection::{Connection, Connections, TransportError};
-use crate::error::Error;
+use crate::blocking::LONGEST_WAIT;
+use crate::call::MAX_REJECTED_TOKENS;
+use crate::connection::{Connection, TransportError};
+use crate::connections::Connections;
+use crate::error::{Error, ErrorKind};
+use crate::login::has_token;
 use crate::options::Options;
 use crate::pin::ClusterPin;
-use crate::refusal::{Effect, Failure, NOTHING_SENT};
+use crate::refusal::{Effect, Failure, NOTHING_SENT, TLS_FAILED};
 
 /// If a caller cancels after waiting this long, the member may be stuck, so the next call goes to another
 /// member.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
+
+const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// Forwards gRPC calls of any service to the members, without decoding them.
 ///
 /// A call is retried on another member only if it is a read or definitely had no effect. Each member is tried
 /// once, because the caller has its own retry loop. A call that reached no member fails with `Unavailable`
 /// and a message that the client core recognizes as safe to retry.
+///
+/// A call without a token of its own is made as the user of [`Options::credentials`].
 #[derive(Clone)]
 pub struct Forwarder {
     shared: Arc<Shared>,
 }
 
 struct Shared {
+    /// Time to find a member and to log in.
     connect_timeout: Duration,
     calls: Connections,
     /// Streams use a separate connection, so that slow readers cannot starve unary calls.
@@ -52,11 +61,16 @@ impl Forwarder {
                 .pinned_to(cluster.clone())
                 .without_retries()
         };
+        let calls = connections();
+        let login_timeout = match options.credentials {
+            Some(_) => options.call_timeout.min(LONGEST_WAIT),
+            None => Duration::ZERO,
+        };
         Forwarder {
             shared: Arc::new(Shared {
-                connect_timeout: options.connect_timeout,
-                calls: connections(),
-                streams: connections(),
+                connect_timeout: options.connect_timeout * calls.endpoints().len() as u32 + login_timeout,
+                streams: connections().with_login_of(&calls),
+                calls,
             }),
         }
     }
@@ -73,12 +87,14 @@ impl Forwarder {
         let connections = &self.shared.calls;
         // Allow one extra attempt, because the shared connection may have been closed unnoticed.
         let mut attempts = connections.endpoints().len() + 1;
+        let mut rejected_tokens = 0;
+        let is_own = is_own_call(path, headers);
         loop {
-            let mut connection = match self.connection(connections).await {
-                Ok(connection) => connection,
-                Err(response) => return response,
+            let mut connection = match connections.shared(self.deadline()).await {
+                Ok(connection) if is_own => connection,
+                Ok(connection) => connection.without_token(),
+                Err(error) => return nothing_sent(&error),
             };
-            attempts -= 1;
             let request = request(&connection, path, headers, Body::new(Full::new(message.clone())));
             let mut guard = StallGuard::of(connections, &connection);
             let response = connection.call(request).await;
@@ -87,11 +103,18 @@ impl Forwarder {
                 Err(error) => Some(Failure::of_transport(error)),
                 Ok(response) => Status::from_header_map(response.headers())
                     .filter(|status| status.code() != Code::Ok)
-                    .map(|status| Failure::of(&status)),
+                    .map(|status| connection.failure(&status)),
             };
-            let retry = failure.as_ref().is_some_and(|failure| {
-                failure.effect == Effect::NotDone || (retryable && failure.read_may_succeed_elsewhere())
-            });
+            let needs_login = failure.as_ref().is_some_and(Failure::needs_login);
+            rejected_tokens += usize::from(needs_login);
+            if needs_login && is_own && rejected_tokens < MAX_REJECTED_TOKENS {
+                continue;
+            }
+            attempts -= 1;
+            let retry = !needs_login
+                && failure.as_ref().is_some_and(|failure| {
+                    failure.effect == Effect::NotDone || (retryable && failure.read_may_succeed_elsewhere())
+                });
             if retry || failure.is_some_and(|failure| failure.broken) {
                 connections.abandon(&connection);
             }
@@ -111,9 +134,10 @@ impl Forwarder {
         B::Error: Into<tonic::codegen::StdError>,
     {
         let (path, headers) = request_head;
-        let mut connection = match self.connection(&self.shared.streams).await {
-            Ok(connection) => connection,
-            Err(response) => return response,
+        let mut connection = match self.shared.streams.shared_for_stream(self.deadline()).await {
+            Ok(connection) if is_own_call(path, headers) => connection,
+            Ok(connection) => connection.without_token(),
+            Err(error) => return nothing_sent(&error),
         };
         let request = request(&connection, path, headers, Body::new(messages));
         match connection.call(request).await {
@@ -137,13 +161,14 @@ impl Forwarder {
         }
     }
 
-    async fn connection(&self, connections: &Connections) -> std::result::Result<Connection, Response<Body>> {
-        let each = self.shared.connect_timeout * connections.endpoints().len() as u32;
-        connections
-            .shared(Instant::now() + each)
-            .await
-            .map_err(|error| nothing_sent(&error))
+    fn deadline(&self) -> Instant {
+        Instant::now() + self.shared.connect_timeout
     }
+}
+
+/// Returns whether a call is made with the forwarder's token, rather than with the caller's credentials.
+fn is_own_call(path: &PathAndQuery, headers: &HeaderMap) -> bool {
+    !has_token(headers) && path.path() != AUTHENTICATE
 }
 
 fn request(connection: &Connection, path: &PathAndQuery, headers: &HeaderMap, body: Body) -> Request<Body> {
@@ -162,6 +187,12 @@ fn request(connection: &Connection, path: &PathAndQuery, headers: &HeaderMap, bo
 }
 
 fn nothing_sent(error: &Error) -> Response<Body> {
+    if error.kind == ErrorKind::Unauthenticated {
+        return Status::unauthenticated(format!("cfgstore agent: {error}")).into_http();
+    }
+    if error.kind == ErrorKind::Tls {
+        return Status::failed_precondition(format!("{TLS_FAILED}{error}")).into_http();
+    }
     Status::unavailable(format!("{NOTHING_SENT}{}", error.message)).into_http()
 }
 

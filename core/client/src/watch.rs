@@ -296,7 +296,7 @@ impl Watch {
                 Ok(stream) => self.state = State::Open(Box::new(stream)),
                 Err(status) => {
                     let connection = connection.clone();
-                    self.handle_failure(&connection, &Failure::of(&status));
+                    self.handle_failure(&connection, &connection.failure(&status));
                 }
             },
             State::Comparing(stream, comparing) => {
@@ -309,7 +309,7 @@ impl Watch {
                 let connection = stream.connection.clone();
                 match event {
                     Some(Ok(response)) => self.handle_response(&connection, response),
-                    Some(Err(status)) => self.handle_failure(&connection, &Failure::of(&status)),
+                    Some(Err(status)) => self.handle_failure(&connection, &connection.failure(&status)),
                     None => self.handle_failure(
                         &connection,
                         &Failure::of(&Status::unavailable("the stream ended")),
@@ -329,9 +329,7 @@ impl Watch {
                 .get_or_insert_with(|| self.client.deadline())
         };
         let client = self.client.clone();
-        self.state = State::Connecting(Box::pin(
-            async move { client.connections().dedicated(bound).await },
-        ));
+        self.state = State::Connecting(Box::pin(async move { client.dedicated_connection(bound).await }));
     }
 
     fn connect_failed(&mut self, mut error: Error) {
@@ -441,7 +439,7 @@ impl Watch {
 
     fn compared(&mut self, connection: &Connection, now: std::result::Result<StoreRevision, Status>) {
         match now {
-            Err(status) => self.handle_failure(connection, &Failure::of(&status)),
+            Err(status) => self.handle_failure(connection, &connection.failure(&status)),
             Ok(now) if now.cluster_id != self.cluster_id || now.revision < self.reached => {
                 self.replaced(connection, now);
             }
@@ -480,11 +478,16 @@ impl Watch {
                 connection.endpoint()
             )));
         }
-        self.handle_failure(connection, &Failure::of_watch_reason(reason));
+        self.handle_failure(
+            connection,
+            &connection.check_token(Failure::of_watch_reason(reason)),
+        );
     }
 
     fn handle_failure(&mut self, connection: &Connection, failure: &Failure) {
-        self.client.connections().abandon(connection);
+        if !failure.needs_login() {
+            self.client.connections().abandon(connection);
+        }
         self.last_error = Some(format!("{}: {}", connection.endpoint(), failure.text));
         if failure.effect == Effect::Refused {
             let call = Call::read(&self.what, b"");

@@ -1,5 +1,6 @@
 //! Tests calls against servers that crash, hang or refuse connections.
 
+mod security;
 mod support;
 
 use std::time::{Duration, Instant};

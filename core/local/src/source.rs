@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, trust};
+use cfgstore_client::{
+    Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, SecuritySettings, trust,
+};
 use cfgstore_mirror::{Reader, Snapshot};
 
 use crate::error::from_mirror;
@@ -29,6 +31,8 @@ const MAX_CLIENTS: usize = 4;
 pub struct Settings {
     /// The store's address, in the syntax of [`Address::parse`]. Members are reached through an agent.
     pub endpoints: String,
+    /// The settings for TLS and the login.
+    pub security: SecuritySettings,
     /// The data directory. If `None`, the client core chooses it.
     pub data_dir: Option<PathBuf>,
     /// The mirror's directory, or a link to it. If `None`, it is `mirror` next to the socket.
@@ -110,13 +114,16 @@ impl Heartbeat {
 impl Source {
     /// Validates the settings. The mirror and the connections are opened on first use.
     pub fn new(settings: Settings) -> Result<Source, Error> {
-        let address = match Address::parse(&settings.endpoints)? {
+        let (tls, credentials) = settings.security.resolve()?;
+        let address = match Address::parse_with(&settings.endpoints, &tls)? {
             // Reads come from this host's memory, so members are always reached through an agent.
             Address::Members(members) => Address::Agent(members),
             address => address,
         };
         let options = Options {
             address,
+            tls,
+            credentials,
             data_dir: settings.data_dir,
             mirror_dir: settings.mirror_dir,
             autostart: settings.autostart,

@@ -65,7 +65,11 @@ static void options(const char *address) {
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
     bad.address = "https://a";
     bad.address_length = 9;
-    EXPECT(CFGSTORE_UNSUPPORTED, cfgstore_open(&bad, &opened, &error));
+    bad.user = "shop";
+    bad.user_length = 4;
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
+    CHECK(message_has("without a password"));
+    bad = good;
     bad.address = "embedded:relative";
     bad.address_length = strlen(bad.address);
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));

@@ -36,6 +36,8 @@ const fn class_name(kind: ErrorKind) -> &'static str {
         ErrorKind::Internal => r"Cfgstore\Exception\InternalException",
         ErrorKind::Sealed => r"Cfgstore\Exception\SealedException",
         ErrorKind::SchemaViolation => r"Cfgstore\Exception\SchemaException",
+        ErrorKind::Unauthenticated => r"Cfgstore\Exception\AuthenticationException",
+        ErrorKind::Tls => r"Cfgstore\Exception\TlsException",
     }
 }
 

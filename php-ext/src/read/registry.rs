@@ -80,6 +80,7 @@ impl Registry {
         let endpoints = str::from_utf8(endpoints).map_err(|_| invalid("cfgstore.endpoints is not UTF-8"))?;
         let store = Rc::new(Store::new(cfgstore_local::Settings {
             endpoints: endpoints.to_owned(),
+            security: Default::default(),
             data_dir: path_setting(data_dir),
             mirror_dir: path_setting(mirror_dir),
             cfgstored: path_setting(&settings.cfgstored.borrow()),

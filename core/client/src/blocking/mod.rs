@@ -29,6 +29,7 @@ use crate::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult
 use crate::lock::LockOptions;
 use crate::notifications::{DeadLetter, NotificationRule, NotificationStatus};
 use crate::options::Options;
+use crate::replaced::StoreRevision;
 use crate::schemas::{BoundSchema, Violations};
 use crate::status::{AgentStatus, Status};
 use crate::txn::{Txn, TxnOutcome};
@@ -83,6 +84,16 @@ impl Client {
             return Ok(None);
         }
         Ok(self.driver.client()?.options().keyring.clone())
+    }
+
+    /// See [`crate::Client::login`].
+    pub fn login(&self) -> Result<()> {
+        self.driver.run(async |client| client.login().await)
+    }
+
+    /// See [`crate::Client::store_revision`].
+    pub fn store_revision(&self) -> Result<StoreRevision> {
+        self.driver.run(async |client| client.store_revision().await)
     }
 
     /// See [`crate::Client::get`].

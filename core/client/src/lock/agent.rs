@@ -48,7 +48,7 @@ impl AgentHold {
         key: Bytes,
         options: &LockOptions,
     ) -> Result<Option<(Hold, Bytes, i64)>> {
-        let connection = client.connections().dedicated(client.deadline()).await?;
+        let connection = client.dedicated_connection(client.deadline()).await?;
         let mut guard = ShutdownGuard(Some(connection.clone()));
         // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
         let deadline = client.deadline_after(options.wait);

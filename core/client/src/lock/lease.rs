@@ -19,7 +19,7 @@ use crate::call::{Call, attempt, on};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::leases::renew;
-use crate::refusal::{Effect, Failure};
+use crate::refusal::Effect;
 
 /// Maximum number of keys read when searching for a lock's queue entries. Unrelated keys can share the lock's
 /// prefix.
@@ -118,7 +118,7 @@ impl LeaseHold {
         // The queue entries of earlier attempts remain until their leases are revoked.
         let mut own_leases = vec![self.lease];
         loop {
-            let connection = self.client.connections().shared(self.client.deadline()).await?;
+            let connection = self.client.shared_connection(self.client.deadline()).await?;
             let request = v3lockpb::LockRequest {
                 name: key.clone(),
                 lease: self.lease,
@@ -135,7 +135,7 @@ impl LeaseHold {
                 }
                 Err(_) => return Ok(None),
                 Ok(Ok(response)) => return Ok(Some(response.into_inner().key)),
-                Ok(Err(status)) => Failure::of(&status),
+                Ok(Err(status)) => connection.failure(&status),
             };
             if failure.broken {
                 self.client.connections().abandon(&connection);

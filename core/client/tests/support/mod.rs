@@ -9,12 +9,12 @@ pub mod scripted;
 pub mod worker;
 
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{self, Mode};
-use cfgstore_client::{Address, Options};
+use cfgstore_client::{Address, Options, TlsOptions};
 pub use free_port::free_port;
 use tempfile::TempDir;
 
@@ -30,6 +30,8 @@ const MEMBERS: &str = "CFGSTORE_TEST_MEMBERS";
 pub struct Etcd {
     members: Vec<Member>,
     dir: TempDir,
+    /// The directory with the members' certificate, and the options of clients.
+    tls: Option<(PathBuf, TlsOptions)>,
 }
 
 struct Member {
@@ -40,16 +42,25 @@ struct Member {
 
 impl Etcd {
     pub fn start() -> Etcd {
+        Etcd::launch(None)
+    }
+
+    /// Starts members that require client certificates, with `ca.crt` and `member.*` from `certificates`.
+    pub fn start_with_tls(certificates: &Path, client: TlsOptions) -> Etcd {
+        Etcd::launch(Some((certificates.into(), client)))
+    }
+
+    fn launch(tls: Option<(PathBuf, TlsOptions)>) -> Etcd {
         let count = std::env::var(MEMBERS).map_or(1, |count| count.parse().expect("a number of members"));
         let dir = tempfile::tempdir().unwrap();
         let ports: Vec<(u16, u16)> = (0..count).map(|_| (free_port(), free_port())).collect();
         let member = |index: usize| Member {
-            child: spawn(&dir, &ports, index),
+            child: spawn(&dir, &ports, index, tls.as_ref()),
             client_port: ports[index].0,
             peer_port: ports[index].1,
         };
         let members = (0..count).map(member).collect();
-        let etcd = Etcd { members, dir };
+        let etcd = Etcd { members, dir, tls };
         etcd.wait_until_serving();
         etcd
     }
@@ -65,7 +76,16 @@ impl Etcd {
     }
 
     pub fn options(&self) -> Options {
-        options_for(&self.ports())
+        self.options_for(&self.ports())
+    }
+
+    fn options_for(&self, ports: &[u16]) -> Options {
+        let mut options = options_for(ports);
+        if let (Some((_, tls)), Address::Members(members)) = (&self.tls, &mut options.address) {
+            members.iter_mut().for_each(|member| member.tls = true);
+            options.tls = tls.clone();
+        }
+        options
     }
 
     pub fn client(&self, mode: Mode) -> blocking::Client {
@@ -106,12 +126,13 @@ impl Etcd {
         let ports: Vec<(u16, u16)> = (self.members.iter())
             .map(|member| (member.client_port, member.peer_port))
             .collect();
-        self.members[index].child = spawn(&self.dir, &ports, index);
+        self.members[index].child = spawn(&self.dir, &ports, index, self.tls.as_ref());
     }
 
     fn wait_until_serving(&self) {
         for member in &self.members {
-            let client = blocking::Client::new(options_for(&[member.client_port]), Mode::NoThread).unwrap();
+            let client =
+                blocking::Client::new(self.options_for(&[member.client_port]), Mode::NoThread).unwrap();
             let deadline = Instant::now() + TIMEOUT;
             while let Err(error) = client.get("x") {
                 assert!(Instant::now() < deadline, "{error}\n{}", self.logs());
@@ -151,9 +172,9 @@ fn log_file(dir: &TempDir, index: usize) -> PathBuf {
 
 /// Starts member `index`. `ports` holds each member's client and peer port. etcd and cfgstored take the same
 /// flags.
-fn spawn(dir: &TempDir, ports: &[(u16, u16)], index: usize) -> Child {
+fn spawn(dir: &TempDir, ports: &[(u16, u16)], index: usize, tls: Option<&(PathBuf, TlsOptions)>) -> Child {
     let url = |port: u16| format!("http://127.0.0.1:{port}");
-    let (client, peer) = (url(ports[index].0), url(ports[index].1));
+    let (mut client, peer) = (url(ports[index].0), url(ports[index].1));
     let (program, needed) = match std::env::var_os(OTHER_SERVER) {
         Some(cfgstored) => (cfgstored, "the cfgstored to be tested"),
         None => ("etcd".into(), "Debian's etcd-server"),
@@ -169,6 +190,17 @@ fn spawn(dir: &TempDir, ports: &[(u16, u16)], index: usize) -> Child {
     // A single member restarts faster with a short timeout. A cluster must not lose its leader under load.
     let election_timeout_ms = if ports.len() == 1 { "200" } else { "1000" };
     let mut command = Command::new(program);
+    if let Some((certificates, _)) = tls {
+        client = client.replace("http:", "https:");
+        command.arg("--client-cert-auth");
+        for (flag, file) in [
+            ("--trusted-ca-file", "ca.crt"),
+            ("--cert-file", "member.crt"),
+            ("--key-file", "member.key"),
+        ] {
+            command.arg(flag).arg(certificates.join(file));
+        }
+    }
     command
         .args(["--name", &format!("m{index}"), "--data-dir"])
         .arg(dir.path().join(format!("m{index}")))
@@ -183,7 +215,7 @@ fn spawn(dir: &TempDir, ports: &[(u16, u16)], index: usize) -> Child {
             "--election-timeout",
             election_timeout_ms,
         ])
-        .args(["--log-level", "warn"])
+        .args(["--log-level", "warn", "--bcrypt-cost", "4"])
         .stdout(Stdio::null())
         .stderr(log)
         .spawn()

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use cfgstore_client::blocking::Client;
 use cfgstore_client::seal::Keyring;
-use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result};
+use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result, StoreRevision};
 use cfgstore_mirror::Snapshot;
 
 use super::ReadOptions;
@@ -268,10 +268,7 @@ impl Shared {
     }
 
     fn server_position(&self) -> Result<Position> {
-        // Every response carries the revision, and a key that does not exist is the cheapest to read.
-        let RangeResult {
-            cluster_id, revision, ..
-        } = self.client.range(&Range::key(b"\0").keys_only())?;
+        let StoreRevision { cluster_id, revision } = self.client.store_revision()?;
         let position = Position { cluster_id, revision };
         self.record_seen(position);
         Ok(position)

@@ -130,7 +130,7 @@ mod tests {
     fn members_are_read_and_anything_else_is_refused() {
         let members = AgentConfig::parse_members("http://a:1,http://b:2379").unwrap();
         assert_eq!(members.len(), 2);
-        for text in ["", "unix:///x", "agent:http://a:1", "https://a:1", "http://a:b"] {
+        for text in ["", "unix:///x", "agent:http://a:1", "http://a:b"] {
             let error = AgentConfig::parse_members(text).unwrap_err().to_string();
             assert!(error.starts_with("--endpoints"), "{text}: {error}");
         }
