@@ -3,7 +3,7 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 
-.PHONY: help setup setup-test build demo demo-stop check test test-php-debug test-php-versions soak
+.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions soak
 .PHONY: bench bench-php bench-languages bench-cluster fmt clean
 
 help:
@@ -11,6 +11,7 @@ help:
 	@echo "make demo-stop          Stops the demo."
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
+	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
 	@echo "make test               Builds and runs every test (needs root; under 35 minutes on 2 cores)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
@@ -38,6 +39,9 @@ demo-stop:
 
 check: setup
 	@scripts/check.sh $(BASE)
+
+audit:
+	@scripts/audit.sh
 
 test:
 	@scripts/test.sh

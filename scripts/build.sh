@@ -6,7 +6,8 @@ cd "$(dirname "$0")/.."
 out=${1:-build}
 target=${CARGO_TARGET_DIR:-target}/release
 
-cargo build --release --locked --workspace --exclude cfgstore-tests
+packages=(--workspace --exclude cfgstore-tests)
+cargo build --release --locked "${packages[@]}"
 mkdir -p "$out/python"
 # install replaces the file: a running process keeps the one it has mapped
 install -m 755 "$target/cfgstored" "$target/cfgctl" "$out/"
@@ -16,3 +17,4 @@ install -m 755 "$target/libcfgstore_php.so" "$out/cfgstore.so"
 install -m 644 include/cfgstore.h "$out/cfgstore.h"
 install -m 755 "$target/libcfgstore_python.so" "$out/python/cfgstore.abi3.so"
 install -m 644 bindings/python/cfgstore.pyi "$out/python/"
+scripts/sbom.py "${packages[@]}" >"$out/cfgstore.cdx.json"

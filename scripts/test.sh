@@ -78,7 +78,7 @@ no_warnings() { ! grep -A12 '^warning' "$1"; }
 loaded="agent_kills apache fpm lock mirror_in_php soak stored_copy"
 
 step "format"                      cargo fmt --all --check
-step "dependency audit"            python3 scripts/audit.py
+step "dependency policy"           scripts/audit.sh --allow-offline
 step "release build"               scripts/build.sh build
 
 # Everything below uses the release profile, so that dependencies are compiled once.
@@ -108,6 +108,7 @@ join "documentation and its examples"
 step "tests under load"            scripts/test-package.py cfgstore-tests $loaded -- --test-threads=1
 
 echo
+grep '^NOT CHECKED' "$logs/dependency-policy.log"
 echo "took $((SECONDS - started)) s"
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]
