@@ -85,8 +85,8 @@ pub struct cfgstore_options_t {
     /// sealed values. It is a file path, "env:NAME" for an environment variable, or "command:PROGRAM
     /// ARGUMENT…" for a program that prints it and is run without a shell. A file must not be accessible to
     /// other users. The keyring is read on first use and again after it changes. While it cannot be read,
-    /// writes and reads of sealed values fail with CFGSTORE_SEALED. Default: no keyring, so sealed values are
-    /// returned as they are stored.
+    /// writes fail with CFGSTORE_SEALED, and so do reads until it has been read once. Default: no keyring, so
+    /// sealed values are returned as they are stored.
     pub keyring: *const c_char,
     /// Its length in bytes.
     pub keyring_length: usize,

@@ -55,7 +55,10 @@ foreach ([$keyring_path, "$directory/missing.json", 'relative.json', 'env:', "a\
     echo str_replace($directory, 'DIR', failure(fn () => (new Cfgstore\Client(prefix: $prefix, keyring: $bad))->put('z', 1))), "\n";
 }
 check('nothing was stored', !$raw->has('z'));
-check('unsealed values stay readable', (new Cfgstore\Client(prefix: $prefix, keyring: "$directory/missing.json"))->get('plain') === 'injected');
+$missing = new Cfgstore\Client(prefix: $prefix, keyring: "$directory/missing.json");
+check('unsealed values need the keyring too', str_starts_with(failure(fn () => $missing->get('plain')), 'SealedException'));
+write_keyring("$directory/missing.json", $keys, ["{$prefix}*"]);
+check('they are readable once it is loaded', $missing->get('plain') === 'injected');
 echo str_replace($directory, 'DIR', php("echo get_class((function () { try { new Cfgstore\\Client(keyring: '/etc/passwd'); } catch (Exception \$e) { return \$e; } })());",
     ['open_basedir' => $directory])), "\n";
 echo php('try { new Cfgstore\Client(); } catch (Exception $e) { echo $e->getMessage(), "\n"; }', ['cfgstore.keyring' => 'relative.json']);
@@ -91,7 +94,8 @@ InvalidArgumentException: keyring has a NUL byte
 AccessDeniedException: only php.ini may name a program that gives a keyring (cfgstore.keyring)
 SealedException: the value of "/keyring/z" can be neither sealed nor opened: the keyring in the environment variable CFGSTORE_NO_SUCH cannot be read: it is not set
 ok - nothing was stored
-ok - unsealed values stay readable
+ok - unsealed values need the keyring too
+ok - they are readable once it is loaded
 Cfgstore\Exception\AccessDeniedException
 the keyring's path is not absolute; %s
 ok - only php.ini can set the keyring

@@ -15,18 +15,14 @@ use crate::source::{Source, Stamp};
 /// Minimum interval between runs of a keyring command.
 const COMMAND_PAUSE: Duration = Duration::from_secs(10);
 
-/// Maximum backoff after a failed command, when only plaintext values are being read.
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-
 /// A keyring that is loaded on first use and reloaded as needed, so keys can be rotated without a restart.
 ///
 /// A file is checked for changes before each write, and when a value is sealed with an unknown key. A command
-/// is run again for an unknown key or, if it failed, before a write, but at most every 10 s.
+/// is run again for an unknown key or after a failure, but at most every 10 s.
 ///
 /// While the source is unreadable, all writes fail, because it is unknown which values must be sealed. Reads
-/// use the last keyring that was loaded. If no keyring has been loaded yet, plaintext values are returned
-/// without the `require_sealed` check, and these reads retry a failed command after 10 s, 20 s and so on, up
-/// to 5 min.
+/// use the last keyring that was loaded. Until one has been loaded, reads of plaintext values fail too,
+/// because it is unknown whether `require_sealed` forbids them.
 ///
 /// This type is thread-safe. Calls block while the source is being read.
 pub struct LiveKeyring {
@@ -42,8 +38,6 @@ struct State {
     stamp: Option<Stamp>,
     last_read: Option<Instant>,
     failure: Option<KeyringError>,
-    /// Number of consecutive failures.
-    failures: u32,
 }
 
 /// The operation that needs the keyring.
@@ -167,13 +161,13 @@ impl LiveKeyring {
     }
 
     fn check_plain(&self, key: &[u8]) -> Result<(), SealError> {
-        match self.last_known(Need::Check) {
-            Ok(ring) if ring.requires_sealed() && ring.covers(key) => {
-                Err(SealError::NotSealed { key: printable(key) })
-            }
-            // Plaintext stays readable without a keyring. Opening a sealed value reports the keyring error.
-            Ok(_) | Err(_) => Ok(()),
+        let ring = self
+            .last_known(Need::Check)
+            .map_err(|problem| no_keyring(key, problem))?;
+        if ring.requires_sealed() && ring.covers(key) {
+            return Err(SealError::NotSealed { key: printable(key) });
         }
+        Ok(())
     }
 }
 
@@ -187,12 +181,8 @@ impl State {
             Ok(ring) => {
                 self.ring = Some(Arc::new(ring));
                 self.failure = None;
-                self.failures = 0;
             }
-            Err(failure) => {
-                self.failure = Some(failure);
-                self.failures += 1;
-            }
+            Err(failure) => self.failure = Some(failure),
         }
         self.last_read = Some(Instant::now());
     }
@@ -215,21 +205,9 @@ fn is_read_due(source: &Source, state: &State, need: Need<'_>) -> bool {
         && match source {
             Source::File(_) => has_failed || stamp_of(source) != state.stamp,
             // A command that hangs or fails must not delay every operation.
-            Source::Command(_) => last_read.elapsed() >= pause(state.failures, need),
+            Source::Command(_) => last_read.elapsed() >= COMMAND_PAUSE,
             Source::Env(_) | Source::Captured(..) => has_failed,
         }
-}
-
-/// Returns the delay before a command may run again after consecutive `failures`.
-fn pause(failures: u32, need: Need<'_>) -> Duration {
-    match need {
-        // These operations fail without the keyring, so retry soon.
-        Need::Store | Need::Open(_) => COMMAND_PAUSE,
-        Need::Check => {
-            let doubled = COMMAND_PAUSE.saturating_mul(1 << failures.saturating_sub(1).min(16));
-            doubled.min(LONGEST_PAUSE)
-        }
-    }
 }
 
 fn stamp_of(source: &Source) -> Option<Stamp> {
@@ -276,7 +254,7 @@ mod tests {
     use crate::Pattern;
 
     #[test]
-    fn a_command_that_has_failed_is_run_again_for_plaintext_values() {
+    fn plaintext_is_refused_until_a_failing_command_succeeds() {
         let directory = tempfile::tempdir().unwrap();
         let (runs, keys) = (directory.path().join("runs"), directory.path().join("keys"));
         let script = directory.path().join("script");
@@ -292,30 +270,18 @@ mod tests {
             let mut state = live.state.lock().unwrap();
             state.last_read = state.last_read.and_then(|at| at.checked_sub(time));
         };
-        assert_eq!(live.open(b"a", b"1").unwrap(), None);
-        let mut pause = COMMAND_PAUSE;
-        for failed_runs in 1..8 {
-            pass(pause / 2);
-            assert_eq!(live.open(b"a", b"1").unwrap(), None);
-            assert_eq!(
-                count(),
-                failed_runs,
-                "the command must not run during the backoff"
-            );
-            pass(pause / 2);
-            assert_eq!(live.open(b"a", b"1").unwrap(), None);
-            assert_eq!(count(), failed_runs + 1);
-            pause = (pause * 2).min(LONGEST_PAUSE);
+        for expected_runs in 1..3 {
+            for key in [b"a", b"b"] {
+                assert!(matches!(live.open(key, b"1"), Err(SealError::NoKeyring { .. })));
+            }
+            assert_eq!(count(), expected_runs);
+            pass(COMMAND_PAUSE);
         }
-        // Writes retry without the long backoff.
-        pass(COMMAND_PAUSE);
-        assert!(live.seal(b"a", b"1").is_err());
-        assert_eq!(count(), 9);
 
         let ring = Keyring::generate("one", vec![Pattern::parse("a").unwrap()]).unwrap();
         let strict = ring.to_json().replacen('{', "{\"require_sealed\":true,", 1);
         fs::write(&keys, strict).unwrap();
-        pass(LONGEST_PAUSE);
+        assert_eq!(live.open(b"b", b"1").unwrap(), None);
         assert!(matches!(live.open(b"a", b"1"), Err(SealError::NotSealed { .. })));
     }
 }

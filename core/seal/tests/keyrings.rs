@@ -222,7 +222,7 @@ fn a_changed_file_is_noticed_by_a_running_program() {
 }
 
 #[test]
-fn a_file_that_is_broken_stops_writes_and_not_reads() {
+fn a_broken_file_stops_writes_and_reads_use_the_last_keyring() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("keyring.json");
     let live = LiveKeyring::new(source(path.to_str().unwrap()));
@@ -230,7 +230,10 @@ fn a_file_that_is_broken_stops_writes_and_not_reads() {
         live.seal(b"/other", b"1"),
         Err(SealError::NoKeyring { .. })
     ));
-    assert_eq!(live.open(b"/other", b"1").unwrap(), None);
+    assert!(matches!(
+        live.open(b"/other", b"1"),
+        Err(SealError::NoKeyring { .. })
+    ));
     assert!(
         live.open(b"/secret/a", &keyring().seal(b"/secret/a", b"1").unwrap())
             .is_err()
@@ -243,6 +246,7 @@ fn a_file_that_is_broken_stops_writes_and_not_reads() {
         Err(SealError::NoKeyring { .. })
     ));
     assert!(live.seal(b"/other", b"1").is_err());
+    assert_eq!(live.open(b"/other", b"1").unwrap(), None);
     assert_eq!(live.open(b"/secret/a", &sealed).unwrap().unwrap(), b"1");
 }
 
