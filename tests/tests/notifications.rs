@@ -495,3 +495,53 @@ fn a_command_that_does_not_end_is_killed() {
         newer || state.is_empty() || state.contains(") Z ")
     });
 }
+
+#[test]
+fn the_allow_list_applies_to_new_and_existing_rules() {
+    let host = Host::new();
+    let (listed, unlisted) = (HttpSink::start(), HttpSink::start());
+    let server = host.cfgstored(&[]);
+    host.cfgctl(&[
+        "notify",
+        "set",
+        "old",
+        "--prefix=app/",
+        "--webhook",
+        &unlisted.url("/"),
+    ]);
+    server.kill();
+
+    let _server = host.cfgstored(&[&format!("--notify-allowed-targets=127.0.0.1:{}", listed.port())]);
+    for target in [
+        ["--webhook", &unlisted.url("/")].as_slice(),
+        &["--slack=https://hooks.slack.com/x"],
+        &[
+            "--smtp=smtp://127.0.0.1",
+            "--from=a@example.com",
+            "--to=b@example.com",
+        ],
+    ] {
+        let refused = Command::new(host.built("cfgctl"))
+            .args(["--endpoints", &host.socket_url()])
+            .args(["notify", "set", "new", "--prefix=app/"])
+            .args(target)
+            .output()
+            .expect("cfgctl");
+        let message = String::from_utf8_lossy(&refused.stderr);
+        assert!(message.contains("--notify-allowed-targets"), "{refused:?}");
+    }
+    host.cfgctl(&[
+        "notify",
+        "set",
+        "new",
+        "--prefix=app/",
+        "--webhook",
+        &listed.url("/"),
+    ]);
+    host.cfgctl(&["put", "app/a", "1"]);
+    listed.next();
+    wait_until("the old rule to report the refusal", || {
+        host.cfgctl(&["notify", "list"]).contains("are not allowed")
+    });
+    assert!(unlisted.try_next().is_none());
+}

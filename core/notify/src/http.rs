@@ -14,7 +14,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, pki_types::ServerName};
 use url::Url;
 
+use crate::allowed::AllowedTargets;
 use crate::failure::Failure;
+use crate::validate::host_and_port;
 
 /// A TLS client configuration that loads the host's root certificates on first use. `SSL_CERT_FILE` and
 /// `SSL_CERT_DIR` override their location.
@@ -41,22 +43,23 @@ fn client_config() -> ClientConfig {
 /// Posts JSON and succeeds on a 2xx status. The caller must apply a timeout.
 pub(crate) async fn post(
     tls: &Tls,
+    allowed: &AllowedTargets,
     url: &Url,
     headers: &[(&'static str, String)],
     body: Vec<u8>,
 ) -> Result<(), Failure> {
-    let host = url.host_str().unwrap_or_default();
-    let port = url.port_or_known_default().unwrap_or(80);
+    let (host, port) = host_and_port(url);
     let fail = |what: &str, error: &dyn std::fmt::Display| {
         Failure::transient(format!("{host}, port {port}: {what}: {error}"))
     };
-    let name = host.trim_matches(['[', ']']).to_owned();
-    let tcp = TcpStream::connect((name.as_str(), port))
+    let addresses = allowed.resolve(&host, port).await?;
+    let tcp = TcpStream::connect(addresses.as_slice())
         .await
         .map_err(|error| fail("can't connect", &error))?;
     let request = request(url, headers, body).map_err(|error| fail("can't build the request", &error))?;
     let response = if url.scheme() == "https" {
-        let server = ServerName::try_from(name).map_err(|error| fail("invalid TLS server name", &error))?;
+        let server =
+            ServerName::try_from(host.clone()).map_err(|error| fail("invalid TLS server name", &error))?;
         let stream = TlsConnector::from(tls.config())
             .connect(server, tcp)
             .await
@@ -66,7 +69,7 @@ pub(crate) async fn post(
         exchange(tcp, request).await
     };
     let (status, retry_after) = response.map_err(|error| fail("no response", &error))?;
-    check_status(host, status, retry_after)
+    check_status(&host, status, retry_after)
 }
 
 fn request(

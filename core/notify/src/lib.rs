@@ -9,12 +9,14 @@
 //!
 //! A rule refers to secrets by [`SecretRef`], which the sending member resolves. Errors never contain a
 //! secret or the path of a target's URL. Rules cannot run commands; hooks that do are configured on each
-//! host's own command line.
+//! host's own command line. [`AllowedTargets`] limits where a member connects.
 
+mod allowed;
 mod email;
 mod failure;
 mod http;
 mod message;
+mod network;
 mod redact;
 mod rule;
 mod schedule;
@@ -27,6 +29,7 @@ mod time;
 mod validate;
 mod webhook;
 
+pub use allowed::{AllowedTargets, InvalidEntry, TargetNotAllowed};
 pub use failure::Failure;
 pub use message::{Author, Change, MAX_CHANGES, Message};
 pub use redact::RedactedValue;

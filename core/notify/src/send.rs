@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::allowed::AllowedTargets;
 use crate::email;
 use crate::failure::Failure;
 use crate::http::{self, Tls};
@@ -20,6 +21,7 @@ pub const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Sends messages, with the secrets of this member.
 pub struct Sender {
     secrets: Secrets,
+    allowed: AllowedTargets,
     tls: Tls,
 }
 
@@ -30,12 +32,18 @@ impl fmt::Debug for Sender {
 }
 
 impl Sender {
-    /// Creates a sender that resolves references with `secrets`.
-    pub fn new(secrets: Secrets) -> Sender {
+    /// Creates a sender that resolves references with `secrets` and connects only to `allowed` targets.
+    pub fn new(secrets: Secrets, allowed: AllowedTargets) -> Sender {
         Sender {
             secrets,
+            allowed,
             tls: Tls::default(),
         }
+    }
+
+    /// Returns the targets that this sender connects to.
+    pub fn allowed_targets(&self) -> &AllowedTargets {
+        &self.allowed
     }
 
     /// Makes one attempt, which succeeds if the target acknowledges the message. Requires a tokio runtime
@@ -63,7 +71,7 @@ impl Sender {
                 signature(&secret, now_unix_ms.div_euclid(1000), &body),
             ));
         }
-        http::post(&self.tls, &url, &headers, body).await
+        http::post(&self.tls, &self.allowed, &url, &headers, body).await
     }
 
     async fn slack(&self, target: &Slack, message: &Message) -> Result<(), Failure> {
@@ -75,7 +83,14 @@ impl Sender {
             }
             false => slack_url(&target.url).map_err(Failure::permanent)?,
         };
-        http::post(&self.tls, &url, &[], slack::body(message, &target.channel)).await
+        http::post(
+            &self.tls,
+            &self.allowed,
+            &url,
+            &[],
+            slack::body(message, &target.channel),
+        )
+        .await
     }
 
     async fn email(&self, target: &Email, message: &Message, now_unix_ms: i64) -> Result<(), Failure> {
@@ -88,7 +103,7 @@ impl Sender {
         let login = password
             .as_deref()
             .map(|password| (target.user.as_str(), password));
-        smtp::send(&server, login, email, SEND_TIMEOUT).await
+        smtp::send(&self.allowed, &server, login, email, SEND_TIMEOUT).await
     }
 
     /// Resolves a secret. Failures are transient because the member is at fault, not the message.

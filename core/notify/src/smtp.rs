@@ -2,45 +2,56 @@
 
 use std::time::Duration;
 
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Tls, TlsParameters};
-use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 
+use crate::allowed::AllowedTargets;
 use crate::failure::Failure;
 use crate::secret::scrub;
 use crate::validate::{Encryption, SmtpServer};
 
 /// Sends an e-mail, with an optional `(user, password)`. It fails if the server rejects any recipient.
 pub(crate) async fn send(
+    allowed: &AllowedTargets,
     server: &SmtpServer,
     login: Option<(&str, &str)>,
     email: lettre::Message,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let mut builder = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&server.host)
-        .port(server.port)
-        .tls(tls(server)?)
-        .timeout(Some(timeout));
-    if let Some((user, password)) = login {
-        builder = builder.credentials(Credentials::new(user.to_owned(), password.to_owned()));
-    }
-    let secrets: Vec<&str> = login.iter().map(|(_, password)| *password).collect();
-    match builder.build::<Tokio1Executor>().send(email).await {
-        Ok(_) => Ok(()),
-        Err(error) => Err(failure(&server.host, &error, &secrets)),
-    }
+    let addresses = allowed.resolve(&server.host, server.port).await?;
+    let (implicit_tls, starttls) = match server.encryption {
+        Encryption::None => (None, None),
+        Encryption::StartTls => (None, Some(tls(server)?)),
+        Encryption::Tls => (Some(tls(server)?), None),
+    };
+    // lettre's transport would resolve the name again, so the session uses a connection directly.
+    let session = async {
+        let hello = ClientId::default();
+        let mut connection =
+            AsyncSmtpConnection::connect_tokio1(&addresses[..], Some(timeout), &hello, implicit_tls, None)
+                .await?;
+        if let Some(parameters) = starttls {
+            connection.starttls(parameters, &hello).await?;
+        }
+        if let Some((user, password)) = login {
+            let credentials = Credentials::new(user.to_owned(), password.to_owned());
+            connection.auth(DEFAULT_MECHANISMS, &credentials).await?;
+        }
+        connection.send(email.envelope(), &email.formatted()).await?;
+        // This sends QUIT and ignores errors, because the server has accepted the message.
+        connection.abort().await;
+        Ok(())
+    };
+    let password = login.map(|(_, password)| password);
+    session
+        .await
+        .map_err(|error| failure(&server.host, &error, password.as_slice()))
 }
 
-fn tls(server: &SmtpServer) -> Result<Tls, Failure> {
-    let parameters = || {
-        TlsParameters::new(server.host.clone())
-            .map_err(|error| Failure::transient(format!("{}: TLS can't be set up: {error}", server.host)))
-    };
-    Ok(match server.encryption {
-        Encryption::None => Tls::None,
-        Encryption::StartTls => Tls::Required(parameters()?),
-        Encryption::Tls => Tls::Wrapper(parameters()?),
-    })
+fn tls(server: &SmtpServer) -> Result<TlsParameters, Failure> {
+    TlsParameters::new(server.host.clone())
+        .map_err(|error| Failure::transient(format!("{}: TLS can't be set up: {error}", server.host)))
 }
 
 fn failure(host: &str, error: &lettre::transport::smtp::Error, secrets: &[&str]) -> Failure {

@@ -7,8 +7,8 @@ mod sink;
 use std::time::Duration;
 
 use cfgstore_notify::{
-    Author, Change, DELIVERY_HEADER, Email, Failure, Kind, Message, Rule, SIGNATURE_HEADER, Secrets, Sender,
-    Slack, Target, Webhook, signature,
+    AllowedTargets, Author, Change, DELIVERY_HEADER, Email, Failure, Kind, Message, Rule, SIGNATURE_HEADER,
+    Secrets, Sender, Slack, Target, Webhook, signature,
 };
 use sink::{HttpSink, SmtpSink};
 
@@ -66,17 +66,21 @@ fn message() -> Message {
 
 /// Sends the sample message with a valid `rule`. The reference `file:secret` resolves to [`SECRET`].
 fn send(rule: &Rule) -> Result<(), Failure> {
+    send_with(rule, AllowedTargets::default(), SECRET)
+}
+
+fn send_with(rule: &Rule, allowed: AllowedTargets, secret: &str) -> Result<(), Failure> {
     rule.check().unwrap();
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("secret"), SECRET).unwrap();
-    let sender = Sender::new(Secrets::new(dir.path()));
+    std::fs::write(dir.path().join("secret"), secret).unwrap();
+    let sender = Sender::new(Secrets::new(dir.path()), allowed);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     let outcome = runtime.block_on(sender.send(rule, &message(), NOW_MS));
     if let Err(failure) = &outcome {
-        assert!(!failure.reason.contains(SECRET), "{failure}");
+        assert!(!failure.reason.contains(secret), "{failure}");
     }
     outcome
 }
@@ -111,7 +115,7 @@ fn a_slack_url_is_resolved_and_kept_secret() {
         url: "file:url".into(),
         channel: "#ops".into(),
     }));
-    let sender = Sender::new(Secrets::new(dir.path()));
+    let sender = Sender::new(Secrets::new(dir.path()), AllowedTargets::default());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -237,4 +241,36 @@ fn starttls_is_required_if_configured() {
     let server = sink.url().replace("smtp://", "smtp+starttls://");
     let failure = send(&email(server, "me")).unwrap_err();
     assert!(!failure.permanent, "{failure}");
+}
+
+#[test]
+fn every_kind_of_delivery_checks_the_name_and_its_addresses() {
+    let (http, smtp) = (HttpSink::start(), SmtpSink::start());
+    let by_name = |url: String| url.replace("127.0.0.1", "localhost");
+    let url = by_name(http.url("/hook"));
+    let slack = rule(Target::Slack(Slack {
+        url: "file:secret".into(),
+        channel: String::new(),
+    }));
+    let rules = [webhook(url.clone(), ""), slack, email(by_name(smtp.url()), "")];
+    for (list, reason) in [
+        ("none", "not allowed"),
+        ("127.0.0.1", "not allowed"),
+        ("localhost:1,127.0.0.1", "not allowed"),
+        // After DNS rebinding, a listed name resolves to an internal address like this one.
+        ("localhost", "internal addresses"),
+        ("localhost,127.0.0.1:1", "internal addresses"),
+    ] {
+        for rule in &rules {
+            let failure = send_with(rule, list.parse().unwrap(), &url).unwrap_err();
+            assert!(
+                !failure.permanent && failure.reason.contains(reason),
+                "{list}: {failure}"
+            );
+        }
+    }
+    assert!(http.try_next().is_none());
+    for rule in &rules {
+        send_with(rule, "localhost,127.0.0.0/8".parse().unwrap(), &url).unwrap();
+    }
 }

@@ -81,7 +81,7 @@ impl Context {
             stop: Stop::default(),
             metrics: Metrics::new(),
             leader_loss: LeaderLoss::default(),
-            notifier: Notifier::new(config.notify_secrets_dir.clone(), config.notify_give_up_after),
+            notifier: Notifier::new(&config),
             config,
             validator: Validator::new(short_work.clone(), long_work.clone()),
             compaction_hashes,

@@ -223,6 +223,8 @@ pub struct Config {
     /// Directory in which notification rules find secrets (`file:PATH`). Default [`DEFAULT_SECRETS_DIR`]; it
     /// need not exist.
     pub notify_secrets_dir: PathBuf,
+    /// The hosts to which notifications may be sent. By default, all hosts are allowed.
+    pub notify_allowed_targets: cfgstore_notify::AllowedTargets,
     /// How long a notification is retried before it becomes a dead letter. Default 24 hours.
     pub notify_give_up_after: Duration,
 }
@@ -269,6 +271,7 @@ impl Config {
             auto_compaction: AutoCompaction::Bounded,
             shutdown_grace: Duration::from_secs(5),
             notify_secrets_dir: DEFAULT_SECRETS_DIR.into(),
+            notify_allowed_targets: Default::default(),
             notify_give_up_after: Duration::from_secs(24 * 3600),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use cfgstore_notify::AllowedTargets;
 use clap::Args;
 
 use crate::config::duration;
@@ -21,6 +22,10 @@ pub(super) struct NotificationFlags {
     /// Directory in which notification rules find secrets, as file:PATH
     #[arg(long, default_value = DEFAULT_SECRETS_DIR, value_name = "DIR")]
     notify_secrets_dir: PathBuf,
+    /// Send notifications only to these names, addresses and networks, such as
+    /// hooks.slack.com:443,*.example.com,10.1.0.0/16, or to "none" [default: any target]
+    #[arg(long, value_name = "HOST[:PORT],…")]
+    notify_allowed_targets: Option<AllowedTargets>,
     /// How long a notification is retried before it becomes a dead letter
     #[arg(long, default_value = "24h", value_name = "TIME")]
     notify_give_up_after: String,
@@ -47,6 +52,7 @@ impl NotificationFlags {
     /// Applies the notification flags to a member's settings.
     pub fn set(self, config: &mut Config) -> Result<(), StartError> {
         config.notify_secrets_dir = self.notify_secrets_dir;
+        config.notify_allowed_targets = self.notify_allowed_targets.unwrap_or_default();
         config.notify_give_up_after =
             duration::parse(&self.notify_give_up_after).map_err(refuse("--notify-give-up-after"))?;
         Ok(())

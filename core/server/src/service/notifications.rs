@@ -36,6 +36,10 @@ impl notifications_server::Notifications for Notifications {
         let rule = from_wire(rule.unwrap_or_default())?;
         rule.check()
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let allowed = self.0.notifier.sender.allowed_targets();
+        allowed
+            .check(&rule.target)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let command = Command::SetNotification(SetNotification {
             name: rule.name.clone(),
             rule: Some(rule.to_bytes().into()),

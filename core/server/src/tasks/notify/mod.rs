@@ -9,7 +9,6 @@ mod stats;
 mod task;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -21,6 +20,7 @@ use tokio::task::JoinHandle;
 pub(crate) use history::messages_between;
 pub(crate) use stats::{RuleStats, Stats};
 
+use crate::config::Config;
 use crate::context::Context;
 use crate::tasks::ticks;
 
@@ -36,12 +36,13 @@ pub(crate) struct Notifier {
 }
 
 impl Notifier {
-    pub fn new(secrets_dir: PathBuf, give_up_after: Duration) -> Notifier {
+    pub fn new(config: &Config) -> Notifier {
+        let secrets = Secrets::new(&config.notify_secrets_dir);
         Notifier {
-            sender: Sender::new(Secrets::new(secrets_dir)),
+            sender: Sender::new(secrets, config.notify_allowed_targets.clone()),
             stats: Stats::default(),
             policy: Policy {
-                give_up_after,
+                give_up_after: config.notify_give_up_after,
                 ..Policy::default()
             },
         }
