@@ -309,14 +309,8 @@ impl Config {
         if self.max_concurrent_streams == 0 {
             return refuse("--max-concurrent-streams", "must be at least 1".into());
         }
-        if self.quota_backend_bytes < self.max_request_bytes as u64 {
-            return refuse(
-                "--quota-backend-bytes",
-                format!(
-                    "is {}, must hold at least one request of --max-request-bytes ({})",
-                    self.quota_backend_bytes, self.max_request_bytes
-                ),
-            );
+        if self.quota_backend_bytes == 0 {
+            return refuse("--quota-backend-bytes", "must be at least 1".into());
         }
         if self.election_timeout_ms > 50_000 {
             return refuse(
@@ -440,7 +434,7 @@ mod tests {
         check(|c| c.max_txn_ops = 0, "--max-txn-ops");
         check(|c| c.heartbeat_interval_ms = 900, "--heartbeat-interval");
         check(|c| c.election_timeout_ms = 60_000, "--election-timeout");
-        check(|c| c.quota_backend_bytes = 1 << 20, "--quota-backend-bytes");
+        check(|c| c.quota_backend_bytes = 0, "--quota-backend-bytes");
         check(
             |c| c.watch_progress_notify_interval = Duration::from_millis(99),
             "100ms",
