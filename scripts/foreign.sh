@@ -10,7 +10,7 @@ out=$(cd "$1" && pwd)
 
 go=$root/scripts/go.sh
 (cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)
-(cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/kubernetes" ./kubernetes)
+(cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./kubernetes ./restricted)
 (cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)
 
 # fresh FOLDER FILE…: succeeds if the folder was built from the current content of these files

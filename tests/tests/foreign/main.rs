@@ -4,11 +4,14 @@
 //! `scripts/foreign.sh` fetches and builds them into `target/foreign` (another directory:
 //! `CFGSTORE_FOREIGN_DIR`).
 
+mod security;
+
 use cfgstore_tests::{Cluster, Kind, Process, succeed};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const MEMBERS: usize = 3;
+const FLAGS: &[&str] = &["--bcrypt-cost=4"];
 
 /// Where `scripts/foreign.sh` put the clients.
 fn foreign(name: &str) -> PathBuf {
@@ -30,6 +33,22 @@ fn scenario(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("foreign").join(name)
 }
 
+/// Builds the command that runs a class of `tests/foreign/jetcd`.
+fn java(class: &str) -> Command {
+    let class_path = format!("{0}/classes:{0}/lib/*", foreign("jetcd").display());
+    let mut command = Command::new("java");
+    // The scenarios are too short to profit from the optimizing compiler.
+    command.args(["-XX:TieredStopAtLevel=1", "-cp", &class_path, class]);
+    command
+}
+
+/// Builds the command that runs a script of `tests/foreign/python`.
+fn python(script: &str) -> Command {
+    let mut command = Command::new(foreign("python/bin/python"));
+    command.arg(scenario("python").join(script));
+    command
+}
+
 /// Runs a scenario, which must succeed, and returns its output.
 fn transcript(command: &mut Command) -> String {
     succeed(command.stdin(Stdio::null()))
@@ -38,7 +57,7 @@ fn transcript(command: &mut Command) -> String {
 /// Runs a scenario against a new cluster of each kind, asserts equal transcripts, and returns one.
 fn compare_with_etcd(run: impl Fn(&Cluster) -> String) -> String {
     let of = |kind| {
-        let cluster = Cluster::start(MEMBERS, kind);
+        let cluster = Cluster::with_flags(MEMBERS, kind, FLAGS);
         // All members must have the same state before the first call.
         cluster.wait_caught_up();
         run(&cluster)
@@ -87,7 +106,7 @@ fn etcdctl(cluster: &Cluster, program: &Path, script: &str) -> String {
 
 #[test]
 fn the_go_client_of_etcd() {
-    let expected = include_str!("../../examples/go/expected.txt");
+    let expected = include_str!("../../../examples/go/expected.txt");
     let seen = compare_with_etcd(|cluster| {
         transcript(
             Command::new(foreign("bin/clientv3"))
@@ -172,25 +191,10 @@ fn curl_on_the_json_gateway() {
 
 #[test]
 fn jetcd() {
-    compare_with_etcd(|cluster| {
-        let built = foreign("jetcd");
-        transcript(
-            Command::new("java")
-                .arg("-cp")
-                .arg(format!("{0}/classes:{0}/lib/*", built.display()))
-                .arg("Scenario")
-                .arg(cluster.endpoints().join(",")),
-        )
-    });
+    compare_with_etcd(|cluster| transcript(java("Scenario").arg(cluster.endpoints().join(","))));
 }
 
 #[test]
 fn python_etcd3() {
-    compare_with_etcd(|cluster| {
-        transcript(
-            Command::new(foreign("python/bin/python"))
-                .arg(scenario("python/scenario.py"))
-                .arg(cluster.endpoints().join(",")),
-        )
-    });
+    compare_with_etcd(|cluster| transcript(python("scenario.py").arg(cluster.endpoints().join(","))));
 }
