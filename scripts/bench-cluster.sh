@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the same load against three members of cfgstored and three of Debian's etcd, in turns. Prints throughput, latency,
 # and the servers' CPU time and memory. Absolute figures depend on the machine, so compare the ratios.
-# usage: bench-cluster.sh [short|full]      short takes about 90 seconds; full takes about 15 minutes and loads a million keys
+# Puts are also measured with TLS for clients and peers, as a user without the root role.
+# usage: bench-cluster.sh [short|full]      short takes a few minutes; full takes about 15 minutes and loads a million keys
 # CFGSTORE_BUILD_DIR is the directory with a release build of cfgstored (default: build/).
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use crate::wire::{Arrival, Connection};
+use crate::wire::{Arrival, Connection, Endpoint};
 
 /// Number of keys that the load reads and writes.
 pub const KEYS: u64 = 10_000;
@@ -74,7 +74,7 @@ pub struct Calls {
 /// Runs `clients` against `endpoints` for `duration`. Only calls that complete in that time count.
 pub async fn run(
     operation: Operation,
-    endpoints: &[String],
+    endpoints: &[Endpoint],
     clients: usize,
     duration: Duration,
 ) -> io::Result<Calls> {
@@ -107,7 +107,7 @@ pub async fn run(
 }
 
 /// Puts every key once.
-pub async fn fill(endpoint: &str) -> io::Result<()> {
+pub async fn fill(endpoint: &Endpoint) -> io::Result<()> {
     let mut connection = Connection::open(endpoint, Operation::Put.path()).await?;
     let (mut sent, mut open, mut bytes) = (0, 0, 0);
     while sent < KEYS || open > 0 {

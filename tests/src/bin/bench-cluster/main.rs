@@ -5,6 +5,7 @@
 
 mod calls;
 mod restart;
+mod secure;
 mod usage;
 mod watching;
 mod wire;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use calls::Operation;
 use cfgstore_tests::{Cluster, Kind};
+use wire::Endpoint;
 
 /// Size of a benchmark run.
 struct Plan {
@@ -42,6 +44,11 @@ const MEMBERS: usize = 3;
 const CLIENTS: [usize; 3] = [1, 32, 256];
 const KINDS: [Kind; 2] = [Kind::Cfgstored, Kind::Etcd];
 
+/// The rows of the table are the indexes of [`Operation::ALL`], followed by two more.
+const PUT_ROW: usize = 0;
+const WATCH_ROW: usize = Operation::ALL.len();
+const SECURE_PUT_ROW: usize = WATCH_ROW + 1;
+
 /// Sums over all rounds of one line of the table.
 #[derive(Default)]
 struct Line {
@@ -55,6 +62,23 @@ struct Line {
 }
 
 impl Line {
+    /// Runs a load that takes `duration`, and adds its results.
+    async fn add(
+        &mut self,
+        pids: &[i32],
+        duration: Duration,
+        load: impl Future<Output = std::io::Result<calls::Calls>>,
+    ) {
+        let (servers, own) = (usage::cpu(pids), usage::own_cpu());
+        let calls = load.await.expect("calls");
+        self.servers += usage::cpu(pids) - servers;
+        self.own += usage::own_cpu() - own;
+        self.operations += calls.latencies.len() as u64;
+        self.failed += calls.failed;
+        self.elapsed += duration;
+        self.latencies.extend(calls.latencies);
+    }
+
     fn per_second(&self) -> f64 {
         self.operations as f64 / self.elapsed.as_secs_f64()
     }
@@ -94,11 +118,12 @@ fn main() -> ExitCode {
     for round in 0..plan.rounds {
         for (side, kind) in KINDS.into_iter().enumerate() {
             eprintln!("round {} of {}: {}", round + 1, plan.rounds, name(kind));
-            let cluster = Cluster::start(MEMBERS, kind);
-            measure(&cluster, side, &plan, &runtime, &mut table);
+            measure(&Cluster::start(MEMBERS, kind), side, &plan, &runtime, &mut table);
+            measure_secure_puts(side, &plan, &runtime, &mut table);
         }
     }
     table.print();
+    table.print_cost_of_security();
     restarts(&plan, &runtime);
     ExitCode::SUCCESS
 }
@@ -118,30 +143,15 @@ fn measure(
     runtime: &tokio::runtime::Runtime,
     table: &mut Table,
 ) {
-    let pids: Vec<i32> = cluster
-        .running()
-        .iter()
-        .filter_map(|&index| cluster.member(index).pid())
-        .collect();
-    let mut endpoints = cluster.endpoints();
-    // A single client always connects to the leader.
-    endpoints.rotate_left(cluster.leader());
+    let (pids, endpoints) = (pids(cluster), Endpoint::all_of(cluster));
     runtime
         .block_on(calls::fill(&endpoints[0]))
         .expect("first writes");
     for (operation, &kind) in Operation::ALL.iter().enumerate() {
         for clients in CLIENTS {
-            let (servers, own) = (usage::cpu(&pids), usage::own_cpu());
-            let calls = runtime
-                .block_on(calls::run(kind, &endpoints, clients, plan.each))
-                .expect("calls");
             let line = &mut table.lines.entry((operation, clients)).or_default()[side];
-            line.servers += usage::cpu(&pids) - servers;
-            line.own += usage::own_cpu() - own;
-            line.operations += calls.latencies.len() as u64;
-            line.failed += calls.failed;
-            line.elapsed += plan.each;
-            line.latencies.extend(calls.latencies);
+            let load = calls::run(kind, &endpoints, clients, plan.each);
+            runtime.block_on(line.add(&pids, plan.each, load));
         }
     }
     let (mut servers, mut own) = (Duration::ZERO, Duration::ZERO);
@@ -149,10 +159,7 @@ fn measure(
     let delivered = runtime
         .block_on(watching::run(&endpoints, plan.each, begun))
         .expect("watches");
-    let line = &mut table
-        .lines
-        .entry((Operation::ALL.len(), watching::WATCHERS))
-        .or_default()[side];
+    let line = &mut table.lines.entry((WATCH_ROW, watching::WATCHERS)).or_default()[side];
     line.servers += usage::cpu(&pids) - servers;
     line.own += usage::own_cpu() - own;
     line.operations += delivered.events;
@@ -160,7 +167,48 @@ fn measure(
     table.memory[side] = table.memory[side].max(usage::resident(&pids));
 }
 
+/// Repeats the puts of [`measure`], also on a new cluster, with TLS and a user.
+fn measure_secure_puts(side: usize, plan: &Plan, runtime: &tokio::runtime::Runtime, table: &mut Table) {
+    let (cluster, endpoints) = secure::start(KINDS[side], runtime);
+    runtime
+        .block_on(calls::fill(&endpoints[0]))
+        .expect("first writes");
+    for clients in CLIENTS {
+        let line = &mut table.lines.entry((SECURE_PUT_ROW, clients)).or_default()[side];
+        let load = calls::run(Operation::Put, &endpoints, clients, plan.each);
+        runtime.block_on(line.add(&pids(&cluster), plan.each, load));
+    }
+}
+
+fn pids(cluster: &Cluster) -> Vec<i32> {
+    let running = cluster.running().into_iter();
+    running.filter_map(|index| cluster.member(index).pid()).collect()
+}
+
+fn verdict(ratio: f64, target: f64) -> String {
+    let outcome = if ratio <= target { "met" } else { "MISSED" };
+    format!("  (target {target:.2}: {outcome})")
+}
+
 impl Table {
+    fn print_cost_of_security(&self) {
+        for clients in CLIENTS {
+            let cpu = |row| {
+                self.lines[&(row, clients)]
+                    .each_ref()
+                    .map(|line| line.microseconds(line.servers))
+            };
+            let ([plain, _], [ours, theirs]) = (cpu(PUT_ROW), cpu(SECURE_PUT_ROW));
+            let (of_plain, of_etcd) = (ours / plain, ours / theirs);
+            println!(
+                "CPU of a put with TLS and a user, {clients:>3} clients: {of_plain:.2} of a plain put{}, \
+                 {of_etcd:.2} of etcd's{}",
+                verdict(of_plain, 1.3),
+                verdict(of_etcd, 1.0),
+            );
+        }
+    }
+
     fn print(&mut self) {
         println!(
             "{:<18}{:>8}  {:<10}{:>9}{:>9}{:>9}{:>9}{:>10}{:>10}{:>8}",
@@ -176,9 +224,11 @@ impl Table {
             "failed"
         );
         for ((operation, clients), lines) in &mut self.lines {
-            let name_of = Operation::ALL
-                .get(*operation)
-                .map_or("watch event", |operation| operation.name());
+            let name_of = match *operation {
+                WATCH_ROW => "watch event",
+                SECURE_PUT_ROW => "put, TLS and user",
+                index => Operation::ALL[index].name(),
+            };
             for (line, kind) in lines.iter_mut().zip(KINDS) {
                 line.latencies.sort_unstable();
                 println!(
@@ -196,9 +246,8 @@ impl Table {
             let [ours, theirs] = lines;
             let cpu = ours.microseconds(ours.servers) / theirs.microseconds(theirs.servers);
             let target = match clients {
-                256 if cpu > 0.5 => "  (target 0.50: MISSED)",
-                256 => "  (target 0.50: met)",
-                _ => "",
+                256 if *operation != SECURE_PUT_ROW => verdict(cpu, 0.5),
+                _ => String::new(),
             };
             println!(
                 "{:<28}ratio: throughput {:.2}, CPU per operation {cpu:.2}{target}",
@@ -234,9 +283,9 @@ fn restarts(plan: &Plan, runtime: &tokio::runtime::Runtime) {
         times.sort_unstable();
         times[times.len() / 2].as_secs_f64()
     });
-    let verdict = if ours <= theirs { "met" } else { "MISSED" };
+    let verdict = verdict(ours / theirs, 1.0);
     println!(
-        "restart with {} keys, to the first linearizable read: cfgstored {ours:.2} s, etcd {theirs:.2} s, ratio {:.2}  (target 1.00: {verdict})",
+        "restart with {} keys, to the first linearizable read: cfgstored {ours:.2} s, etcd {theirs:.2} s, ratio {:.2}{verdict}",
         plan.keys,
         ours / theirs
     );

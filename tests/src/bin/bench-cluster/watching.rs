@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::task::LocalSet;
 
 use crate::calls::{self, Operation};
-use crate::wire::{Arrival, Connection};
+use crate::wire::{Arrival, Connection, Endpoint};
 
 pub const WATCHERS: usize = 1_000;
 /// Total number of connections that the watchers share.
@@ -25,7 +25,7 @@ pub struct Delivered {
 
 /// Watches all keys of the load at all `endpoints`, writes for `duration`, and waits until each watcher has
 /// every event.
-pub async fn run(endpoints: &[String], duration: Duration, begun: impl FnOnce()) -> io::Result<Delivered> {
+pub async fn run(endpoints: &[Endpoint], duration: Duration, begun: impl FnOnce()) -> io::Result<Delivered> {
     let created = Rc::new(Cell::new(0u64));
     let events = Rc::new(Cell::new(0u64));
     let local = LocalSet::new();

@@ -3,7 +3,9 @@
 
 use std::io;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use cfgstore_tests::Cluster;
+use cfgstore_tls::Connector;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -22,14 +24,53 @@ const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 
+/// A member's URL, with the settings that a client needs for it.
+#[derive(Clone)]
+pub struct Endpoint {
+    pub url: String,
+    pub tls: Option<Connector>,
+    pub token: Option<String>,
+}
+
+impl Endpoint {
+    /// Returns the members without TLS settings or a token. The leader is first, so a single client uses it.
+    pub fn all_of(cluster: &Cluster) -> Vec<Endpoint> {
+        let mut urls = cluster.endpoints();
+        urls.rotate_left(cluster.leader());
+        let plain = |url| Endpoint {
+            url,
+            tls: None,
+            token: None,
+        };
+        urls.into_iter().map(plain).collect()
+    }
+
+    fn authority(&self) -> &str {
+        self.url.split_once("://").expect("a URL").1
+    }
+
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let socket = TcpStream::connect(self.authority()).await?;
+        socket.set_nodelay(true)?;
+        Ok(match &self.tls {
+            Some(tls) => Box::new(tls.connect(&socket.peer_addr()?.ip().to_string(), socket).await?),
+            None => Box::new(socket),
+        })
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
 /// One connection, to one method of one server.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     input: Vec<u8>,
     output: Vec<u8>,
     next_stream: u32,
     path: &'static str,
-    authority: String,
+    endpoint: Endpoint,
     /// Remaining send window in bytes.
     window: i64,
     /// Bytes received since the server's window was raised.
@@ -45,18 +86,15 @@ pub enum Arrival<'a> {
 }
 
 impl Connection {
-    /// Connects to `url`.
-    pub async fn open(url: &str, path: &'static str) -> io::Result<Connection> {
-        let authority = url.trim_start_matches("http://").to_owned();
-        let stream = TcpStream::connect(&authority).await?;
-        stream.set_nodelay(true)?;
+    /// Connects to `endpoint`.
+    pub async fn open(endpoint: &Endpoint, path: &'static str) -> io::Result<Connection> {
         let mut connection = Connection {
-            stream,
+            stream: endpoint.connect().await?,
             input: Vec::with_capacity(1 << 16),
             output: PREFACE.to_vec(),
             next_stream: 1,
             path,
-            authority,
+            endpoint: endpoint.clone(),
             window: 65_535,
             received: 0,
         };
@@ -85,18 +123,23 @@ impl Connection {
     pub fn call(&mut self, message: &[u8], more: bool) -> u32 {
         let stream = self.next_stream;
         self.next_stream += 2;
-        let mut block = vec![0x83, 0x86]; // POST, http
+        let mut block = vec![0x83, 0x86 + u8::from(self.endpoint.tls.is_some())]; // POST, http or https
         if stream == 1 {
             let mut indexed = |name: &[u8], value: &str| {
                 block.extend(name);
+                assert!(value.len() < 127, "the length must fit into one byte");
                 block.push(value.len() as u8);
                 block.extend(value.as_bytes());
             };
             indexed(&[0x44], self.path);
-            indexed(&[0x41], &self.authority);
+            indexed(&[0x41], self.endpoint.authority());
             indexed(&[0x5f], "application/grpc");
             indexed(b"\x40\x02te", "trailers");
+            if let Some(token) = &self.endpoint.token {
+                indexed(b"\x40\x05token", token);
+            }
         } else {
+            block.extend(self.endpoint.token.is_some().then_some(0xc2));
             block.extend([0xc1, 0xc0, 0xbf, 0xbe]); // the same, newest last
         }
         self.frame(HEADERS, END_HEADERS, stream, &block);
@@ -113,6 +156,7 @@ impl Connection {
     pub async fn flush(&mut self) -> io::Result<()> {
         if !self.output.is_empty() {
             self.stream.write_all(&self.output).await?;
+            self.stream.flush().await?;
             self.output.clear();
         }
         Ok(())
