@@ -11,6 +11,7 @@ scripts/build.sh build
 CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --release -p cfgstore-tests --test soak -- --nocapture
 php-ext/run-tests.sh --valgrind tests
 scripts/test-php-debug.sh
+scripts/test-etcd-e2e.sh
 for round in $(seq "${CFGSTORE_SOAK_ROUNDS:-20}"); do
     echo "== round $round"
     export CFGSTORE_SIMULATION_SEED=$((SRANDOM * 1000))
