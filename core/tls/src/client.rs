@@ -82,6 +82,24 @@ impl Connector {
         host: &str,
         socket: S,
     ) -> io::Result<ClientStream<S>> {
+        self.handshake(host, socket, b"h2").await
+    }
+
+    /// Like [`Connector::connect`], for HTTP/1.1.
+    pub async fn connect_http1<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: &str,
+        socket: S,
+    ) -> io::Result<ClientStream<S>> {
+        self.handshake(host, socket, b"http/1.1").await
+    }
+
+    async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: &str,
+        socket: S,
+        alpn: &[u8],
+    ) -> io::Result<ClientStream<S>> {
         let shared = &self.0;
         let name = shared.server_name.clone().map_or_else(|| server_name(host), Ok)?;
         let verifier: Arc<dyn ServerCertVerifier> = match &shared.trust {
@@ -93,7 +111,7 @@ impl Connector {
             }),
             None => Arc::new(AnyServer),
         };
-        let connector = configure(&shared.provider, verifier, shared.identity.as_ref())?;
+        let connector = configure(&shared.provider, verifier, shared.identity.as_ref(), alpn)?;
         // The state of a handshake is large, and would otherwise be part of every future that may connect.
         Box::pin(connector.connect(name, socket)).await.map_err(explained)
     }
@@ -104,6 +122,7 @@ pub(crate) fn configure(
     provider: &Arc<CryptoProvider>,
     verifier: Arc<dyn ServerCertVerifier>,
     identity: Option<&Reloading<Identity>>,
+    alpn: &[u8],
 ) -> io::Result<TlsConnector> {
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
@@ -114,7 +133,7 @@ pub(crate) fn configure(
         Some(identity) => builder.with_client_cert_resolver(identity.last_valid()?),
         None => builder.with_no_client_auth(),
     };
-    config.alpn_protocols = vec![b"h2".to_vec()];
+    config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config).into())
 }

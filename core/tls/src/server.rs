@@ -176,7 +176,7 @@ impl Shared {
             false => self.verifier()?,
         };
         let identity = self.client_identity.as_ref().or(self.identity.as_ref());
-        let connector = client::configure(&self.provider, verifier, identity)?;
+        let connector = client::configure(&self.provider, verifier, identity, b"h2")?;
         let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
         let tls = connector.connect(client::server_name(host)?, socket).await?;
         self.stream(tls.into(), None)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Client, ClusterPin, MemberAddress, Options};
 
+use crate::otlp::OtlpConfig;
 use crate::start_error::{StartError, check_socket_path};
 
 /// Files that exist in the data directory of a member but not of an agent.
@@ -24,6 +25,8 @@ pub struct AgentConfig {
     /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
     /// `<data_dir>/mirror`.
     pub mirror_dir: Option<PathBuf>,
+    /// The export of metrics and spans to an OpenTelemetry collector.
+    pub otlp: OtlpConfig,
     /// A file from `cfgctl mirror save` that is served until a member first responds. The last copy in the
     /// data directory takes precedence, unless the seed is a newer copy of the same cluster.
     pub seed: Option<PathBuf>,
@@ -46,6 +49,7 @@ impl AgentConfig {
             data_dir: data_dir.into(),
             socket: None,
             mirror_dir: None,
+            otlp: OtlpConfig::default(),
             seed: None,
             connect_timeout: Duration::from_secs(1),
             first_copy_timeout: Duration::from_secs(2),

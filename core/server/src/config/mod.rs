@@ -16,6 +16,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_replica::{Bootstrap, MemberConfig};
 use tokio::sync::Semaphore;
 
+use crate::otlp::OtlpConfig;
 use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
 
@@ -145,6 +146,8 @@ pub struct Config {
     /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
     /// `<data_dir>/mirror`.
     pub mirror_dir: Option<PathBuf>,
+    /// The export of metrics and spans to an OpenTelemetry collector.
+    pub otlp: OtlpConfig,
     /// When to start publishing the mirror. If `mirror_dir` is set, the mirror is always published.
     pub mirror_use: MirrorUse,
 
@@ -239,6 +242,7 @@ impl Config {
             advertise_client_urls: Vec::new(),
             socket: None,
             mirror_dir: None,
+            otlp: OtlpConfig::default(),
             mirror_use: MirrorUse::Always,
             listen_metrics: Vec::new(),
             listen_http: Vec::new(),

@@ -30,10 +30,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "discovery-insecure-skip-tls-verify",
     "discovery-keepalive-time",
     "discovery-keepalive-timeout",
-    "distributed-tracing-address",
-    "distributed-tracing-instance-id",
-    "distributed-tracing-sampling-rate",
-    "distributed-tracing-service-name",
     "downgrade-check-time",
     "enable-lease-checkpoint",
     "enable-lease-checkpoint-persist",
@@ -106,11 +102,6 @@ const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
     ("discovery-srv", "", NO_OLD_DISCOVERY),
     ("discovery-srv-name", "", NO_OLD_DISCOVERY),
     ("discovery-user", "", NO_USERS),
-    (
-        "enable-distributed-tracing",
-        "",
-        "tracing is not supported by this version",
-    ),
     (
         "enable-grpc-gateway",
         "true",

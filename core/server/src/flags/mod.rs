@@ -7,6 +7,7 @@ mod discovery;
 mod etcd_only;
 mod logs;
 mod notifications;
+mod otlp;
 mod peers;
 mod sources;
 #[cfg(test)]
@@ -138,6 +139,9 @@ pub struct Flags {
     #[command(flatten)]
     logs: logs::Logs,
 
+    #[command(flatten)]
+    otlp: otlp::OtlpFlags,
+
     /// Addresses to listen on for other members (comma-separated http://ip:port or unix://path) [default:
     /// http://localhost:2380 if a cluster is configured]
     #[arg(long, value_delimiter = ',', value_name = "URLS", help_heading = "Cluster")]
@@ -244,6 +248,7 @@ impl Flags {
             None => host::agent_dir(&host::default_data_dir(), &members),
         };
         let mut config = AgentConfig::new(data_dir, members);
+        config.otlp = self.otlp.read(&config.data_dir, &[])?;
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();
         let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
@@ -295,6 +300,7 @@ impl Flags {
             config.bootstrap = cluster.bootstrap;
             config.mirror_use = MirrorUse::OnDemand;
         }
+        config.otlp = self.otlp.read(&config.data_dir, &[])?;
         config.force_new_cluster = self.force_new_cluster;
         config.strict_reconfig_check = self.strict_reconfig_check;
         config.max_learners = self.max_learners;

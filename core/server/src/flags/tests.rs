@@ -223,8 +223,6 @@ fn harmless_etcd_flags_are_accepted_and_unsupported_ones_rejected() {
         ("--discovery=http://d/t", "--discovery-endpoints"),
         ("--discovery-srv=d", "--initial-cluster"),
         ("--discovery-cacert=/c", "TLS"),
-        ("--enable-distributed-tracing", "tracing"),
-        ("--experimental-enable-distributed-tracing", "tracing"),
         ("--enable-grpc-gateway=false", "--listen-client-http-urls"),
     ] {
         let error = config(&[argument]).unwrap_err();

@@ -1,7 +1,7 @@
 //! Finds the message boundaries in a gRPC body.
 
 /// Size of the prefix of each message: a compression flag and the length.
-const HEAD_BYTES: usize = 5;
+pub(crate) const HEAD_BYTES: usize = 5;
 
 /// Tracks the position in a body that arrives in arbitrary chunks.
 #[derive(Debug, Default)]
