@@ -241,6 +241,13 @@ pub(crate) fn too_many_large_responses() -> Status {
     )
 }
 
+/// The code is `Unavailable`, so that etcd clients resume a watch where it stopped.
+pub(crate) fn read_too_slowly() -> Status {
+    Status::unavailable(
+        "cfgstore: the client read this response too slowly, so it was dropped; retry the request",
+    )
+}
+
 pub(crate) fn too_many_requests() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }

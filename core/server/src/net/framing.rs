@@ -1,7 +1,19 @@
-//! Finds the message boundaries in a gRPC body.
+//! The framing of a gRPC body: its message boundaries and its final status.
+
+use bytes::Bytes;
+use http_body::Frame;
+use tonic::Status;
+use tonic::codegen::http::HeaderMap;
 
 /// Size of the prefix of each message: a compression flag and the length.
 const HEAD_BYTES: usize = 5;
+
+/// Returns the frame that ends a response with `status`, or `None` if the status cannot be encoded.
+pub(crate) fn trailers(status: &Status) -> Option<Frame<Bytes>> {
+    let mut trailers = HeaderMap::new();
+    status.add_header(&mut trailers).ok()?;
+    Some(Frame::trailers(trailers))
+}
 
 /// Tracks the position in a body that arrives in arbitrary chunks.
 #[derive(Debug, Default)]

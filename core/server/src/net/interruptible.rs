@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use tonic::Status;
-use tonic::codegen::http::HeaderMap;
+
+use crate::net::framing::trailers;
 
 /// Forwards a body until `interrupt` completes, and then ends with the status that it returned.
 pub(crate) struct Interruptible<B> {
@@ -55,11 +56,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Interruptible<B> {
         };
         let status = std::task::ready!(interrupt.as_mut().poll(cx));
         this.body = None;
-        let mut trailers = HeaderMap::new();
-        match status.add_header(&mut trailers) {
-            Ok(()) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
-            Err(_) => Poll::Ready(None),
-        }
+        Poll::Ready(trailers(&status).map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use tokio::task::JoinSet;
 use tonic::Status;
-use tonic::codegen::http::HeaderMap;
 
 use crate::errors;
+use crate::net::framing::trailers;
 use crate::workers::Workers;
 
 /// A response extension with which a service announces that its next message is large.
@@ -96,9 +96,7 @@ impl<B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static> Body for Encod
         };
         let Some(Ok(Ok((body, polled)))) = ready!(task.poll_join_next(cx)) else {
             *state = State::Failed;
-            let mut trailers = HeaderMap::new();
-            let added = errors::stopped().add_header(&mut trailers);
-            return Poll::Ready(added.ok().map(|()| Ok(Frame::trailers(trailers))));
+            return Poll::Ready(trailers(&errors::stopped()).map(Ok));
         };
         *state = State::Idle(body);
         if polled.is_pending() {

@@ -16,10 +16,10 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::Status;
-use tonic::codegen::http::HeaderMap;
 
 use crate::errors;
 use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
+use crate::net::framing::trailers;
 
 /// Size of each piece. Pieces are copied, so that a pending piece does not keep the whole message in memory.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -179,7 +179,7 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
         self.waits_for_client = false;
         if self.rest.is_empty() {
             let Some((body, _)) = &mut self.body else {
-                return Poll::Ready(self.timeout_trailers());
+                return Poll::Ready(trailers(&errors::read_too_slowly()).map(Ok));
             };
             let frame = ready!(Pin::new(body).poll_frame(cx));
             match frame.map(|frame| frame.map(Frame::into_data)) {
@@ -199,17 +199,6 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
             return std::mem::take(&mut self.rest);
         }
         Bytes::copy_from_slice(&self.rest.split_to(PIECE_BYTES))
-    }
-
-    /// Returns the trailers that end a dropped response.
-    fn timeout_trailers(&self) -> Option<Result<Frame<Bytes>, B::Error>> {
-        let mut trailers = HeaderMap::new();
-        // With `Unavailable`, etcd clients resume a watch where it stopped.
-        let status = Status::unavailable(
-            "cfgstore: the client read this response too slowly, so it was dropped; retry the request",
-        );
-        status.add_header(&mut trailers).ok()?;
-        Some(Ok(Frame::trailers(trailers)))
     }
 }
 
