@@ -9,11 +9,14 @@ use std::sync::Arc;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_replica::{Member, ProposeError};
 use cfgstore_store::{
-    Alarm, AlarmChange, AlarmKind, Caller, CheckLimits, Command, CommandError, Outcome, State,
+    Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, CommandError, Outcome,
+    State,
 };
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
+use crate::audit::AuditLog;
+use crate::auth::{self, Authenticator};
 use crate::config::Config;
 use crate::errors;
 use crate::metrics::Metrics;
@@ -39,6 +42,8 @@ const MAX_SNAPSHOTS: usize = 4;
 /// State shared by all services of one server.
 pub(crate) struct Context {
     pub member: Member,
+    pub auth: Authenticator,
+    pub audit: AuditLog,
     pub hub: Hub,
     pub stop: Stop,
     pub metrics: Metrics,
@@ -77,6 +82,8 @@ impl Context {
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         Context {
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
+            auth: Authenticator::new(&config, &member.state()),
+            audit: AuditLog::default(),
             hub,
             stop: Stop::default(),
             metrics: Metrics::new(),
@@ -119,13 +126,65 @@ impl Context {
         self.header(self.member.state().revision())
     }
 
-    /// Checks `command` against the limits and schemas, proposes it, and waits until it is applied.
+    /// Checks `command` against permissions, limits and schemas, proposes it, and waits until it is applied.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Done, Status> {
-        self.propose_within(self.limits(), caller, command).await
+        self.authorize(&caller, &command).await?;
+        self.propose_authorized(self.limits(), caller, command).await
     }
 
-    /// Like [`propose`](Context::propose), with custom limits for commands that the server built itself.
-    pub async fn propose_within(
+    /// Like [`propose`](Context::propose), for a command that undoes what the server did for `caller`. It also
+    /// succeeds if the caller has lost its rights since.
+    pub async fn propose_cleanup(&self, caller: Caller, command: Command) -> Result<Done, Status> {
+        let is_permitted = self.member.state().authorize(&caller, &command).is_ok();
+        let caller = if is_permitted { caller } else { Caller::internal() };
+        self.propose_authorized(self.limits(), caller, command).await
+    }
+
+    /// Checks the permissions for `command` in advance, so that a refused caller causes no validation, alarm or
+    /// log entry. The store checks them again when it applies the command.
+    pub async fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
+        self.permit(|state| {
+            if auth::check(state, caller, |access| Ok(access.is_root()))? {
+                return Ok(());
+            }
+            // The limits bound the work of the permission check.
+            cfgstore_store::check(command, &self.limits()).map_err(errors::of_command)?;
+            state.authorize(caller, command).map_err(errors::of_auth)
+        })
+        .await
+    }
+
+    /// Runs a permission check. A refusal is confirmed on a current state, because the right may have been
+    /// granted at another member a moment ago.
+    pub async fn permit(&self, check: impl Fn(&State) -> Result<(), Status>) -> Result<(), Status> {
+        let checked = check(&self.member.state());
+        if !checked.as_ref().is_err_and(errors::is_auth_refusal) {
+            return checked;
+        }
+        self.linearizable().await?;
+        check(&self.member.state())
+    }
+
+    /// Returns the state for a linearizable read, if `caller` passes `check` in it.
+    pub async fn read(
+        &self,
+        caller: &Caller,
+        check: impl FnOnce(&Access<'_>) -> Result<(), AuthError>,
+    ) -> Result<Arc<State>, Status> {
+        self.linearizable().await?;
+        let state = self.member.state();
+        auth::check(&state, caller, check)?;
+        Ok(state)
+    }
+
+    /// Like [`read`](Context::read), for calls that require the root role.
+    pub async fn read_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
+        self.read(caller, |access| access.check_root()).await
+    }
+
+    /// Like [`propose`](Context::propose), for a command whose permissions were already checked. Commands that
+    /// the server built itself may have other limits.
+    pub async fn propose_authorized(
         &self,
         limits: CheckLimits,
         caller: Caller,
@@ -165,8 +224,8 @@ impl Context {
         }
     }
 
-    /// Like [`propose_within`](Context::propose_within), without schema validation. The inner error comes
-    /// from the store.
+    /// Like [`propose_authorized`](Context::propose_authorized), without schema validation. The inner error
+    /// comes from the store.
     pub async fn propose_unvalidated(
         &self,
         limits: CheckLimits,

@@ -1,6 +1,7 @@
 //! Maps internal errors to etcd's status codes and messages. Clients compare the messages, so they must match
 //! exactly.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
@@ -155,7 +156,11 @@ pub(crate) fn of_membership(error: MembershipError) -> Status {
 pub(crate) fn without_code(status: Status) -> Status {
     let is_refusal = matches!(
         status.code(),
-        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition
+        Code::InvalidArgument
+            | Code::NotFound
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unauthenticated
     );
     if is_refusal && status.message().starts_with("etcdserver: ") {
         Status::unknown(status.message())
@@ -227,6 +232,30 @@ pub(crate) fn invalid_urls() -> Status {
 
 pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
+}
+
+pub(crate) fn invalid_token() -> Status {
+    Status::unauthenticated("etcdserver: invalid auth token")
+}
+
+pub(crate) fn login_failed() -> Status {
+    Status::invalid_argument("etcdserver: authentication failed, invalid user ID or password")
+}
+
+/// Returns whether a call failed because of its credentials or permissions. The code cannot show that; see
+/// [`without_code`].
+pub(crate) fn is_auth_refusal(status: &Status) -> bool {
+    static REFUSALS: LazyLock<[Status; 4]> = LazyLock::new(|| {
+        [
+            invalid_token(),
+            of_auth(AuthError::UserEmpty),
+            of_auth(AuthError::PermissionDenied),
+            of_auth(AuthError::OldRevision),
+        ]
+    });
+    REFUSALS
+        .iter()
+        .any(|refusal| refusal.message() == status.message())
 }
 
 /// Returns the message for an exceeded watch limit.

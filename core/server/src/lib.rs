@@ -10,6 +10,7 @@
 //! - `server`, `context`: startup, shutdown and the state that the services share.
 //! - `net`: sockets, connections and their limits.
 //! - `rpc`: the table of RPC properties.
+//! - `auth`, `audit`: logins, the identity of callers, and the audit log.
 //! - `service`, `watch`: the gRPC services.
 //! - `http`, `metrics`: the JSON gateway, health checks and Prometheus metrics.
 //! - `host`: the mirror, the data directory and lock streams.
@@ -19,6 +20,8 @@
 //! - `embedded`: a member inside an application.
 
 mod agent;
+mod audit;
+mod auth;
 mod config;
 mod context;
 pub mod embedded;
@@ -41,6 +44,7 @@ mod watch;
 mod workers;
 
 pub use agent::{Agent, AgentConfig};
+pub use auth::{AuthSettings, Jwt, TokenKind};
 pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse};
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};

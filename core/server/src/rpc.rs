@@ -6,11 +6,32 @@
 
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
+use Needs::{Keys, KeysPerWatch, Nothing, Root, User, ValidTokenIfAny};
+
+/// What an RPC requires of its caller while authentication is enabled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Credentials are ignored.
+    Nothing,
+    /// Anonymous callers are admitted, but an invalid token is refused.
+    ValidTokenIfAny,
+    /// Any user is admitted. The service may require more for some requests.
+    User,
+    /// Any user is admitted, and the service checks the permissions for the keys in the request.
+    Keys,
+    /// Like `Keys`, but the stream stays open and reports a refusal for each watch, as in etcd.
+    KeysPerWatch,
+    /// The root role is required, and the call is audited.
+    Root,
+}
+
 /// The properties of one RPC.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rpc {
     /// The gRPC path, `/package.Service/Method`.
     pub path: &'static str,
+    /// The caller that the gate requires.
+    pub needs: Needs,
     /// The call changes nothing, and an agent repeats it at another member if the outcome is unknown.
     pub retryable: bool,
     /// The call writes keys, so an agent delays the response until its mirror shows the write.
@@ -28,79 +49,81 @@ pub(crate) struct Rpc {
 /// One row per RPC. The most frequent calls come first, because the search is linear.
 #[rustfmt::skip]
 pub(crate) static RPCS: &[Rpc] = &[
-    rpc("/etcdserverpb.KV/Range").retryable().on_learners().json(&["kv/range"]),
-    rpc("/etcdserverpb.KV/RangeStream").long_running(),
-    rpc("/etcdserverpb.KV/Put").waits_for_mirror().json(&["kv/put"]),
-    rpc("/etcdserverpb.KV/DeleteRange").waits_for_mirror().json(&["kv/deleterange"]),
-    rpc("/etcdserverpb.KV/Txn").waits_for_mirror().json(&["kv/txn"]),
-    rpc("/etcdserverpb.KV/Compact").json(&["kv/compaction"]),
-    rpc("/etcdserverpb.Watch/Watch").long_running().json(&["watch"]),
-    rpc("/etcdserverpb.Lease/LeaseGrant").json(&["lease/grant"]),
-    rpc("/etcdserverpb.Lease/LeaseRevoke").json(&["lease/revoke", "kv/lease/revoke"]),
-    rpc("/etcdserverpb.Lease/LeaseKeepAlive").long_running().json(&["lease/keepalive"]),
-    rpc("/etcdserverpb.Lease/LeaseTimeToLive").retryable().json(&["lease/timetolive", "kv/lease/timetolive"]),
-    rpc("/etcdserverpb.Lease/LeaseLeases").retryable().json(&["lease/leases", "kv/lease/leases"]),
-    rpc("/etcdserverpb.Cluster/MemberAdd").json(&["cluster/member/add"]),
-    rpc("/etcdserverpb.Cluster/MemberRemove").json(&["cluster/member/remove"]),
-    rpc("/etcdserverpb.Cluster/MemberUpdate").json(&["cluster/member/update"]),
-    rpc("/etcdserverpb.Cluster/MemberList").retryable().json(&["cluster/member/list"]),
-    rpc("/etcdserverpb.Cluster/MemberPromote").json(&["cluster/member/promote"]),
-    rpc("/etcdserverpb.Maintenance/Alarm").json(&["maintenance/alarm"]),
-    rpc("/etcdserverpb.Maintenance/Status").retryable().on_learners().json(&["maintenance/status"]),
-    rpc("/etcdserverpb.Maintenance/Defragment").json(&["maintenance/defragment"]),
-    rpc("/etcdserverpb.Maintenance/Hash").retryable().json(&["maintenance/hash"]),
-    rpc("/etcdserverpb.Maintenance/HashKV").retryable().json(&["maintenance/hashkv"]),
-    rpc("/etcdserverpb.Maintenance/Snapshot").long_running().on_learners().json(&["maintenance/snapshot"]),
-    rpc("/etcdserverpb.Maintenance/MoveLeader").json(&["maintenance/transfer-leadership"]),
-    rpc("/etcdserverpb.Maintenance/Downgrade").json(&["maintenance/downgrade"]),
-    rpc("/etcdserverpb.Auth/AuthEnable").json(&["auth/enable"]),
-    rpc("/etcdserverpb.Auth/AuthDisable").json(&["auth/disable"]),
-    rpc("/etcdserverpb.Auth/AuthStatus").json(&["auth/status"]),
-    rpc("/etcdserverpb.Auth/Authenticate").json(&["auth/authenticate"]),
-    rpc("/etcdserverpb.Auth/UserAdd").json(&["auth/user/add"]),
-    rpc("/etcdserverpb.Auth/UserGet").json(&["auth/user/get"]),
-    rpc("/etcdserverpb.Auth/UserList").json(&["auth/user/list"]),
-    rpc("/etcdserverpb.Auth/UserDelete").json(&["auth/user/delete"]),
-    rpc("/etcdserverpb.Auth/UserChangePassword").json(&["auth/user/changepw"]),
-    rpc("/etcdserverpb.Auth/UserGrantRole").json(&["auth/user/grant"]),
-    rpc("/etcdserverpb.Auth/UserRevokeRole").json(&["auth/user/revoke"]),
-    rpc("/etcdserverpb.Auth/RoleAdd").json(&["auth/role/add"]),
-    rpc("/etcdserverpb.Auth/RoleGet").json(&["auth/role/get"]),
-    rpc("/etcdserverpb.Auth/RoleList").json(&["auth/role/list"]),
-    rpc("/etcdserverpb.Auth/RoleDelete").json(&["auth/role/delete"]),
-    rpc("/etcdserverpb.Auth/RoleGrantPermission").json(&["auth/role/grant"]),
-    rpc("/etcdserverpb.Auth/RoleRevokePermission").json(&["auth/role/revoke"]),
-    rpc("/v3electionpb.Election/Campaign").long_running().json(&["election/campaign"]),
-    rpc("/v3electionpb.Election/Proclaim").json(&["election/proclaim"]),
-    rpc("/v3electionpb.Election/Leader").retryable().json(&["election/leader"]),
-    rpc("/v3electionpb.Election/Observe").long_running().json(&["election/observe"]),
-    rpc("/v3electionpb.Election/Resign").json(&["election/resign"]),
-    rpc("/v3lockpb.Lock/Lock").long_running().json(&["lock/lock"]),
-    rpc("/v3lockpb.Lock/Unlock").json(&["lock/unlock"]),
-    rpc("/grpc.health.v1.Health/Check").retryable().on_learners(),
-    rpc("/grpc.health.v1.Health/List").on_learners(),
-    rpc("/grpc.health.v1.Health/Watch").long_running().on_learners(),
-    rpc("/cfgstore.v1.Agent/Status").long_running().on_learners().not_forwarded(),
-    rpc("/cfgstore.v1.Agent/Hold").long_running().on_learners().not_forwarded(),
-    rpc("/cfgstore.v1.History/Changes").long_running(),
-    rpc("/cfgstore.v1.History/At"),
-    rpc("/cfgstore.v1.History/Apply").waits_for_mirror(),
-    rpc("/cfgstore.v1.History/Rollback").waits_for_mirror(),
-    rpc("/cfgstore.v1.History/SetRetention"),
-    rpc("/cfgstore.v1.History/ListRetention"),
-    rpc("/cfgstore.v1.Notifications/Set"),
-    rpc("/cfgstore.v1.Notifications/Remove"),
-    rpc("/cfgstore.v1.Notifications/List"),
-    rpc("/cfgstore.v1.Notifications/DeadLetters"),
-    rpc("/cfgstore.v1.Notifications/RetryDeadLetters"),
-    rpc("/cfgstore.v1.Schemas/Bind"),
-    rpc("/cfgstore.v1.Schemas/Unbind"),
-    rpc("/cfgstore.v1.Schemas/List"),
-    rpc("/cfgstore.v1.Schemas/Check"),
+    rpc("/etcdserverpb.KV/Range", Keys).retryable().on_learners().json(&["kv/range"]),
+    rpc("/etcdserverpb.KV/RangeStream", Keys).long_running(),
+    rpc("/etcdserverpb.KV/Put", Keys).waits_for_mirror().json(&["kv/put"]),
+    rpc("/etcdserverpb.KV/DeleteRange", Keys).waits_for_mirror().json(&["kv/deleterange"]),
+    rpc("/etcdserverpb.KV/Txn", Keys).waits_for_mirror().json(&["kv/txn"]),
+    rpc("/etcdserverpb.KV/Compact", Root).json(&["kv/compaction"]),
+    rpc("/etcdserverpb.Watch/Watch", KeysPerWatch).long_running().json(&["watch"]),
+    rpc("/etcdserverpb.Lease/LeaseGrant", User).json(&["lease/grant"]),
+    rpc("/etcdserverpb.Lease/LeaseRevoke", User).json(&["lease/revoke", "kv/lease/revoke"]),
+    rpc("/etcdserverpb.Lease/LeaseKeepAlive", User).long_running().json(&["lease/keepalive"]),
+    rpc("/etcdserverpb.Lease/LeaseTimeToLive", User).retryable().json(&["lease/timetolive", "kv/lease/timetolive"]),
+    rpc("/etcdserverpb.Lease/LeaseLeases", User).retryable().json(&["lease/leases", "kv/lease/leases"]),
+    rpc("/etcdserverpb.Cluster/MemberAdd", Root).json(&["cluster/member/add"]),
+    rpc("/etcdserverpb.Cluster/MemberRemove", Root).json(&["cluster/member/remove"]),
+    rpc("/etcdserverpb.Cluster/MemberUpdate", Root).json(&["cluster/member/update"]),
+    rpc("/etcdserverpb.Cluster/MemberList", User).retryable().json(&["cluster/member/list"]),
+    rpc("/etcdserverpb.Cluster/MemberPromote", Root).json(&["cluster/member/promote"]),
+    rpc("/etcdserverpb.Maintenance/Alarm", User).json(&["maintenance/alarm"]),
+    rpc("/etcdserverpb.Maintenance/Status", User).retryable().on_learners().json(&["maintenance/status"]),
+    rpc("/etcdserverpb.Maintenance/Defragment", Root).json(&["maintenance/defragment"]),
+    rpc("/etcdserverpb.Maintenance/Hash", Root).retryable().json(&["maintenance/hash"]),
+    rpc("/etcdserverpb.Maintenance/HashKV", Root).retryable().json(&["maintenance/hashkv"]),
+    rpc("/etcdserverpb.Maintenance/Snapshot", Root).long_running().on_learners().json(&["maintenance/snapshot"]),
+    rpc("/etcdserverpb.Maintenance/MoveLeader", Root).json(&["maintenance/transfer-leadership"]),
+    rpc("/etcdserverpb.Maintenance/Downgrade", Root).json(&["maintenance/downgrade"]),
+    rpc("/etcdserverpb.Auth/AuthEnable", Root).json(&["auth/enable"]),
+    rpc("/etcdserverpb.Auth/AuthDisable", Root).json(&["auth/disable"]),
+    rpc("/etcdserverpb.Auth/AuthStatus", ValidTokenIfAny).json(&["auth/status"]),
+    rpc("/etcdserverpb.Auth/Authenticate", Nothing).json(&["auth/authenticate"]),
+    rpc("/etcdserverpb.Auth/UserAdd", Root).json(&["auth/user/add"]),
+    rpc("/etcdserverpb.Auth/UserGet", User).json(&["auth/user/get"]),
+    rpc("/etcdserverpb.Auth/UserList", Root).json(&["auth/user/list"]),
+    rpc("/etcdserverpb.Auth/UserDelete", Root).json(&["auth/user/delete"]),
+    rpc("/etcdserverpb.Auth/UserChangePassword", Root).json(&["auth/user/changepw"]),
+    rpc("/etcdserverpb.Auth/UserGrantRole", Root).json(&["auth/user/grant"]),
+    rpc("/etcdserverpb.Auth/UserRevokeRole", Root).json(&["auth/user/revoke"]),
+    rpc("/etcdserverpb.Auth/RoleAdd", Root).json(&["auth/role/add"]),
+    rpc("/etcdserverpb.Auth/RoleGet", User).json(&["auth/role/get"]),
+    rpc("/etcdserverpb.Auth/RoleList", Root).json(&["auth/role/list"]),
+    rpc("/etcdserverpb.Auth/RoleDelete", Root).json(&["auth/role/delete"]),
+    rpc("/etcdserverpb.Auth/RoleGrantPermission", Root).json(&["auth/role/grant"]),
+    rpc("/etcdserverpb.Auth/RoleRevokePermission", Root).json(&["auth/role/revoke"]),
+    rpc("/v3electionpb.Election/Campaign", Keys).long_running().json(&["election/campaign"]),
+    rpc("/v3electionpb.Election/Proclaim", Keys).json(&["election/proclaim"]),
+    rpc("/v3electionpb.Election/Leader", Keys).retryable().json(&["election/leader"]),
+    rpc("/v3electionpb.Election/Observe", Keys).long_running().json(&["election/observe"]),
+    rpc("/v3electionpb.Election/Resign", Keys).json(&["election/resign"]),
+    rpc("/v3lockpb.Lock/Lock", Keys).long_running().json(&["lock/lock"]),
+    rpc("/v3lockpb.Lock/Unlock", Keys).json(&["lock/unlock"]),
+    rpc("/grpc.health.v1.Health/Check", Nothing).retryable().on_learners(),
+    rpc("/grpc.health.v1.Health/List", Nothing).on_learners(),
+    rpc("/grpc.health.v1.Health/Watch", Nothing).long_running().on_learners(),
+    rpc("/cfgstore.v1.Access/Watch", User).long_running(),
+    rpc("/cfgstore.v1.Agent/Status", Nothing).long_running().on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Agent/Hold", Keys).long_running().on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.History/Changes", Keys).long_running(),
+    rpc("/cfgstore.v1.History/At", Keys),
+    rpc("/cfgstore.v1.History/Apply", Keys).waits_for_mirror(),
+    rpc("/cfgstore.v1.History/Rollback", Keys).waits_for_mirror(),
+    rpc("/cfgstore.v1.History/SetRetention", Root),
+    rpc("/cfgstore.v1.History/ListRetention", User),
+    rpc("/cfgstore.v1.Notifications/Set", Root),
+    rpc("/cfgstore.v1.Notifications/Remove", Root),
+    rpc("/cfgstore.v1.Notifications/List", Root),
+    rpc("/cfgstore.v1.Notifications/DeadLetters", Root),
+    rpc("/cfgstore.v1.Notifications/RetryDeadLetters", Root),
+    rpc("/cfgstore.v1.Schemas/Bind", Root),
+    rpc("/cfgstore.v1.Schemas/Unbind", Root),
+    rpc("/cfgstore.v1.Schemas/List", User),
+    rpc("/cfgstore.v1.Schemas/Check", Keys),
 ];
 
-/// Applies to paths without a row. A member, even a learner, responds to these with `Unimplemented`.
-static UNKNOWN: Rpc = rpc("").on_learners();
+/// Applies to paths without a row. A member, even a learner, responds to these with `Unimplemented`. It
+/// requires the root role, so that a method whose row is missing is not open to others.
+static UNKNOWN: Rpc = rpc("", Root).on_learners();
 
 /// Returns the properties of the RPC with the given gRPC path.
 pub(crate) fn properties(path: &str) -> &'static Rpc {
@@ -136,9 +159,10 @@ pub(crate) fn client_methods() -> Vec<(String, MethodDescriptor)> {
 }
 
 /// Starts a row with the default properties.
-const fn rpc(path: &'static str) -> Rpc {
+const fn rpc(path: &'static str, needs: Needs) -> Rpc {
     Rpc {
         path,
+        needs,
         retryable: false,
         waits_for_mirror: false,
         long_running: false,
@@ -149,6 +173,11 @@ const fn rpc(path: &'static str) -> Rpc {
 }
 
 impl Rpc {
+    /// Returns whether etcd reports the errors of this RPC [without their code](crate::errors::without_code).
+    pub fn hides_codes(&self) -> bool {
+        self.path.starts_with("/v3lockpb.") || self.path.starts_with("/v3electionpb.")
+    }
+
     const fn retryable(mut self) -> Rpc {
         self.retryable = true;
         self

@@ -55,6 +55,11 @@ impl Workers {
         }
     }
 
+    /// Returns the number of threads that are idle.
+    pub fn free_threads(&self) -> usize {
+        self.threads.available_permits()
+    }
+
     /// Runs `work` on another thread.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_replica::{Bootstrap, MemberConfig};
 use tokio::sync::Semaphore;
 
+use crate::auth::AuthSettings;
 use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
 
@@ -175,6 +176,9 @@ pub struct Config {
     /// Maximum number of learners. Default 1.
     pub max_learners: usize,
 
+    /// Tokens and password hashing.
+    pub auth: AuthSettings,
+
     /// Largest request, in bytes. Default 1.5 MiB.
     pub max_request_bytes: usize,
     /// Maximum total size of the requests in progress; further requests are rejected. Default 256 MiB. The
@@ -252,6 +256,7 @@ impl Config {
             force_new_cluster: false,
             strict_reconfig_check: true,
             max_learners: 1,
+            auth: AuthSettings::default(),
             max_request_bytes: 3 << 19,
             max_pending_request_bytes: 256 << 20,
             max_pending_response_bytes: 512 << 20,
@@ -285,6 +290,7 @@ impl Config {
                 format!("is {}, must be between 1 and 256 MiB", self.max_request_bytes),
             );
         }
+        self.auth.validate()?;
         if self.max_txn_ops == 0 {
             return refuse("--max-txn-ops", "must be at least 1".into());
         }

@@ -9,11 +9,9 @@ use crate::start_error::StartError;
 
 /// Flags that tune something that cfgstored lacks or manages automatically.
 const WITHOUT_EFFECT: &[&str] = &[
-    "auth-token-ttl",
     "backend-batch-interval",
     "backend-batch-limit",
     "backend-bbolt-freelist-type",
-    "bcrypt-cost",
     "bootstrap-defrag-threshold-megabytes",
     "cipher-suites",
     "cluster-active-size",
@@ -82,11 +80,6 @@ const NO_V2: &str = "etcd's v2 API is not served";
 /// Flags that request a missing feature. Each entry has the name, a harmless value (see [`is_harmless`]) and
 /// the error message.
 const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
-    (
-        "auth-token",
-        "simple",
-        "only etcd's default, simple, will be served, and users are not supported yet",
-    ),
     ("auto-tls", "", NO_TLS),
     ("cert-file", "", NO_TLS),
     ("client-cert-allowed-cn", "", NO_TLS),

@@ -3,6 +3,7 @@
 //! Flags can also come from the environment (`ETCD_NAME` for `--name`) or from a file; see [`sources`]. The
 //! other submodules each handle one group of flags.
 
+mod auth;
 mod discovery;
 mod etcd_only;
 mod logs;
@@ -134,6 +135,9 @@ pub struct Flags {
 
     #[command(flatten)]
     notifications: notifications::NotificationFlags,
+
+    #[command(flatten)]
+    auth: auth::AuthFlags,
 
     #[command(flatten)]
     logs: logs::Logs,
@@ -303,6 +307,7 @@ impl Flags {
         config.socket = self.socket;
         config.mirror_dir = self.mirror_dir;
         config.max_request_bytes = self.max_request_bytes;
+        config.auth = self.auth.read()?;
         config.max_txn_ops = self.max_txn_ops;
         config.max_concurrent_streams = self.max_concurrent_streams;
         config.quota_backend_bytes = match self.quota_backend_bytes {

@@ -23,12 +23,17 @@ use tower::Service;
 
 use crate::context::Context;
 use crate::net::budget::MemoryBudget;
+use crate::net::caller::Peer;
 use gateway::Gateway;
 pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};
 use response::{json, not_get, text};
 
 const METRICS: &str = "/metrics";
+
+/// etcd's response to a client of the gateway that may expect its certificate to identify it.
+const COMMON_NAME_IGNORED: &str =
+    "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
 
 /// Returns whether `path` is for metrics or health checks, which are served even when all client slots are in
 /// use.
@@ -101,6 +106,13 @@ impl Inner {
     async fn route(&self, head: &request::Parts, body: Body) -> Response<Body> {
         let path = head.uri.path();
         if let Some(gateway) = self.gateway.as_ref().filter(|_| path.starts_with("/v3/")) {
+            let has_name = head
+                .extensions
+                .get::<Peer>()
+                .is_some_and(|peer| peer.common_name.is_some());
+            if has_name && self.ctx.member.state().auth().is_enabled() {
+                return text(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
+            }
             return gateway.respond(head, body).await;
         }
         let is_get = head.method == Method::GET;

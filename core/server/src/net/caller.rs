@@ -1,14 +1,15 @@
 //! Extracts the caller's identity from a request.
 //!
-//! A [`Caller`] accompanies each command from the service into the log. It is recorded, but not
-//! authenticated.
+//! A [`Caller`] accompanies each command from the service into the log. [`crate::auth`] adds the
+//! authenticated user to it.
 
 use std::sync::Arc;
 
 use cfgstore_store::Caller;
 use tonic::Request;
-use tonic::metadata::MetadataMap;
+use tonic::codegen::http::HeaderMap;
 
+use crate::auth::Call;
 use crate::net::budget::ConnectionBytes;
 use crate::watch::WaitingBytes;
 
@@ -28,6 +29,8 @@ const MAX_COMMENT_BYTES: usize = 1_024;
 pub(crate) struct Peer {
     /// The remote address, or the user id of a local process.
     pub address: Option<Arc<str>>,
+    /// The common name of the client's verified certificate.
+    pub common_name: Option<Arc<str>>,
     /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
     /// Memory used by the connection's requests.
@@ -41,23 +44,25 @@ pub(crate) fn peer_of<T>(request: &Request<T>) -> Peer {
     request.extensions().get::<Peer>().cloned().unwrap_or_default()
 }
 
-/// Returns the caller of a request. `user` is always `None`, because there is no authentication yet.
+/// Returns the caller that the gate established for a request.
 pub(crate) fn of<T>(request: &Request<T>) -> Caller {
-    let metadata = request.metadata();
-    let peer = request.extensions().get::<Peer>();
+    Call::of(request).caller.clone()
+}
+
+/// Returns what is known about a caller before authentication.
+pub(crate) fn anonymous(headers: &HeaderMap, peer: &Peer) -> Caller {
+    let header = |name, max_bytes| text(headers.get::<&str>(name)?.as_bytes(), max_bytes);
     Caller {
-        user: None,
-        client: text(metadata, CLIENT_NAME, MAX_CLIENT_NAME_BYTES),
-        address: peer.and_then(|peer| peer.address.as_deref()).map(str::to_owned),
-        comment: text(metadata, COMMENT, MAX_COMMENT_BYTES),
+        client: header(CLIENT_NAME, MAX_CLIENT_NAME_BYTES),
+        address: peer.address.as_deref().map(str::to_owned),
+        comment: header(COMMENT, MAX_COMMENT_BYTES),
         ..Caller::default()
     }
 }
 
 /// Reads a percent-encoded metadata value. An overlong value is ignored, because a truncated name could be
 /// mistaken for another client's.
-fn text(metadata: &MetadataMap, name: &str, max_bytes: usize) -> Option<String> {
-    let value = metadata.get(name)?.as_bytes();
+pub(crate) fn text(value: &[u8], max_bytes: usize) -> Option<String> {
     let decoded = percent_encoding::percent_decode(value).decode_utf8().ok()?;
     let fits = !decoded.is_empty() && decoded.len() <= max_bytes && !decoded.chars().any(char::is_control);
     fits.then(|| decoded.into_owned())
@@ -68,9 +73,9 @@ mod tests {
     use super::*;
 
     fn with(name: &'static str, value: &str) -> Caller {
-        let mut request = Request::new(());
-        request.metadata_mut().insert(name, value.parse().unwrap());
-        of(&request)
+        let mut headers = HeaderMap::new();
+        headers.insert(name, value.parse().unwrap());
+        anonymous(&headers, &Peer::default())
     }
 
     #[test]
@@ -88,11 +93,13 @@ mod tests {
     fn the_comment_and_address_are_recorded() {
         let commented = with(COMMENT, "move to db1");
         assert_eq!(commented.comment.as_deref(), Some("move to db1"));
-        let mut request = Request::new(());
-        request.extensions_mut().insert(Peer {
+        let peer = Peer {
             address: Some("unix:uid=33".into()),
             ..Peer::default()
-        });
-        assert_eq!(of(&request).address.as_deref(), Some("unix:uid=33"));
+        };
+        assert_eq!(
+            anonymous(&HeaderMap::new(), &peer).address.as_deref(),
+            Some("unix:uid=33")
+        );
     }
 }

@@ -100,6 +100,7 @@ impl Connection {
             write_timeout: None,
             peer: Peer {
                 address,
+                common_name: None,
                 waiting: Arc::default(),
                 requests: Arc::default(),
                 responses: Arc::default(),

@@ -6,15 +6,15 @@ use std::time::Duration;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::agent_server;
 use cfgstore_replica::ReadError;
-use cfgstore_store::{Caller, Outcome};
+use cfgstore_store::Outcome;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
 use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
-use crate::net::caller;
 use crate::service::kv::mismatch;
 use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::session;
@@ -53,7 +53,7 @@ impl agent_server::Agent for AgentService {
     ) -> Result<Response<Self::HoldStream>, Status> {
         let holder = MemberHolder {
             ctx: self.ctx.clone(),
-            caller: caller::of(&request),
+            call: Call::of(&request),
             lease: None,
         };
         Ok(hold::serve(request.into_inner(), holder))
@@ -63,13 +63,20 @@ impl agent_server::Agent for AgentService {
 /// Holds a lock at this member.
 struct MemberHolder {
     ctx: Arc<Context>,
-    caller: Caller,
+    call: Arc<Call>,
     /// Revoking this lease also removes the queue entry.
     lease: Option<i64>,
 }
 
 impl Holder for MemberHolder {
     async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
+        let guard = match lock_queue::guard(&self.ctx, self.call.clone(), &acquire.name, 0).await {
+            Ok(guard) => guard,
+            Err(status) => {
+                self.call.audit(&self.ctx.audit, Some(&status));
+                return HoldEnd::Failed(status);
+            }
+        };
         let asked_at = Instant::now();
         let (lease, ttl) = match self.grant(acquire.ttl_ms).await {
             Ok(granted) => granted,
@@ -82,13 +89,17 @@ impl Holder for MemberHolder {
             // acquired.
             biased;
             reason = keep_alive(ttl, asked_at + ttl, renew) => HoldEnd::Lost(reason),
+            status = guard.withdrawn() => {
+                self.call.audit(&self.ctx.audit, Some(&status));
+                HoldEnd::Lost(status.message().to_owned())
+            }
             end = self.wait_and_keep(lease, &acquire, stream) => end,
         }
     }
 
     async fn release(self) -> Result<(), Status> {
         match self.lease {
-            Some(lease) => session::revoke(&self.ctx, self.caller, lease).await,
+            Some(lease) => session::revoke(&self.ctx, self.call.caller.clone(), lease).await,
             None => Ok(()),
         }
     }
@@ -98,7 +109,7 @@ impl MemberHolder {
     /// Grants a lease and returns its id and TTL.
     async fn grant(&self, ttl_ms: u64) -> Result<(i64, Duration), Status> {
         let ttl_secs = i64::try_from(ttl_ms.div_ceil(1_000)).unwrap_or(i64::MAX);
-        match session::grant(&self.ctx, self.caller.clone(), 0, ttl_secs)
+        match session::grant(&self.ctx, self.call.caller.clone(), 0, ttl_secs)
             .await?
             .outcome
         {
@@ -109,7 +120,8 @@ impl MemberHolder {
 
     async fn wait_and_keep(&self, lease: i64, acquire: &pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
         let ctx = &self.ctx;
-        let entry = match lock_queue::enqueue(ctx, self.caller.clone(), &acquire.name, lease, None).await {
+        let entry = match lock_queue::enqueue(ctx, self.call.caller.clone(), &acquire.name, lease, None).await
+        {
             Ok(entry) => entry,
             Err(status) => return HoldEnd::Failed(status),
         };

@@ -1,165 +1,318 @@
-//! etcd's Auth service for a store without users. Queries return the same results as an etcd without users.
-//! Calls that add or require a user fail with "authentication is not enabled".
+//! etcd's Auth service: logins, and the administration of users and roles.
 
 use std::sync::Arc;
 
+use cfgstore_proto::authpb::{self, permission::Type};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::auth_server;
+use cfgstore_store::{
+    Access, AuthCommand, AuthError, Command, KeyRange, Permission, PermissionKind, ROOT, Secret,
+};
 use tonic::{Request, Response, Status};
 
+use super::bounded;
+use crate::auth::{self, Call, keys_text};
 use crate::context::Context;
 use crate::errors;
+use crate::net::caller;
 
 pub(super) struct Auth(pub Arc<Context>);
 
-/// The revision of users and roles, which never changes.
-const AUTH_REVISION: u64 = 1;
-
-fn no_user<T>() -> Result<Response<T>, Status> {
-    Err(Status::failed_precondition("etcdserver: user name not found"))
+impl Auth {
+    /// Applies `command` and returns the header of the response.
+    async fn change<T>(
+        &self,
+        request: &Request<T>,
+        command: AuthCommand,
+    ) -> Result<Option<pb::ResponseHeader>, Status> {
+        auth::describe(request, |_| object(&command));
+        let done = self
+            .0
+            .propose(caller::of(request), Command::Auth(command))
+            .await?;
+        Ok(Some(done.header))
+    }
 }
 
-fn no_role<T>() -> Result<Response<T>, Status> {
-    Err(Status::failed_precondition("etcdserver: role name not found"))
+/// Names the object of a command for the audit log.
+fn object(command: &AuthCommand) -> String {
+    use AuthCommand as C;
+    match command {
+        C::Enable | C::Disable | C::InitTokenSecret { .. } => String::new(),
+        C::UserAdd { name, .. } | C::UserDelete { name } | C::UserChangePassword { name, .. } => {
+            format!("user {name}")
+        }
+        C::UserGrantRole { name, role } | C::UserRevokeRole { name, role } => {
+            format!("user {name}, role {role}")
+        }
+        C::RoleAdd { role } | C::RoleDelete { role } => format!("role {role}"),
+        C::RoleGrantPermission { role, permission } => {
+            let keys = keys_text(KeyRange::new(&permission.key, &permission.range_end));
+            format!("role {role}, {:?} on {keys}", permission.kind)
+        }
+        C::RoleRevokePermission { role, key, range_end } => {
+            format!("role {role}, {}", keys_text(KeyRange::new(key, range_end)))
+        }
+    }
+}
+
+fn from_wire(permission: Option<authpb::Permission>) -> Result<Permission, Status> {
+    let not_given = || Status::invalid_argument("etcdserver: permission not given");
+    let permission = permission.ok_or_else(not_given)?;
+    Ok(Permission {
+        kind: match Type::try_from(permission.perm_type).map_err(|_| not_given())? {
+            Type::Read => PermissionKind::Read,
+            Type::Write => PermissionKind::Write,
+            Type::Readwrite => PermissionKind::ReadWrite,
+        },
+        key: permission.key,
+        range_end: permission.range_end,
+    })
+}
+
+fn to_wire(permission: &Permission) -> authpb::Permission {
+    let kind = match permission.kind {
+        PermissionKind::Read => Type::Read,
+        PermissionKind::Write => Type::Write,
+        PermissionKind::ReadWrite => Type::Readwrite,
+    };
+    authpb::Permission {
+        perm_type: kind.into(),
+        key: permission.key.clone(),
+        range_end: permission.range_end.clone(),
+    }
 }
 
 #[tonic::async_trait]
 impl auth_server::Auth for Auth {
     async fn auth_enable(
         &self,
-        _: Request<pb::AuthEnableRequest>,
+        request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
-        Err(errors::auth_not_enabled())
+        let header = self.change(&request, AuthCommand::Enable).await?;
+        Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
     async fn auth_disable(
         &self,
-        _: Request<pb::AuthDisableRequest>,
+        request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        // As in etcd, this succeeds when authentication is already disabled.
-        Ok(Response::new(pb::AuthDisableResponse {
-            header: Some(self.0.current_header()),
-        }))
+        let header = self.change(&request, AuthCommand::Disable).await?;
+        Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
     async fn auth_status(
         &self,
         _: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
+        self.0.linearizable().await?;
+        let state = self.0.member.state();
         Ok(Response::new(pb::AuthStatusResponse {
-            header: Some(self.0.current_header()),
-            enabled: false,
-            auth_revision: AUTH_REVISION,
+            header: Some(self.0.header(state.revision())),
+            enabled: state.auth().is_enabled(),
+            auth_revision: state.auth().revision(),
         }))
     }
 
     async fn authenticate(
         &self,
-        _: Request<pb::AuthenticateRequest>,
+        request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        Err(errors::auth_not_enabled())
+        let call = Call::of(&request);
+        let pb::AuthenticateRequest { name, password } = request.into_inner();
+        let token = auth::log_in(&self.0, &call, name, password).await?;
+        let header = Some(self.0.current_header());
+        Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 
     async fn user_add(
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        if request.get_ref().name.is_empty() {
-            return Err(Status::invalid_argument("etcdserver: user name is empty"));
-        }
-        Err(errors::auth_not_enabled())
+        let pb::AuthUserAddRequest {
+            name,
+            password,
+            options,
+            hashed_password,
+        } = request.get_ref().clone();
+        let password_hash = match options.is_some_and(|options| options.no_password) {
+            true => None,
+            false => Some(Secret::new(
+                &self.0.auth.passwords.hash(password, &hashed_password).await?,
+            )),
+        };
+        let header = self
+            .change(&request, AuthCommand::UserAdd { name, password_hash })
+            .await?;
+        Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
     async fn user_get(
         &self,
-        _: Request<pb::AuthUserGetRequest>,
+        request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        no_user()
+        let (caller, name) = (caller::of(&request), &request.get_ref().name);
+        let is_own = caller.roles.is_none() && caller.user.as_ref() == Some(name);
+        let state = self
+            .0
+            .read(
+                &caller,
+                |access| if is_own { Ok(()) } else { access.check_root() },
+            )
+            .await?;
+        let user = state
+            .auth()
+            .user(name)
+            .ok_or_else(|| errors::of_auth(AuthError::UserNotFound))?;
+        Ok(Response::new(pb::AuthUserGetResponse {
+            header: Some(self.0.header(state.revision())),
+            roles: user.roles.clone(),
+        }))
     }
 
     async fn user_list(
         &self,
-        _: Request<pb::AuthUserListRequest>,
+        request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+        let state = self.0.read_as_root(&caller::of(&request)).await?;
         Ok(Response::new(pb::AuthUserListResponse {
-            header: Some(self.0.current_header()),
-            users: Vec::new(),
+            header: Some(self.0.header(state.revision())),
+            users: state.auth().users().map(|(name, _)| name.to_owned()).collect(),
         }))
     }
 
     async fn user_delete(
         &self,
-        _: Request<pb::AuthUserDeleteRequest>,
+        request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
-        no_user()
+        let name = request.get_ref().name.clone();
+        let header = self.change(&request, AuthCommand::UserDelete { name }).await?;
+        Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
     async fn user_change_password(
         &self,
-        _: Request<pb::AuthUserChangePasswordRequest>,
+        request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        no_user()
+        let pb::AuthUserChangePasswordRequest {
+            name,
+            password,
+            hashed_password,
+        } = request.get_ref().clone();
+        // As in etcd, changing to an empty password prevents logins.
+        let password_hash = match password.is_empty() && hashed_password.is_empty() {
+            true => Secret::new(b""),
+            false => Secret::new(&self.0.auth.passwords.hash(password, &hashed_password).await?),
+        };
+        let header = self
+            .change(&request, AuthCommand::UserChangePassword { name, password_hash })
+            .await?;
+        Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
     async fn user_grant_role(
         &self,
-        _: Request<pb::AuthUserGrantRoleRequest>,
+        request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
-        no_user()
+        let pb::AuthUserGrantRoleRequest { user: name, role } = request.get_ref().clone();
+        let header = self
+            .change(&request, AuthCommand::UserGrantRole { name, role })
+            .await?;
+        Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
     async fn user_revoke_role(
         &self,
-        _: Request<pb::AuthUserRevokeRoleRequest>,
+        request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
-        no_user()
+        let pb::AuthUserRevokeRoleRequest { name, role } = request.get_ref().clone();
+        let header = self
+            .change(&request, AuthCommand::UserRevokeRole { name, role })
+            .await?;
+        Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
     async fn role_add(
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
-        if request.get_ref().name.is_empty() {
-            return Err(Status::invalid_argument("etcdserver: role name is empty"));
-        }
-        Err(errors::auth_not_enabled())
+        let role = request.get_ref().name.clone();
+        let header = self.change(&request, AuthCommand::RoleAdd { role }).await?;
+        Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
     async fn role_get(
         &self,
-        _: Request<pb::AuthRoleGetRequest>,
+        request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        no_role()
+        let (caller, name) = (caller::of(&request), &request.get_ref().role);
+        let check = |access: &Access<'_>| {
+            if access.has_role(name) {
+                Ok(())
+            } else {
+                access.check_root()
+            }
+        };
+        let state = self.0.read(&caller, check).await?;
+        let role = state
+            .auth()
+            .role(name)
+            .ok_or_else(|| errors::of_auth(AuthError::RoleNotFound))?;
+        let perm = match name.as_str() {
+            ROOT => vec![authpb::Permission {
+                perm_type: Type::Readwrite.into(),
+                key: "".into(),
+                range_end: "\0".into(),
+            }],
+            _ => role.permissions().iter().map(to_wire).collect(),
+        };
+        let header = Some(self.0.header(state.revision()));
+        bounded(pb::AuthRoleGetResponse { header, perm }, true)
     }
 
     async fn role_list(
         &self,
-        _: Request<pb::AuthRoleListRequest>,
+        request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+        let state = self.0.read_as_root(&caller::of(&request)).await?;
         Ok(Response::new(pb::AuthRoleListResponse {
-            header: Some(self.0.current_header()),
-            roles: Vec::new(),
+            header: Some(self.0.header(state.revision())),
+            roles: state.auth().roles().map(|(name, _)| name.to_owned()).collect(),
         }))
     }
 
     async fn role_delete(
         &self,
-        _: Request<pb::AuthRoleDeleteRequest>,
+        request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
-        no_role()
+        let role = request.get_ref().role.clone();
+        let header = self.change(&request, AuthCommand::RoleDelete { role }).await?;
+        Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
     async fn role_grant_permission(
         &self,
-        _: Request<pb::AuthRoleGrantPermissionRequest>,
+        request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
-        no_role()
+        let pb::AuthRoleGrantPermissionRequest { name: role, perm } = request.get_ref().clone();
+        let permission = from_wire(perm)?;
+        let header = self
+            .change(&request, AuthCommand::RoleGrantPermission { role, permission })
+            .await?;
+        Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }
 
     async fn role_revoke_permission(
         &self,
-        _: Request<pb::AuthRoleRevokePermissionRequest>,
+        request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
-        no_role()
+        let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request.get_ref().clone();
+        let header = self
+            .change(
+                &request,
+                AuthCommand::RoleRevokePermission { role, key, range_end },
+            )
+            .await?;
+        Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
     }
 }

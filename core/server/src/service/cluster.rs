@@ -10,12 +10,28 @@ use cfgstore_replica::MemberInfo;
 use tonic::codegen::http::Uri;
 use tonic::{Request, Response, Status};
 
+use crate::auth;
 use crate::context::Context;
 use crate::errors;
+use crate::net::caller;
 
 pub(super) struct Cluster(pub Arc<Context>);
 
 impl Cluster {
+    /// Confirms the root role before a membership change. The leader trusts a forwarded change, and the gate
+    /// of a follower may have used outdated users.
+    async fn authorize<T>(
+        &self,
+        request: &Request<T>,
+        object: impl FnOnce(&T) -> String,
+    ) -> Result<(), Status> {
+        auth::describe(request, object);
+        if !self.0.member.status().is_leader {
+            self.0.read_as_root(&caller::of(request)).await?;
+        }
+        Ok(())
+    }
+
     fn members(&self) -> Vec<pb::Member> {
         self.0
             .member
@@ -104,8 +120,10 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
+        let urls = peer_urls(request.get_ref().peer_ur_ls.clone())?;
+        self.authorize(&request, |_| format!("member at {}", urls.join(",")))
+            .await?;
         let request = request.into_inner();
-        let urls = peer_urls(request.peer_ur_ls)?;
         let added = self
             .0
             .member
@@ -123,6 +141,8 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
+        self.authorize(&request, |request| format!("member {:x}", request.id))
+            .await?;
         self.0
             .member
             .remove_member(request.into_inner().id)
@@ -138,8 +158,12 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
+        let urls = peer_urls(request.get_ref().peer_ur_ls.clone())?;
+        self.authorize(&request, |request| {
+            format!("member {:x} at {}", request.id, urls.join(","))
+        })
+        .await?;
         let request = request.into_inner();
-        let urls = peer_urls(request.peer_ur_ls)?;
         self.0
             .member
             .update_member(request.id, urls)
@@ -155,6 +179,8 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
+        self.authorize(&request, |request| format!("member {:x}", request.id))
+            .await?;
         self.0
             .member
             .promote_member(request.into_inner().id)

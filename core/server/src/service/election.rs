@@ -6,12 +6,14 @@ use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_proto::v3electionpb as pb;
 use cfgstore_proto::v3electionpb::election_server;
 use cfgstore_store::{
-    Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, Outcome, Put, Txn, TxnOp,
+    Access, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Txn,
+    TxnOp,
 };
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
 use super::observe::{self, Observed};
+use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::net::caller;
@@ -84,13 +86,16 @@ impl election_server::Election for Elections {
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
-        let caller = caller::of(&request);
+        let (call, caller) = (Call::of(&request), caller::of(&request));
         let mut request = request.into_inner();
+        let guard = lock_queue::guard(&self.0, call, &request.name, request.lease)
+            .await
+            .map_err(errors::without_code)?;
         request.lease = session::lease_or_orphan(&self.0, caller.clone(), request.lease).await?;
         // Use a separate task: this future is dropped when the client disconnects, but the candidacy must
         // still be withdrawn.
         let (reply, waiting) = oneshot::channel();
-        tokio::spawn(campaign(self.0.clone(), caller, request, reply));
+        tokio::spawn(campaign(self.0.clone(), caller, guard, request, reply));
         waiting
             .await
             .unwrap_or_else(|_| Err(errors::stopped()))
@@ -105,6 +110,10 @@ impl election_server::Election for Elections {
         let caller = caller::of(&request);
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let mut leader = leader.ok_or_else(missing_leader)?;
+        let key = KeyRange::Single(&leader.key);
+        let check = |access: &Access<'_>| access.check_read(key).and(access.check_write(key));
+        let permitted = self.0.permit(|state| auth::check(state, &caller, check)).await;
+        permitted.map_err(errors::without_code)?;
         self.0.check_quota(value.len()).await?;
         leader.lease = session::lease_or_orphan(&self.0, caller.clone(), leader.lease).await?;
         let header = proclaim(&self.0, caller, &leader, value).await?;
@@ -115,8 +124,13 @@ impl election_server::Election for Elections {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
-        self.0.linearizable().await?;
-        let state = self.0.member.state();
+        let (start, end) = lock_queue::range_of(&request.get_ref().name);
+        let check = |access: &Access<'_>| access.check_read(KeyRange::new(&start, &end));
+        let state = self
+            .0
+            .read(&caller::of(&request), check)
+            .await
+            .map_err(errors::without_code)?;
         let leader = state
             .first_in_queue(&request.get_ref().name)
             .ok_or_else(no_leader)?;
@@ -130,8 +144,12 @@ impl election_server::Election for Elections {
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Observed>, Status> {
         self.0.linearizable().await?;
-        let name = request.into_inner().name;
-        observe::observe(self.0.clone(), name).map(Response::new)
+        let (start, end) = lock_queue::range_of(&request.get_ref().name);
+        let guard = Guard::for_reading(&self.0, Call::of(&request), &start, &end)
+            .await
+            .map_err(errors::without_code)?;
+        let leaders = observe::observe(self.0.clone(), request.into_inner().name)?;
+        Ok(Response::new(guard.stream(leaders)))
     }
 
     async fn resign(
@@ -153,6 +171,7 @@ impl election_server::Election for Elections {
 async fn campaign(
     ctx: Arc<Context>,
     caller: Caller,
+    guard: Guard,
     request: pb::CampaignRequest,
     mut reply: oneshot::Sender<Result<pb::CampaignResponse, Status>>,
 ) {
@@ -168,8 +187,15 @@ async fn campaign(
         lease,
     };
     let turn = tokio::select! {
-        turn = lock_queue::turn(&ctx, &entry) => turn,
+        turn = guard.run(lock_queue::turn(&ctx, &entry)) => turn,
         () = reply.closed() => return lock_queue::withdraw_later(ctx, caller, entry),
+    };
+    let turn = match turn {
+        Ok(turn) => turn,
+        Err(refusal) => {
+            lock_queue::withdraw_later(ctx, caller, entry);
+            return drop(reply.send(Err(refusal)));
+        }
     };
     let result = turn.and_then(|turn| match turn {
         Some(_) => Ok(pb::CampaignResponse {

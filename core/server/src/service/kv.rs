@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_server;
-use cfgstore_store::{Caller, Command, Outcome, Txn, TxnOp};
+use cfgstore_store::{Caller, Command, KeyRange, Outcome, Txn, TxnOp};
 use prost::Message;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::range_stream::{self, RangeStream};
 use super::{INLINE_KEYS, bounded, build_write_response};
+use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
 use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
@@ -24,9 +25,12 @@ pub(super) struct Kv {
 }
 
 impl Kv {
-    /// Proposes a write and waits until it is applied and, for local clients, visible in the mirror.
+    /// Proposes an authorized write and waits until it is applied and, for local clients, mirrored.
     async fn write(&self, caller: Caller, command: Command) -> Result<Done, Status> {
-        let done = self.ctx.propose(caller, command).await?;
+        let done = self
+            .ctx
+            .propose_authorized(self.ctx.limits(), caller, command)
+            .await?;
         if let Some(mirror) = &self.mirror {
             wait_until_mirrored(mirror, &done.header).await;
         }
@@ -41,7 +45,7 @@ impl Kv {
     }
 
     /// Executes a read-only transaction on this member's state.
-    async fn read_txn(&self, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn read_txn(&self, caller: &Caller, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
         let command = Command::Txn(txn);
         cfgstore_store::check(&command, &self.ctx.limits()).map_err(errors::of_command)?;
         let Command::Txn(txn) = command else {
@@ -49,6 +53,7 @@ impl Kv {
         };
         let state = self.ctx.member.state();
         let header = self.ctx.header(state.revision());
+        state.authorize_txn(caller, &txn).map_err(errors::of_auth)?;
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
         self.read(keys > INLINE_KEYS, move || {
             let outcome = state.read_txn(&txn).map_err(errors::of_command)?;
@@ -58,6 +63,11 @@ impl Kv {
     }
 
     async fn write_txn(&self, caller: Caller, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
+        let command = Command::Txn(txn);
+        self.ctx.authorize(&caller, &command).await?;
+        let Command::Txn(txn) = command else {
+            unreachable!("the command was built as a transaction above")
+        };
         if txn.has_puts() {
             self.ctx.check_quota(cost_of_txn(&txn)).await?;
         }
@@ -104,7 +114,7 @@ fn cost_of_txn(txn: &Txn) -> usize {
 fn is_serializable(txn: &pb::TxnRequest) -> bool {
     use pb::request_op::Request as Op;
     let mut ops = txn.success.iter().chain(&txn.failure).peekable();
-    ops.peek().is_some()
+    (ops.peek().is_some() || txn.compare.is_empty())
         && ops.all(|op| match &op.request {
             Some(Op::RequestRange(range)) => range.serializable,
             Some(Op::RequestTxn(txn)) => is_serializable(txn),
@@ -121,6 +131,7 @@ pub(crate) fn mismatch(outcome: &Outcome) -> Status {
 #[tonic::async_trait]
 impl kv_server::Kv for Kv {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
+        let call = Call::of(&request);
         let request = request.into_inner();
         if request.key.is_empty() {
             return Err(errors::empty_key());
@@ -134,6 +145,8 @@ impl kv_server::Kv for Kv {
         let range = convert::range(request).map_err(errors::of_command)?;
         let state = self.ctx.member.state();
         let header = self.ctx.header(state.revision());
+        let keys = KeyRange::new(&range.key, &range.range_end);
+        auth::check(&state, &call.caller, |access| access.check_read(keys))?;
         self.read(state.keys_to_visit(&range) > INLINE_KEYS, move || {
             let outcome = state.range(&range).map_err(errors::of_command)?;
             bounded(convert::range_response(header, &outcome, range.keys_only), true)
@@ -147,6 +160,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
+        let call = Call::of(&request);
         let request = request.into_inner();
         if request.key.is_empty() {
             return Err(errors::empty_key());
@@ -157,6 +171,7 @@ impl kv_server::Kv for Kv {
         if !serializable {
             self.ctx.linearizable().await?;
         }
+        let guard = Guard::for_reading(&self.ctx, call, &range.key, &range.range_end).await?;
         let (state, keys_only) = (self.ctx.member.state(), range.keys_only);
         let header = self.ctx.header(state.revision());
         // The records are shared with the state. Converting them is the expensive part, and that happens
@@ -165,12 +180,8 @@ impl kv_server::Kv for Kv {
         let read = move || state.range(&range).map_err(errors::of_command);
         let outcome = self.read(is_long, read).await?;
         let piece_bytes = self.ctx.config.max_request_bytes;
-        Ok(Response::new(range_stream::in_pieces(
-            header,
-            outcome,
-            keys_only,
-            piece_bytes,
-        )))
+        let pieces = range_stream::in_pieces(header, outcome, keys_only, piece_bytes);
+        Ok(Response::new(guard.stream(pieces)))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
@@ -178,8 +189,10 @@ impl kv_server::Kv for Kv {
         let request = request.into_inner();
         self.check_size(&request)?;
         let cost = PUT_COST_BYTES + request.key.len() + request.value.len();
+        let command = Command::Put(convert::put(request));
+        self.ctx.authorize(&caller, &command).await?;
         self.ctx.check_quota(cost).await?;
-        let Done { outcome, header } = self.write(caller, Command::Put(convert::put(request))).await?;
+        let Done { outcome, header } = self.write(caller, command).await?;
         match outcome {
             Outcome::Put(outcome) => Ok(Response::new(convert::put_response(header, &outcome))),
             other => Err(mismatch(&other)),
@@ -194,6 +207,7 @@ impl kv_server::Kv for Kv {
         let request = request.into_inner();
         self.check_size(&request)?;
         let command = Command::DeleteRange(convert::delete_range(request));
+        self.ctx.authorize(&caller, &command).await?;
         let Done { outcome, header } = self.write(caller, command).await?;
         let Outcome::DeleteRange(outcome) = outcome else {
             return Err(mismatch(&outcome));
@@ -215,7 +229,7 @@ impl kv_server::Kv for Kv {
         if !serializable {
             self.ctx.linearizable().await?;
         }
-        self.read_txn(txn).await
+        self.read_txn(&caller, txn).await
     }
 
     async fn compact(
@@ -223,6 +237,7 @@ impl kv_server::Kv for Kv {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         let caller = caller::of(&request);
+        auth::describe(&request, |request| format!("revision {}", request.revision));
         // `physical` asks to wait until the space is freed. It is ignored, because compaction in memory is
         // immediate.
         let command = Command::Compact(convert::compact(request.get_ref()));

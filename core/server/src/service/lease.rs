@@ -11,6 +11,7 @@ use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::bounded;
+use crate::auth::{self, Call};
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::net::caller;
@@ -22,6 +23,7 @@ pub(super) struct Leases(pub Arc<Context>);
 /// One stream of renewals.
 struct Renewals {
     ctx: Arc<Context>,
+    call: Arc<Call>,
     requests: Streaming<pb::LeaseKeepAliveRequest>,
 }
 
@@ -37,7 +39,28 @@ impl Renewals {
         }
     }
 
+    /// Checks that the caller may write all keys of the lease.
+    async fn check(&self, id: i64) -> Result<(), Status> {
+        let mut state = self.ctx.member.state();
+        if auth::check(&state, &self.call.caller, |access| Ok(access.is_root()))? {
+            return Ok(());
+        }
+        if state.lease(id).is_none() {
+            // The leader would renew a lease that this member does not know yet.
+            self.ctx.linearizable().await?;
+            state = self.ctx.member.state();
+        }
+        let Some(lease) = state.lease(id) else {
+            return Ok(());
+        };
+        auth::check(&state, &self.call.caller, |access| {
+            access.check_lease_write(lease)
+        })
+    }
+
     async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+        let checked = self.check(id).await;
+        checked.inspect_err(|status| self.call.audit(&self.ctx.audit, Some(status)))?;
         // An unknown or expired lease is reported with a TTL of 0, not as an error.
         let ttl = self
             .ctx
@@ -94,6 +117,7 @@ impl lease_server::Lease for Leases {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let renewals = Renewals {
             ctx: self.0.clone(),
+            call: Call::of(&request),
             requests: request.into_inner(),
         };
         let responses = stream::unfold(Some(renewals), |renewals| async move {
@@ -110,6 +134,7 @@ impl lease_server::Lease for Leases {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let caller = caller::of(&request);
         let request = request.into_inner();
         self.0.linearizable().await?;
         let state = self.0.member.state();
@@ -139,6 +164,7 @@ impl lease_server::Lease for Leases {
         let lease = lease.clone();
         let copy = |key: &Key| Bytes::copy_from_slice(key.as_bytes());
         let list = move || {
+            auth::check(&state, &caller, |access| access.check_lease_read(&lease))?;
             let keys = lease.keys().map(copy).collect();
             bounded(pb::LeaseTimeToLiveResponse { keys, ..response }, true)
         };
@@ -147,12 +173,18 @@ impl lease_server::Lease for Leases {
 
     async fn lease_leases(
         &self,
-        _: Request<pb::LeaseLeasesRequest>,
+        request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let caller = caller::of(&request);
         self.0.linearizable().await?;
         let state = self.0.member.state();
         let header = Some(self.0.header(state.revision()));
         let list = move || {
+            auth::check(&state, &caller, |access| {
+                state
+                    .leases()
+                    .try_for_each(|lease| access.check_lease_read(lease))
+            })?;
             let leases = state
                 .leases()
                 .map(|lease| pb::LeaseStatus { id: lease.id })

@@ -8,6 +8,7 @@ use cfgstore_store::{Caller, Command, DeleteRange};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
+use crate::auth::{Call, Guard};
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::net::caller;
@@ -19,15 +20,18 @@ pub(super) struct Locks(pub Arc<Context>);
 #[tonic::async_trait]
 impl lock_server::Lock for Locks {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
-        let caller = caller::of(&request);
+        let (call, caller) = (Call::of(&request), caller::of(&request));
         let pb::LockRequest { name, lease } = request.into_inner();
+        let guard = lock_queue::guard(&self.0, call, &name, lease)
+            .await
+            .map_err(errors::without_code)?;
         let lease = session::lease_or_orphan(&self.0, caller.clone(), lease)
             .await
             .map_err(errors::without_code)?;
         // Use a separate task: this future is dropped when the client disconnects, but the queue entry must
         // still be withdrawn.
         let (reply, waiting) = oneshot::channel();
-        tokio::spawn(lock(self.0.clone(), caller, name, lease, reply));
+        tokio::spawn(lock(self.0.clone(), caller, guard, name, lease, reply));
         waiting
             .await
             .unwrap_or_else(|_| Err(errors::stopped()))
@@ -53,6 +57,7 @@ impl lock_server::Lock for Locks {
 async fn lock(
     ctx: Arc<Context>,
     caller: Caller,
+    guard: Guard,
     name: bytes::Bytes,
     lease: i64,
     mut reply: oneshot::Sender<Result<pb::LockResponse, Status>>,
@@ -62,8 +67,15 @@ async fn lock(
         Err(status) => return drop(reply.send(Err(status))),
     };
     let turn = tokio::select! {
-        turn = lock_queue::wait_for_turn(&ctx, &entry) => turn,
+        turn = guard.run(lock_queue::wait_for_turn(&ctx, &entry)) => turn,
         () = reply.closed() => return lock_queue::withdraw_later(ctx, caller, entry),
+    };
+    let turn = match turn {
+        Ok(turn) => turn,
+        Err(refusal) => {
+            lock_queue::withdraw_later(ctx, caller, entry);
+            return drop(reply.send(Err(refusal)));
+        }
     };
     let result = turn.map(|revision| pb::LockResponse {
         header: Some(ctx.header(revision)),

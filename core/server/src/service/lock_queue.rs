@@ -14,11 +14,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
-    Caller, Command, Compare, CompareResult, CompareTarget, Outcome, Put, Record, State, Txn, TxnOp,
-    TxnOpOutcome,
+    Caller, Command, Compare, CompareResult, CompareTarget, KeyRange, Outcome, Put, Record, State, Txn,
+    TxnOp, TxnOpOutcome, prefix_range_end,
 };
 use tonic::Status;
 
+use crate::auth::{Call, Guard};
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
 use crate::service::mismatch;
@@ -42,6 +43,29 @@ pub(crate) struct QueueEntry {
 /// Returns the key of an entry: the name, a slash and the unpadded lease id.
 fn key_of(name: &[u8], lease: i64) -> Bytes {
     [name, b"/", format!("{lease:x}").as_bytes()].concat().into()
+}
+
+/// Returns the start and the end of the key range that holds the queue of lock `name`.
+pub(crate) fn range_of(name: &[u8]) -> (Bytes, Bytes) {
+    let prefix = [name, b"/"].concat();
+    let end = prefix_range_end(&prefix);
+    (prefix.into(), end)
+}
+
+/// Requires the permissions to read the queue of lock `name` and to write the entry of `lease`. A lease that is
+/// yet to be granted is given as 0.
+pub(crate) async fn guard(
+    ctx: &Arc<Context>,
+    call: Arc<Call>,
+    name: &[u8],
+    lease: i64,
+) -> Result<Guard, Status> {
+    let ((start, end), key) = (range_of(name), key_of(name, lease));
+    Guard::new(ctx, call, move |access| {
+        access.check_read(KeyRange::new(&start, &end))?;
+        access.check_write(KeyRange::Single(&key))
+    })
+    .await
 }
 
 /// Joins the queue of lock `name` with an entry attached to `lease`, or takes over the existing entry of that
@@ -194,7 +218,7 @@ pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) 
         failure: Vec::new(),
     };
     let is_taken = |record: &Record| record.mod_revision() == entry.mod_revision;
-    match ctx.propose(caller, Command::Txn(txn)).await {
+    match ctx.propose_cleanup(caller, Command::Txn(txn)).await {
         Err(status) if ctx.member.state().get(&entry.key).is_some_and(is_taken) => Err(status),
         _ => Ok(()),
     }

@@ -6,11 +6,13 @@ use cfgstore_etcd_snapshot::STORAGE_VERSION;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::maintenance_server;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};
+use futures_util::stream::BoxStream;
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
 use tonic::{Request, Response, Status};
 
-use super::snapshot::{self, SnapshotStream};
+use super::snapshot;
+use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::net::caller;
@@ -119,6 +121,19 @@ impl maintenance_server::Maintenance for Maintenance {
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         let caller = caller::of(&request);
+        if request.get_ref().action != i32::from(AlarmAction::Get) {
+            auth::describe(&request, |request| {
+                format!(
+                    "{:?} {:?} of member {:x}",
+                    request.action(),
+                    request.alarm(),
+                    request.member_id
+                )
+            });
+            self.0
+                .permit(|state| auth::check(state, &caller, |access| access.check_root()))
+                .await?;
+        }
         let request = request.into_inner();
         let kind = kind_of(request.alarm());
         let raised = match AlarmAction::try_from(request.action) {
@@ -226,19 +241,21 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(hash_response(header, hash)))
     }
 
-    type SnapshotStream = SnapshotStream;
+    type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
 
     async fn snapshot(
         &self,
-        _: Request<pb::SnapshotRequest>,
+        request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        snapshot::start(&self.0).await
+        let guard = Guard::new(&self.0, Call::of(&request), |access| access.check_root()).await?;
+        Ok(snapshot::start(&self.0).await?.map(|pieces| guard.stream(pieces)))
     }
 
     async fn move_leader(
         &self,
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
+        auth::describe(&request, |request| format!("member {:x}", request.target_id));
         let target = request.into_inner().target_id;
         if !self.0.member.status().is_leader {
             return Err(errors::not_leader());

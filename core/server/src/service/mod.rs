@@ -7,6 +7,7 @@
 //! Each service has one module, and Watch is in [`crate::watch`]. Locks and elections share [`lock_queue`]
 //! and [`session`].
 
+mod access;
 mod agent;
 mod auth;
 mod cluster;
@@ -33,6 +34,7 @@ pub(crate) mod validation;
 
 use std::sync::Arc;
 
+use cfgstore_proto::cfgstore::v1::access_server::AccessServer;
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use cfgstore_proto::cfgstore::v1::history_server::HistoryServer;
 use cfgstore_proto::cfgstore::v1::notifications_server::NotificationsServer;
@@ -136,6 +138,7 @@ pub(crate) fn routes(
             NotificationsServer::new(notifications::Notifications(ctx.clone()))
                 .max_decoding_message_size(limit),
         )
+        .add_service(AccessServer::new(access::AccessService(ctx.clone())).max_decoding_message_size(limit))
         .add_service(HealthServer::new(health::Health(ctx.clone())))
         .add_service(SchemasServer::new(schemas::SchemaService(ctx.clone())).max_decoding_message_size(limit))
         .add_service(AgentServer::new(agent).max_decoding_message_size(limit));

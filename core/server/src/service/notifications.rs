@@ -10,10 +10,13 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
 use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
 use cfgstore_proto::cfgstore::v1::notifications_server;
-use cfgstore_store::{Caller, Command, DeadLetter, NotificationProgress, NotificationRule, SetNotification};
+use cfgstore_store::{
+    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification,
+};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use crate::auth;
 use crate::context::Context;
 use crate::net::caller;
 use crate::tasks::notify;
@@ -32,8 +35,9 @@ impl notifications_server::Notifications for Notifications {
         request: Request<pb::SetNotificationRequest>,
     ) -> Result<Response<pb::SetNotificationResponse>, Status> {
         let caller = caller::of(&request);
-        let rule = request.into_inner().notification;
-        let rule = from_wire(rule.unwrap_or_default())?;
+        let rule = from_wire(request.get_ref().notification.clone().unwrap_or_default())?;
+        let keys = auth::keys_text(KeyRange::new(&rule.key, &rule.range_end));
+        auth::describe(&request, |_| format!("rule {} on {keys}", rule.name));
         rule.check()
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let allowed = self.0.notifier.sender.allowed_targets();
@@ -53,6 +57,7 @@ impl notifications_server::Notifications for Notifications {
         request: Request<pb::RemoveNotificationRequest>,
     ) -> Result<Response<pb::RemoveNotificationResponse>, Status> {
         let caller = caller::of(&request);
+        auth::describe(&request, |request| format!("rule {}", request.name));
         let name = request.into_inner().name;
         let command = Command::SetNotification(SetNotification { name, rule: None });
         self.0.propose(caller, command).await?;
@@ -61,10 +66,9 @@ impl notifications_server::Notifications for Notifications {
 
     async fn list(
         &self,
-        _: Request<pb::ListNotificationsRequest>,
+        request: Request<pb::ListNotificationsRequest>,
     ) -> Result<Response<pb::ListNotificationsResponse>, Status> {
-        self.0.linearizable().await?;
-        let state = self.0.member.state();
+        let state = self.0.read_as_root(&caller::of(&request)).await?;
         let notifications = state.notifications().map(|(name, known)| {
             let stats = self.0.notifier.stats.of(name);
             let (notification, unreadable) = match Rule::from_bytes(&known.rule) {
@@ -92,12 +96,11 @@ impl notifications_server::Notifications for Notifications {
         &self,
         request: Request<pb::DeadLettersRequest>,
     ) -> Result<Response<pb::DeadLettersResponse>, Status> {
-        self.0.linearizable().await?;
+        let state = self.0.read_as_root(&caller::of(&request)).await?;
         let wanted = request.into_inner().name;
         if !wanted.is_empty() {
             self.find(&wanted)?;
         }
-        let state = self.0.member.state();
         let mut dead_letters = Vec::new();
         for (name, known) in state.notifications() {
             if !wanted.is_empty() && name != wanted {
@@ -122,8 +125,9 @@ impl notifications_server::Notifications for Notifications {
         request: Request<pb::RetryDeadLettersRequest>,
     ) -> Result<Response<pb::RetryDeadLettersResponse>, Status> {
         let caller = caller::of(&request);
+        auth::describe(&request, |request| format!("rule {}", request.name));
         let request = request.into_inner();
-        self.0.linearizable().await?;
+        self.0.read_as_root(&caller).await?;
         let known = self.find(&request.name)?;
         let ids: HashSet<u64> = request.ids.iter().copied().collect();
         let wanted = |letter: &&DeadLetter| ids.is_empty() || ids.contains(&letter.id);

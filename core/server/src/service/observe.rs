@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_proto::v3electionpb::LeaderResponse;
-use cfgstore_store::{Record, State, prefix_range_end};
+use cfgstore_store::{Record, State};
 use futures_util::{Stream, stream};
 use tonic::Status;
 
 use crate::context::Context;
 use crate::errors;
-use crate::service::convert;
+use crate::service::{convert, lock_queue};
 use crate::watch::Interest;
 
 pub(super) type Observed = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
@@ -25,8 +25,8 @@ const MAX_WAITING_BYTES: usize = 1 << 20;
 
 /// Starts a stream that begins with the current leader, if there is one.
 pub(super) fn observe(ctx: Arc<Context>, name: Bytes) -> Result<Observed, Status> {
-    let queue_prefix = [&name[..], b"/"].concat();
-    let interest = ctx.hub.interest(&queue_prefix, &prefix_range_end(&queue_prefix));
+    let (start, end) = lock_queue::range_of(&name);
+    let interest = ctx.hub.interest(&start, &end);
     let observer = Observer {
         interest: interest.map_err(|limit| Status::resource_exhausted(errors::too_many_watches(limit)))?,
         stopped: Box::pin(ctx.stop.stopped()),

@@ -7,9 +7,10 @@ use cfgstore_client::RESERVED_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::schemas_server;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
-use cfgstore_store::{Command, CommandError, Range, SchemaRule, SetSchema, State};
+use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
 use tonic::{Request, Response, Status};
 
+use crate::auth;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::net::caller;
@@ -28,8 +29,7 @@ impl SchemaService {
     ) -> Result<(), Status> {
         let rule = Arc::new(self.checked(schema).await?);
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
-            self.0.linearizable().await?;
-            let state = self.0.member.state();
+            let state = self.0.read_as_root(&caller).await?;
             let checked_revision = state.revision();
             let validated = {
                 let rule = rule.clone();
@@ -96,9 +96,11 @@ impl schemas_server::Schemas for SchemaService {
         request: Request<pb::BindSchemaRequest>,
     ) -> Result<Response<pb::BindSchemaResponse>, Status> {
         let caller = caller::of(&request);
-        let request = request.into_inner();
-        let schema = request.schema.ok_or_else(|| invalid("no schema is given"))?;
-        self.bind(caller, schema, request.dry_run).await?;
+        let pb::BindSchemaRequest { schema, dry_run } = request.get_ref().clone();
+        let schema = schema.ok_or_else(|| invalid("no schema is given"))?;
+        let mode = if dry_run { "dry run for " } else { "" };
+        auth::describe(&request, |_| format!("{mode}pattern {}", schema.pattern));
+        self.bind(caller, schema, dry_run).await?;
         Ok(Response::new(pb::BindSchemaResponse {}))
     }
 
@@ -108,6 +110,7 @@ impl schemas_server::Schemas for SchemaService {
     ) -> Result<Response<pb::UnbindSchemaResponse>, Status> {
         let caller = caller::of(&request);
         let pattern = pattern(&request.get_ref().pattern)?;
+        auth::describe(&request, |_| format!("pattern {pattern}"));
         let unset = Command::SetSchema(SetSchema {
             pattern: Bytes::copy_from_slice(pattern.as_str().as_bytes()),
             schema: None,
@@ -119,30 +122,41 @@ impl schemas_server::Schemas for SchemaService {
 
     async fn list(
         &self,
-        _: Request<pb::ListSchemasRequest>,
+        request: Request<pb::ListSchemasRequest>,
     ) -> Result<Response<pb::ListSchemasResponse>, Status> {
         self.0.linearizable().await?;
         let state = self.0.member.state();
-        let schemas = state.schemas().map(|(pattern, rule)| pb::Schema {
-            pattern: String::from_utf8_lossy(pattern).into_owned(),
-            schema: rule.schema.clone(),
-            sealed: rule.sealed,
-        });
-        Ok(Response::new(pb::ListSchemasResponse {
-            schemas: schemas.collect(),
-        }))
+        let list = move || {
+            let caller = caller::of(&request);
+            let is_visible = auth::visible_ranges(&state, &caller)?;
+            let visible = state.schemas().filter(|(pattern, _)| {
+                let (key, range_end) = cfgstore_store::pattern_range(pattern);
+                is_visible(KeyRange::new(&key, &range_end))
+            });
+            let schemas = visible.map(|(pattern, rule)| pb::Schema {
+                pattern: String::from_utf8_lossy(pattern).into_owned(),
+                schema: rule.schema.clone(),
+                sealed: rule.sealed,
+            });
+            Ok(Response::new(pb::ListSchemasResponse {
+                schemas: schemas.collect(),
+            }))
+        };
+        self.0.short_work.run(list).await?
     }
 
     async fn check(
         &self,
         request: Request<pb::CheckValueRequest>,
     ) -> Result<Response<pb::CheckValueResponse>, Status> {
+        let caller = caller::of(&request);
         let pb::CheckValueRequest { key, value } = request.into_inner();
         if key.is_empty() {
             return Err(errors::empty_key());
         }
-        self.0.linearizable().await?;
-        let state = self.0.member.state();
+        let keys = KeyRange::Single(&key);
+        let check = |access: &Access<'_>| access.check_read(keys).or(access.check_write(keys));
+        let state = self.0.read(&caller, check).await?;
         let violations = self.0.validator.check(&state, key, value).await?;
         Ok(Response::new(pb::CheckValueResponse {
             violations: Some(violations),

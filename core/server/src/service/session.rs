@@ -52,11 +52,12 @@ pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64)
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Revokes a lease, which deletes its keys. Retries until it succeeds or the server stops.
+/// Revokes a lease that the server granted for `caller`, which deletes its keys. Retries until it succeeds or
+/// the server stops.
 pub(crate) async fn revoke(ctx: &Context, caller: Caller, id: i64) -> Result<(), Status> {
     let revoke = || async {
         let revoke = Command::LeaseRevoke(LeaseRevoke { id });
-        match ctx.propose(caller.clone(), revoke).await {
+        match ctx.propose_cleanup(caller.clone(), revoke).await {
             // The lease may have expired. A member learns that even while its proposals are rejected.
             Err(status) if ctx.member.state().lease(id).is_some() => Err(status),
             _ => Ok(()),

@@ -14,7 +14,7 @@ use super::unread::Finite;
 use crate::context::Context;
 use crate::errors;
 
-pub(super) type SnapshotStream = ReceiverStream<Result<SnapshotResponse, Status>>;
+type SnapshotStream = ReceiverStream<Result<SnapshotResponse, Status>>;
 
 /// Size of each piece (as in etcd).
 const PIECE_BYTES: usize = 32 * 1024;

@@ -20,6 +20,7 @@ mod index;
 mod interest;
 mod queue;
 mod range_tree;
+mod rights;
 mod service;
 mod spec;
 mod stream;

@@ -7,7 +7,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::backlog::Backlog;
 use super::queue::Queue;
+use super::rights::Rights;
 use super::stream::WatchStream;
+use crate::auth::Call;
 use crate::context::Context;
 use crate::net::caller;
 use crate::service::LargeMessageSignal;
@@ -22,7 +24,7 @@ impl watch_server::Watch for WatchService {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<WatchStream>, Status> {
-        let caller = caller::of(&request);
+        let rights = Rights::new(&self.0, Call::of(&request));
         let backlog = Backlog {
             connection: caller::peer_of(&request).waiting,
             member: self.0.hub.waiting().clone(),
@@ -30,7 +32,7 @@ impl watch_server::Watch for WatchService {
         let signal = LargeMessageSignal::new(self.0.watch_work.clone());
         let mut response = Response::new(WatchStream::new(
             self.0.clone(),
-            caller,
+            rights,
             Queue::new(backlog),
             request.into_inner(),
             signal.clone(),

@@ -10,7 +10,6 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_store::Caller;
 use futures_util::Stream;
 use pb::watch_request::RequestUnion;
 use pb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -22,6 +21,7 @@ use super::catch_up::{Reader, Step};
 use super::fragment;
 use super::hub::Admission;
 use super::queue::{Item, Queue};
+use super::rights::Rights;
 use super::spec::Spec;
 use crate::context::Context;
 use crate::errors;
@@ -34,8 +34,9 @@ const NO_WATCH_ID: i64 = -1;
 /// One stream of watches.
 pub(crate) struct WatchStream {
     ctx: Arc<Context>,
-    /// The client that opened the stream.
-    _caller: Caller,
+    rights: Rights,
+    /// Number of forbidden watches whose cancellation is still in the queue.
+    unreported: usize,
     requests: Streaming<WatchRequest>,
     /// The client has closed its side of the stream. Its watches continue.
     requests_ended: bool,
@@ -66,7 +67,7 @@ struct Watch {
 impl WatchStream {
     pub(super) fn new(
         ctx: Arc<Context>,
-        caller: Caller,
+        rights: Rights,
         queue: Queue,
         requests: Streaming<WatchRequest>,
         large_message: LargeMessageSignal,
@@ -74,7 +75,8 @@ impl WatchStream {
         WatchStream {
             stopped: Box::pin(ctx.stop.stopped()),
             ctx,
-            _caller: caller,
+            rights,
+            unreported: 0,
             requests,
             requests_ended: false,
             queue: Arc::new(queue),
@@ -94,7 +96,7 @@ impl WatchStream {
     fn handle(&mut self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => self.create(&request),
-            Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
+            Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id, String::new()),
             Some(RequestUnion::ProgressRequest(_)) => self.progress_of_all(),
             // As in etcd, unknown requests from newer clients are ignored.
             None => {}
@@ -152,6 +154,7 @@ impl WatchStream {
 
     /// Assigns an id and registers the watch with the hub, or returns the reason for rejecting it.
     fn admit(&mut self, request: &WatchCreateRequest, spec: &Spec) -> Result<(i64, Admission), String> {
+        self.rights.check(&self.ctx, spec.keys())?;
         if spec.keys().is_empty() {
             return Err(errors::EMPTY_WATCH_RANGE.to_owned());
         }
@@ -176,7 +179,7 @@ impl WatchStream {
         Ok((watch_id, admission))
     }
 
-    fn cancel(&mut self, watch_id: i64) {
+    fn cancel(&mut self, watch_id: i64, cancel_reason: String) {
         if self.watches.remove(&watch_id).is_none() {
             return;
         }
@@ -185,8 +188,24 @@ impl WatchStream {
             header: Some(self.ctx.current_header()),
             watch_id,
             canceled: true,
+            cancel_reason,
             ..Default::default()
         });
+    }
+
+    /// Cancels the watches whose keys the caller may no longer read.
+    fn cancel_forbidden(&mut self) -> Result<(), Status> {
+        if !self.rights.refresh(&self.ctx)? {
+            return Ok(());
+        }
+        let refusal =
+            |(id, watch): (&i64, &Watch)| Some((*id, self.rights.check(&self.ctx, watch.spec.keys()).err()?));
+        let forbidden: Vec<_> = self.watches.iter().filter_map(refusal).collect();
+        self.unreported += forbidden.len();
+        for (watch_id, reason) in forbidden {
+            self.cancel(watch_id, reason);
+        }
+        Ok(())
     }
 
     fn respond(&self, response: WatchResponse) {
@@ -375,6 +394,33 @@ impl WatchStream {
         }
     }
 
+    /// Returns the next response that the caller may see.
+    fn poll_permitted(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<WatchResponse, Status>> {
+        self.rights.wake_on_change(cx);
+        self.cancel_forbidden()?;
+        loop {
+            // Clients merge a fragment with the next message, so a response that has begun is completed.
+            let has_begun = !self.fragments.is_empty();
+            let response = std::task::ready!(self.poll_response(cx))?;
+            if self.unreported > 0 && response.events.is_empty() && !response.created {
+                // A progress notification would claim that the withheld events were delivered.
+                if !response.canceled {
+                    continue;
+                }
+                self.unreported -= usize::from(!response.cancel_reason.is_empty());
+            }
+            if has_begun || response.events.is_empty() {
+                return Poll::Ready(Ok(response));
+            }
+            // The events may be newer than the previous check.
+            self.cancel_forbidden()?;
+            if self.watches.contains_key(&response.watch_id) {
+                return Poll::Ready(Ok(response));
+            }
+            self.fragments.clear();
+        }
+    }
+
     fn poll_response(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<WatchResponse, Status>> {
         if self.stopped.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(errors::stopped()));
@@ -431,7 +477,7 @@ impl Stream for WatchStream {
         if this.ended {
             return Poll::Ready(None);
         }
-        let response = std::task::ready!(this.poll_response(cx));
+        let response = std::task::ready!(this.poll_permitted(cx));
         this.ended = response.is_err();
         Poll::Ready(Some(response))
     }

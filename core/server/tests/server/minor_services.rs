@@ -51,35 +51,26 @@ async fn authentication_is_off() {
         code,
         role,
     );
-    let grant = pb::AuthRoleGrantPermissionRequest::default();
+    let grant = pb::AuthRoleGrantPermissionRequest {
+        name: "r".into(),
+        perm: Some(cfgstore_proto::authpb::Permission {
+            key: "k".into(),
+            ..Default::default()
+        }),
+    };
     assert_status(auth.role_grant_permission(grant).await, code, role);
     let revoke = pb::AuthRoleRevokePermissionRequest::default();
     assert_status(auth.role_revoke_permission(revoke).await, code, role);
 }
 
 #[tokio::test]
-async fn users_cannot_be_added_yet() {
+async fn authentication_needs_root_and_names_must_not_be_empty() {
     let server = TestServer::start().await;
     let mut auth = AuthClient::new(server.channel.clone());
-    let user = pb::AuthUserAddRequest {
-        name: "root".into(),
-        ..Default::default()
-    };
-    assert_status(
-        auth.user_add(user).await,
-        Code::FailedPrecondition,
-        "etcdserver: authentication is not enabled",
-    );
-    let role = pb::AuthRoleAddRequest { name: "r".into() };
-    assert_status(
-        auth.role_add(role).await,
-        Code::FailedPrecondition,
-        "etcdserver: authentication is not enabled",
-    );
     assert_status(
         auth.auth_enable(pb::AuthEnableRequest {}).await,
         Code::FailedPrecondition,
-        "etcdserver: authentication is not enabled",
+        "etcdserver: root user does not exist",
     );
     assert_status(
         auth.user_add(pb::AuthUserAddRequest::default()).await,

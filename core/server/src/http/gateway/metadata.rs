@@ -3,12 +3,11 @@
 use tonic::codegen::http::{HeaderMap, HeaderName, header};
 use tonic::metadata::MetadataMap;
 
+use crate::auth::{LOCAL_USER, ROLES};
 use crate::net::caller::{CLIENT_NAME, COMMENT};
 
 /// Headers with this prefix become metadata, with the prefix removed.
 const PREFIX: &str = "grpc-metadata-";
-/// The metadata key that etcd clients use for the auth token.
-const TOKEN: HeaderName = HeaderName::from_static("token");
 
 /// Returns the metadata for a request with these headers.
 pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
@@ -25,13 +24,10 @@ pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
             metadata.insert(HeaderName::from_static(name), value.clone());
         }
     }
-    if let Some(token) = headers.get(header::AUTHORIZATION) {
-        let bare = token.as_bytes();
-        let bare = bare.strip_prefix(b"Bearer ").unwrap_or(bare);
-        if let Ok(bare) = bare.try_into() {
-            metadata.insert(TOKEN, bare);
+    for name in [header::AUTHORIZATION, ROLES, LOCAL_USER] {
+        for value in headers.get_all(&name) {
+            metadata.append(name.clone(), value.clone());
         }
-        metadata.insert(header::AUTHORIZATION, token.clone());
     }
     MetadataMap::from_headers(metadata)
 }
@@ -47,9 +43,8 @@ mod tests {
         headers.insert("grpc-metadata-hasleader", "true".parse().unwrap());
         headers.insert("cookie", "x".parse().unwrap());
         let metadata = of(&headers);
-        assert_eq!(metadata.get("token").unwrap(), "abc.7");
         assert_eq!(metadata.get("authorization").unwrap(), "Bearer abc.7");
         assert_eq!(metadata.get("hasleader").unwrap(), "true");
-        assert_eq!(metadata.len(), 3);
+        assert_eq!(metadata.len(), 2);
     }
 }

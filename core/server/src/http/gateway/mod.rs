@@ -138,7 +138,11 @@ fn conversion_failure(path: &str, status: Status) -> Status {
 fn with_head<T>(mut request: tonic::Request<T>, head: &request::Parts) -> tonic::Request<T> {
     *request.metadata_mut() = metadata::of(&head.headers);
     if let Some(peer) = head.extensions.get::<Peer>() {
-        request.extensions_mut().insert(peer.clone());
+        // A browser presents its certificate for any page, so the certificate must not identify a user here.
+        request.extensions_mut().insert(Peer {
+            common_name: None,
+            ..peer.clone()
+        });
     }
     request
 }

@@ -1,5 +1,6 @@
 //! Collects all metrics, using etcd's names where they exist.
 
+mod auth;
 mod grpc;
 mod member;
 mod network;
@@ -28,6 +29,7 @@ pub(crate) fn page(ctx: &Context) -> String {
     store::watches(&mut page, ctx);
     member::disk(&mut page, ctx, &status, &stats);
     network::network(&mut page, ctx, &status, &stats);
+    auth::auth(&mut page, ctx);
     health(&mut page, ctx);
     mirror(&mut page, ctx);
     notifications::write(&mut page, ctx);

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::history_server;
 use cfgstore_store::{
-    Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention, SetRetention, State,
+    Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
+    SetRetention, State, prefix_range_end,
 };
 use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};
 
 use super::{MAX_RESPONSE_BYTES, bounded};
+use crate::auth::{self, Call, Guard};
 use crate::context::Context;
 use crate::errors;
 use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
@@ -99,6 +101,13 @@ fn author(caller: &Caller) -> pb::Author {
     }
 }
 
+/// Checks the permissions for an edit of `keys`. The response shows the previous values, and a dry run only
+/// reads.
+fn check_edit(access: &Access<'_>, keys: KeyRange<'_>, dry_run: bool) -> Result<(), AuthError> {
+    access.check_read(keys)?;
+    if dry_run { Ok(()) } else { access.check_write(keys) }
+}
+
 impl HistoryService {
     /// Plans and applies an edit, retrying after conflicting writes, and returns its changes. A dry run
     /// validates against the schemas but proposes nothing. Planning runs on a worker, because it may scan
@@ -127,7 +136,7 @@ impl HistoryService {
             self.ctx.check_quota(edit.cost_bytes()).await?;
             let done = self
                 .ctx
-                .propose_within(edit::LIMITS, caller.clone(), edit.command())
+                .propose_authorized(edit::LIMITS, caller.clone(), edit.command())
                 .await;
             let done = match done {
                 // The keys or schemas changed after planning, so nothing was applied.
@@ -158,6 +167,7 @@ impl history_server::History for HistoryService {
     type ChangesStream = ChangeStream;
 
     async fn changes(&self, request: Request<pb::ChangesRequest>) -> Result<Response<ChangeStream>, Status> {
+        let call = Call::of(&request);
         let request = request.into_inner();
         if request.key.is_empty() {
             return Err(errors::empty_key());
@@ -168,10 +178,13 @@ impl history_server::History for HistoryService {
             ));
         }
         self.ctx.linearizable().await?;
-        changes::stream(self.ctx.clone(), request).await
+        let guard = Guard::for_reading(&self.ctx, call, &request.key, &request.range_end).await?;
+        let response = changes::stream(self.ctx.clone(), request).await?;
+        Ok(response.map(|changes| guard.stream(changes)))
     }
 
     async fn at(&self, request: Request<pb::AtRequest>) -> Result<Response<pb::AtResponse>, Status> {
+        let caller = caller::of(&request);
         let pb::AtRequest {
             key,
             range_end,
@@ -180,8 +193,8 @@ impl history_server::History for HistoryService {
         if key.is_empty() {
             return Err(errors::empty_key());
         }
-        self.ctx.linearizable().await?;
-        let state = self.ctx.member.state();
+        let keys = KeyRange::new(&key, &range_end);
+        let state = self.ctx.read(&caller, |access| access.check_read(keys)).await?;
         let read = move || {
             keys_at(
                 &state,
@@ -201,7 +214,16 @@ impl history_server::History for HistoryService {
             let text = format!("cfgstore: at most {MAX_ENTRIES} entries can be applied at once");
             return Err(Status::invalid_argument(text));
         }
-        let response = self.edit(caller, request.dry_run, move |state| edit::apply(state, &request));
+        let response = self.edit(caller.clone(), request.dry_run, move |state| {
+            let range = (!request.key.is_empty()).then(|| KeyRange::new(&request.key, &request.range_end));
+            let entries = request.entries.iter().map(|entry| KeyRange::Single(&entry.key));
+            auth::check(state, &caller, |access| {
+                entries
+                    .chain(range)
+                    .try_for_each(|keys| check_edit(access, keys, request.dry_run))
+            })?;
+            edit::apply(state, &request)
+        });
         response.await
     }
 
@@ -214,7 +236,9 @@ impl history_server::History for HistoryService {
         if request.key.is_empty() {
             return Err(errors::empty_key());
         }
-        let response = self.edit(caller, request.dry_run, move |state| {
+        let response = self.edit(caller.clone(), request.dry_run, move |state| {
+            let keys = KeyRange::new(&request.key, &request.range_end);
+            auth::check(state, &caller, |access| check_edit(access, keys, request.dry_run))?;
             edit::rollback(state, &request)
         });
         response.await
@@ -225,12 +249,15 @@ impl history_server::History for HistoryService {
         request: Request<pb::SetRetentionRequest>,
     ) -> Result<Response<pb::SetRetentionResponse>, Status> {
         let caller = caller::of(&request);
-        let pb::SetRetentionRequest { retention, remove } = request.into_inner();
+        let pb::SetRetentionRequest { retention, remove } = request.get_ref().clone();
         let Some(rule) = retention else {
             return Err(Status::invalid_argument(
                 "cfgstore: there is no retention rule in the request",
             ));
         };
+        auth::describe(&request, |_| {
+            format!("prefix {}", auth::keys_text(KeyRange::Single(&rule.prefix)))
+        });
         let retention = Retention {
             count: rule.count,
             max_age_secs: rule.max_age_secs,
@@ -246,7 +273,7 @@ impl history_server::History for HistoryService {
 
     async fn list_retention(
         &self,
-        _: Request<pb::ListRetentionRequest>,
+        request: Request<pb::ListRetentionRequest>,
     ) -> Result<Response<pb::ListRetentionResponse>, Status> {
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
@@ -256,12 +283,20 @@ impl history_server::History for HistoryService {
             max_age_secs: rule.max_age_secs,
             floor_revision: rule.floor_revision,
         };
-        Ok(Response::new(pb::ListRetentionResponse {
-            retention: state.retention().map(rule).collect(),
-            changes: state.change_count() as u64,
-            size_bytes: state.change_log_bytes(),
-            max_size_bytes: MAX_CHANGE_LOG_BYTES,
-        }))
+        let list = move || {
+            let caller = caller::of(&request);
+            let is_visible = auth::visible_ranges(&state, &caller)?;
+            let visible = state
+                .retention()
+                .filter(|(prefix, _)| is_visible(KeyRange::new(prefix, &prefix_range_end(prefix))));
+            Ok(Response::new(pb::ListRetentionResponse {
+                retention: visible.map(rule).collect(),
+                changes: state.change_count() as u64,
+                size_bytes: state.change_log_bytes(),
+                max_size_bytes: MAX_CHANGE_LOG_BYTES,
+            }))
+        };
+        self.ctx.short_work.run(list).await?
     }
 }
 

@@ -1,0 +1,132 @@
+//! The audit log: one structured line for each login, refusal and administrative call.
+//!
+//! The lines go to the process's log with the target `audit`. Each kind of event has its own rate limit, so a
+//! flood of refusals cannot displace the record of an administrative call.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_store::Caller;
+use tokio::time::Instant;
+use tonic::Status;
+
+/// Maximum length of a field that a client controls.
+const MAX_FIELD_CHARS: usize = 512;
+
+/// The kinds of audited events.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event {
+    /// A password was checked.
+    Login,
+    /// A call was refused or ended because of its credentials, its permissions or a login limit.
+    Refusal,
+    /// A call that requires the root role was admitted.
+    Admin,
+}
+
+impl Event {
+    pub const ALL: [Event; 3] = [Event::Login, Event::Refusal, Event::Admin];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Event::Login => "login",
+            Event::Refusal => "refusal",
+            Event::Admin => "admin",
+        }
+    }
+
+    fn max_lines_per_second(self) -> u32 {
+        match self {
+            Event::Refusal => 100,
+            Event::Login | Event::Admin => 1_000,
+        }
+    }
+}
+
+/// The audit log of one member or agent.
+#[derive(Debug, Default)]
+pub(crate) struct AuditLog([Mutex<Counts>; Event::ALL.len()]);
+
+/// The counts of one kind of event.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counts {
+    pub total: u64,
+    /// Number of events that got no line because of the rate limit.
+    pub omitted: u64,
+    omitted_since_line: u64,
+    second_ends: Option<Instant>,
+    lines_in_second: u32,
+}
+
+impl AuditLog {
+    /// Records that `caller` made `call`. `object` names what the call refers to and must contain no secret.
+    pub fn record(&self, event: Event, caller: &Caller, call: &str, object: &str, error: Option<&Status>) {
+        let Some(omitted) = self.count(event) else { return };
+        // Both log formats quote and escape string fields, so a client cannot forge a line.
+        tracing::info!(
+            target: "audit",
+            event = event.name(),
+            user = caller.user.as_deref().map(shortened),
+            local_user = caller.local_user.as_deref(),
+            address = caller.address.as_deref(),
+            client = caller.client.as_deref(),
+            call = shortened(call),
+            object = (!object.is_empty()).then(|| shortened(object)),
+            result = error.map_or("ok", result),
+            omitted_before = (omitted > 0).then_some(omitted),
+        );
+    }
+
+    pub fn counts(&self, event: Event) -> Counts {
+        *self.0[event as usize].lock().ignore_poison()
+    }
+
+    /// Counts an event. If it gets a line, returns the number of events omitted since the previous line.
+    fn count(&self, event: Event) -> Option<u64> {
+        let (mut counts, now) = (self.0[event as usize].lock().ignore_poison(), Instant::now());
+        counts.total += 1;
+        if counts.second_ends.is_none_or(|end| end <= now) {
+            counts.second_ends = Some(now + Duration::from_secs(1));
+            counts.lines_in_second = 0;
+        }
+        if counts.lines_in_second == event.max_lines_per_second() {
+            counts.omitted += 1;
+            counts.omitted_since_line += 1;
+            return None;
+        }
+        counts.lines_in_second += 1;
+        Some(std::mem::take(&mut counts.omitted_since_line))
+    }
+}
+
+/// Describes an error. Only etcd's messages are constant; others may quote a value or a secret URL.
+fn result(error: &Status) -> &str {
+    error
+        .message()
+        .strip_prefix("etcdserver: ")
+        .unwrap_or(error.code().description())
+}
+
+fn shortened(text: &str) -> &str {
+    text.char_indices()
+        .nth(MAX_FIELD_CHARS)
+        .map_or(text, |(end, _)| &text[..end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_is_counted_and_displaces_no_other_event() {
+        let log = AuditLog::default();
+        assert_eq!((0..5_000).filter_map(|_| log.count(Event::Refusal)).count(), 100);
+        assert_eq!(log.count(Event::Admin), Some(0));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(log.count(Event::Refusal), Some(4_900));
+        assert_eq!(log.count(Event::Refusal), Some(0));
+        let counts = log.counts(Event::Refusal);
+        assert_eq!((counts.total, counts.omitted), (5_002, 4_900));
+    }
+}

@@ -1,0 +1,75 @@
+//! The gate's record of one call, which services find in the request and the audit log describes.
+
+use std::sync::{Arc, OnceLock};
+
+use cfgstore_store::{Caller, KeyRange};
+use tonic::{Request, Status};
+
+use crate::audit::{AuditLog, Event};
+use crate::errors;
+use crate::rpc::{self, Needs, Rpc};
+
+/// Number of bytes of a key that the audit log shows.
+const SHOWN_KEY_BYTES: usize = 200;
+
+/// One call and its caller.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub rpc: &'static Rpc,
+    pub caller: Caller,
+    /// The reason why the gate refuses the call. Only the Watch service receives such a call.
+    pub refusal: Option<Status>,
+    /// What an administrative call refers to.
+    object: OnceLock<String>,
+}
+
+impl Call {
+    pub fn new(rpc: &'static Rpc, caller: Caller, refusal: Option<Status>) -> Arc<Call> {
+        Arc::new(Call {
+            rpc,
+            caller,
+            refusal,
+            object: OnceLock::new(),
+        })
+    }
+
+    /// Returns the call of a request. A request that did not pass the gate is anonymous.
+    pub fn of<T>(request: &Request<T>) -> Arc<Call> {
+        let call = request.extensions().get().cloned();
+        call.unwrap_or_else(|| Call::new(rpc::properties(""), Caller::default(), None))
+    }
+
+    /// Records the result in the audit log if it is a refusal or the call is administrative.
+    pub fn audit(&self, log: &AuditLog, error: Option<&Status>) {
+        let object = self.object.get().map(String::as_str);
+        let event = if error.is_some_and(|error| self.refusal.is_some() || errors::is_auth_refusal(error)) {
+            Event::Refusal
+        } else if self.rpc.needs == Needs::Root || object.is_some() {
+            Event::Admin
+        } else {
+            return;
+        };
+        log.record(
+            event,
+            &self.caller,
+            self.rpc.path,
+            object.unwrap_or_default(),
+            error,
+        );
+    }
+}
+
+/// Marks a call as administrative, and names its object for the audit log. The text must contain no secret.
+pub(crate) fn describe<T>(request: &Request<T>, object: impl FnOnce(&T) -> String) {
+    Call::of(request).object.get_or_init(|| object(request.get_ref()));
+}
+
+/// Describes a key range for the audit log.
+pub(crate) fn keys_text(keys: KeyRange<'_>) -> String {
+    let text = |key: &[u8]| key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii().to_string();
+    match keys {
+        KeyRange::Single(key) => text(key),
+        KeyRange::From(start) => format!("[{}, end)", text(start)),
+        KeyRange::Between(start, end) => format!("[{}, {})", text(start), text(end)),
+    }
+}

@@ -1,0 +1,77 @@
+//! Authentication: finds out who makes a call.
+//!
+//! A [`login`] checks a password ([`passwords`], [`login_limits`]) and returns one of the [`tokens`]. For each
+//! call, the gate establishes the [`identity`] and applies the RPC's [`Needs`](crate::rpc::Needs). The store
+//! then decides what that caller may do: services ask it before they read, and it checks each command when it
+//! applies it. A [`Guard`] repeats the check while a call runs.
+
+mod call;
+mod guard;
+mod identity;
+mod jwt;
+mod login;
+mod login_limits;
+mod passwords;
+mod recent;
+mod settings;
+mod simple;
+mod tokens;
+
+use std::sync::atomic::AtomicBool;
+
+use cfgstore_replica::Bootstrap;
+use cfgstore_store::{Access, AuthError, Caller, KeyRange, State};
+use tonic::Status;
+
+pub(crate) use call::{Call, describe, keys_text};
+pub(crate) use guard::Guard;
+pub(crate) use identity::{LOCAL_USER, ROLES, admit, admit_at_once};
+pub use jwt::Jwt;
+pub(crate) use login::log_in;
+pub use settings::{AuthSettings, TokenKind};
+
+use crate::config::Config;
+use crate::errors;
+
+/// The authentication state that is local to one member.
+pub(crate) struct Authenticator {
+    pub passwords: passwords::Passwords,
+    tokens: tokens::Tokens,
+    /// Set until a new member has caught up. It replays the time before authentication was enabled, and must
+    /// not serve the keys of that time to everybody.
+    is_joining: AtomicBool,
+}
+
+impl Authenticator {
+    pub fn new(config: &Config, state: &State) -> Authenticator {
+        let is_joining = matches!(config.bootstrap, Bootstrap::Existing { .. }) && state.revision() == 1;
+        Authenticator {
+            passwords: passwords::Passwords::new(config.auth.bcrypt_cost),
+            tokens: tokens::Tokens::new(&config.auth),
+            is_joining: is_joining.into(),
+        }
+    }
+}
+
+/// Returns a filter for schemas and retention rules, which accepts a range if `caller` may read a key in it.
+pub(crate) fn visible_ranges(
+    state: &State,
+    caller: &Caller,
+) -> Result<impl Fn(KeyRange<'_>) -> bool, Status> {
+    let readable = check(state, caller, |access| Ok(access.readable()))?;
+    Ok(move |keys: KeyRange<'_>| {
+        readable
+            .ranges()
+            .any(|range| range.contains(keys.start()) || keys.contains(range.start()))
+    })
+}
+
+/// Runs `check` on the rights that `caller` has in `state`.
+pub(crate) fn check<T>(
+    state: &State,
+    caller: &Caller,
+    check: impl FnOnce(&Access<'_>) -> Result<T, AuthError>,
+) -> Result<T, Status> {
+    let access = state.auth().access(caller);
+    access.and_then(|access| check(&access)).map_err(errors::of_auth)
+}

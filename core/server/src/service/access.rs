@@ -1,0 +1,107 @@
+//! The `cfgstore.v1.Access` service, which reports the keys that a caller may read.
+
+use std::sync::Arc;
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::access_server;
+use cfgstore_store::{Auth, AuthError, Caller};
+use futures_util::stream::{self, BoxStream, StreamExt};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+
+use crate::auth::Call;
+use crate::context::Context;
+use crate::errors;
+
+/// Limits on the roles in a request, which stay in memory as long as the stream.
+const MAX_ROLES: usize = 1_024;
+const MAX_ROLES_BYTES: usize = 64 << 10;
+
+pub(super) struct AccessService(pub Arc<Context>);
+
+#[tonic::async_trait]
+impl access_server::Access for AccessService {
+    type WatchStream = BoxStream<'static, Result<pb::WatchAccessResponse, Status>>;
+
+    async fn watch(
+        &self,
+        request: Request<pb::WatchAccessRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let call = Call::of(&request);
+        let mut roles = request.into_inner().roles;
+        if roles.len() > MAX_ROLES || roles.iter().map(String::len).sum::<usize>() > MAX_ROLES_BYTES {
+            return Err(Status::invalid_argument(format!(
+                "cfgstore: one stream reports at most {MAX_ROLES} roles, whose names have at most {MAX_ROLES_BYTES} bytes together"
+            )));
+        }
+        // Repeating a large role would multiply the response.
+        roles.sort_unstable();
+        roles.dedup();
+        self.0.linearizable().await?;
+        let mut changes = self.0.member.auth_changes();
+        changes.mark_changed();
+        let reports = Reports {
+            ctx: self.0.clone(),
+            call,
+            roles: roles.into(),
+            changes,
+        };
+        let responses = stream::try_unfold(reports, |mut reports| async move {
+            let response = reports.next().await;
+            reports.call.audit(&reports.ctx.audit, response.as_ref().err());
+            Ok(Some((response?, reports)))
+        });
+        Ok(Response::new(responses.boxed()))
+    }
+}
+
+struct Reports {
+    ctx: Arc<Context>,
+    call: Arc<Call>,
+    roles: Arc<[String]>,
+    changes: watch::Receiver<Arc<Auth>>,
+}
+
+impl Reports {
+    async fn next(&mut self) -> Result<pb::WatchAccessResponse, Status> {
+        tokio::select! {
+            Ok(()) = self.changes.changed() => {}
+            () = self.ctx.stop.stopped() => return Err(errors::stopped()),
+        }
+        let auth = self.ctx.member.state().auth().clone();
+        let (call, roles) = (self.call.clone(), self.roles.clone());
+        let report = move || report(&auth, &call.caller, &roles).map_err(errors::of_auth);
+        self.ctx.short_work.run_when_free(report).await?
+    }
+}
+
+fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAccessResponse, AuthError> {
+    if auth.is_enabled() && caller.user.as_ref().is_some_and(|user| auth.user(user).is_none()) {
+        return Err(AuthError::PermissionDenied);
+    }
+    let is_root = auth.access(caller)?.is_root();
+    let is_in_scope = |role: &&String| is_root || caller.roles.as_ref().is_none_or(|own| own.contains(role));
+    let of_role = |role: &String| {
+        let narrowed = Caller {
+            roles: Some(vec![role.clone()]),
+            ..caller.clone()
+        };
+        Some(pb::RoleAccess {
+            role: role.clone(),
+            readable: readable(auth, &narrowed).ok()?,
+        })
+    };
+    Ok(pb::WatchAccessResponse {
+        auth_enabled: auth.is_enabled(),
+        auth_revision: auth.revision(),
+        readable: readable(auth, caller)?,
+        roles: roles.iter().filter(is_in_scope).filter_map(of_role).collect(),
+    })
+}
+
+fn readable(auth: &Auth, caller: &Caller) -> Result<Vec<pb::ReadableRange>, AuthError> {
+    let ranges = auth.access(caller)?.readable().to_pairs().into_iter();
+    Ok(ranges
+        .map(|(key, range_end)| pb::ReadableRange { key, range_end })
+        .collect())
+}

@@ -1,0 +1,81 @@
+//! The permission checks of one watch stream.
+
+use std::sync::Arc;
+use std::task::{Context as TaskContext, Poll};
+
+use cfgstore_store::{Auth, KeyRange};
+use futures_util::StreamExt;
+use tokio_stream::wrappers::WatchStream;
+use tonic::Status;
+
+use crate::audit::Event;
+use crate::auth::{Call, keys_text};
+use crate::context::Context;
+use crate::errors;
+
+/// The caller of a stream, and the users and roles against which its watches were last checked.
+pub(super) struct Rights {
+    call: Arc<Call>,
+    auth: Arc<Auth>,
+    changes: WatchStream<Arc<Auth>>,
+}
+
+impl Rights {
+    pub fn new(ctx: &Context, call: Arc<Call>) -> Rights {
+        Rights {
+            call,
+            changes: WatchStream::from_changes(ctx.member.auth_changes()),
+            auth: ctx.member.state().auth().clone(),
+        }
+    }
+
+    /// Wakes the task at the next change of users or roles.
+    pub fn wake_on_change(&mut self, cx: &mut TaskContext<'_>) {
+        while let Poll::Ready(Some(_)) = self.changes.poll_next_unpin(cx) {}
+    }
+
+    /// Adopts the current users and roles, and returns whether they changed.
+    ///
+    /// # Errors
+    /// Returns `Unavailable` if authentication was enabled and the stream has no token. Clients then log in and
+    /// resume their watches on a new stream.
+    pub fn refresh(&mut self, ctx: &Context) -> Result<bool, Status> {
+        let state = ctx.member.state();
+        if Arc::ptr_eq(&self.auth, state.auth()) {
+            return Ok(false);
+        }
+        let before = std::mem::replace(&mut self.auth, state.auth().clone());
+        let caller = &self.call.caller;
+        if self.auth.is_enabled() && !before.is_enabled() && caller.auth_revision == 0 && !caller.internal {
+            return Err(Status::unavailable(
+                "cfgstore: authentication was enabled; open a new stream with credentials",
+            ));
+        }
+        Ok(true)
+    }
+
+    /// Checks that the caller may watch `keys`. The error is the reason for cancelling the watch.
+    pub fn check(&self, ctx: &Context, keys: KeyRange<'_>) -> Result<(), String> {
+        let Call {
+            rpc, caller, refusal, ..
+        } = &*self.call;
+        let checked = match refusal {
+            Some(refusal) => Err(refusal.clone()),
+            None => self
+                .auth
+                .access(caller)
+                .and_then(|access| access.check_read(keys))
+                .map_err(errors::of_auth),
+        };
+        checked.map_err(|status| {
+            ctx.audit
+                .record(Event::Refusal, caller, rpc.path, &keys_text(keys), Some(&status));
+            // Clients compare the reason with Go's text for the status.
+            format!(
+                "rpc error: code = {:?} desc = {}",
+                status.code(),
+                status.message()
+            )
+        })
+    }
+}
