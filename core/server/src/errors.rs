@@ -1,6 +1,7 @@
 //! Maps internal errors to etcd's status codes and messages. Clients compare the messages, so they must match
 //! exactly.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
@@ -155,7 +156,11 @@ pub(crate) fn of_membership(error: MembershipError) -> Status {
 pub(crate) fn without_code(status: Status) -> Status {
     let is_refusal = matches!(
         status.code(),
-        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition
+        Code::InvalidArgument
+            | Code::NotFound
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unauthenticated
     );
     if is_refusal && status.message().starts_with("etcdserver: ") {
         Status::unknown(status.message())
@@ -229,6 +234,30 @@ pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
+pub(crate) fn invalid_token() -> Status {
+    Status::unauthenticated("etcdserver: invalid auth token")
+}
+
+pub(crate) fn login_failed() -> Status {
+    Status::invalid_argument("etcdserver: authentication failed, invalid user ID or password")
+}
+
+/// Returns whether a call failed because of its credentials or permissions. The code cannot show that; see
+/// [`without_code`].
+pub(crate) fn is_auth_refusal(status: &Status) -> bool {
+    static REFUSALS: LazyLock<[Status; 4]> = LazyLock::new(|| {
+        [
+            invalid_token(),
+            of_auth(AuthError::UserEmpty),
+            of_auth(AuthError::PermissionDenied),
+            of_auth(AuthError::OldRevision),
+        ]
+    });
+    REFUSALS
+        .iter()
+        .any(|refusal| refusal.message() == status.message())
+}
+
 /// Returns the message for an exceeded watch limit.
 pub(crate) fn too_many_watches(limit: usize) -> String {
     format!("cfgstore: this member serves {limit} watches, the most allowed; use another member")
@@ -238,6 +267,13 @@ pub(crate) fn too_many_watches(limit: usize) -> String {
 pub(crate) fn too_many_large_responses() -> Status {
     Status::unavailable(
         "cfgstore: too many large responses are waiting to be read; retry, request fewer keys at a time, or use RangeStream",
+    )
+}
+
+/// The code is `Unavailable`, so that etcd clients resume a watch where it stopped.
+pub(crate) fn read_too_slowly() -> Status {
+    Status::unavailable(
+        "cfgstore: the client read this response too slowly, so it was dropped; retry the request",
     )
 }
 
