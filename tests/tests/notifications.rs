@@ -162,9 +162,9 @@ fn writes_by_etcdctl_notify_all_targets_without_leaking_secrets() {
         "c@example.com",
         "--to",
         to,
-        "--user",
+        "--smtp-user",
         "me",
-        "--password",
+        "--smtp-password",
         "file:smtp",
     ]);
     set(&[
@@ -375,7 +375,7 @@ fn tls_targets_need_a_certificate_from_a_trusted_authority() {
         host.cfgctl(&[&["notify", "set", name, "--prefix", "app/"], target].concat());
     };
     let from_to = ["--from", "a@example.com", "--to", "b@example.com"];
-    let login = ["--user", "me", "--password", "file:smtp"];
+    let login = ["--smtp-user", "me", "--smtp-password", "file:smtp"];
     let url = |scheme: &str, port: u16| format!("{scheme}://127.0.0.1:{port}");
     set("hook", &["--webhook", &url("https", https.port())]);
     let smtp = |name: &str, url: &str| set(name, &[&["--smtp", url], &from_to[..], &login].concat());

@@ -7,6 +7,8 @@ mod keyring;
 mod notify;
 mod operate;
 mod schema;
+mod security;
+mod users;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -20,6 +22,8 @@ pub use keyring::KeyringCommand;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use schema::SchemaCommand;
+pub use security::{Security, SourceSecurity};
+pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,6 +38,7 @@ Examples:
   cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while holding a lock
   cfgctl notify set ops --webhook https://ops.example.com/hook --secret env:CFGSTORE_SECRET_OPS --prefix app/
   cfgctl --endpoints http://a:2379,http://b:2379 status
+  cfgctl --endpoints https://a:2379 --cacert ca.crt --user root user add shop
   cfgctl --keyring keys.json keys new --pattern '/shop/prod/secret/*'
   cfgctl --endpoints http://a:2379 snapshot save backup.db
   cfgctl --endpoints http://a:2379 mirror save seed.snap
@@ -43,8 +48,8 @@ Without --endpoints, cfgctl uses the embedded store of this host, and starts it 
 extension does.
 
 Exit codes:
-  0  success                               4  revision conflict
-  1  the key does not exist                5  permission denied
+  0  success                               4  revision conflict, or the name is in use
+  1  the key, user or role does not exist  5  permission, login or certificate refused
   2  invalid request                       6  the write may have happened: check before you retry
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
   10 any other error
@@ -70,7 +75,7 @@ pub struct Arguments {
 /// Connection options shared by all commands.
 #[derive(Clone, Debug, Args)]
 pub struct Connection {
-    /// Members or a socket: http://host:port[,…] or unix:///path [default: the embedded store of this host]
+    /// Members or a socket: http[s]://host:port[,…] or unix:///path [default: this host's embedded store]
     #[arg(
         long,
         visible_alias = "endpoint",
@@ -100,6 +105,8 @@ pub struct Connection {
     /// Timeout for each call, in seconds
     #[arg(long, global = true, default_value = "5", value_parser = positive_seconds, value_name = "SECONDS")]
     pub timeout: f64,
+    #[command(flatten)]
+    pub security: Security,
 }
 
 #[derive(Debug, Subcommand)]
@@ -111,8 +118,14 @@ pub enum Command {
     #[command(flatten)]
     History(HistoryCommand),
     /// Manage keyrings and sealed values
-    #[command(subcommand, name = "keys")]
-    Keyring(KeyringCommand),
+    #[command(name = "keys")]
+    Keyring {
+        /// Count, reseal and check only the values with this key prefix [default: all]
+        #[arg(long, global = true, default_value = "", hide_default_value = true)]
+        prefix: String,
+        #[command(subcommand)]
+        command: KeyringCommand,
+    },
     /// Print the server's status
     Status,
     /// Back up the store to a file, or restore a new cluster from one
@@ -132,6 +145,15 @@ pub enum Command {
     /// Validate values with JSON Schemas
     #[command(subcommand)]
     Schema(SchemaCommand),
+    /// Turn authentication on or off
+    #[command(subcommand)]
+    Auth(AuthCommand),
+    /// Manage users and their roles
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Manage roles and their permissions
+    #[command(subcommand)]
+    Role(RoleCommand),
     #[command(flatten)]
     Operate(OperateCommand),
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use cfgstore_client::{Client, MemberStatus, Range};
+use cfgstore_client::{Client, MemberStatus};
 use serde_json::json;
 
 use crate::arguments::{Connection, EndpointCommand};
@@ -96,7 +96,7 @@ async fn health(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure>
 
 /// Succeeds if a linearizable read works and no alarm is active.
 async fn check(client: &Client) -> Result<(), String> {
-    let read = client.range(&Range::key("health").keys_only()).await;
+    let read = client.revision().await;
     read.map_err(|error| format!("failed to commit proposal: {}", error.message))?;
     let alarms = client
         .alarms()

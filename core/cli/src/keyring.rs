@@ -35,6 +35,7 @@ fn source(connection: &Connection) -> Result<Option<Source>, Failure> {
 
 pub async fn run(
     connection: &Connection,
+    prefix: &str,
     command: KeyringCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
@@ -59,10 +60,12 @@ pub async fn run(
             );
             output.print(text, json!({ "added": id }))
         }
-        KeyringCommand::Rotate { id, reseal } => rotate(connection, &source, id, reseal, output).await,
-        KeyringCommand::Reseal => reseal_all(connection, &source.load()?, output).await,
-        KeyringCommand::Drop { id } => drop_key(connection, &source, &id, output).await,
-        KeyringCommand::List => list(connection, &source, output).await,
+        KeyringCommand::Rotate { id, reseal } => {
+            rotate(connection, prefix, &source, id, reseal, output).await
+        }
+        KeyringCommand::Reseal => reseal_all(connection, prefix, &source.load()?, output).await,
+        KeyringCommand::Drop { id } => drop_key(connection, prefix, &source, &id, output).await,
+        KeyringCommand::List => list(connection, prefix, &source, output).await,
     }
 }
 
@@ -98,6 +101,7 @@ fn create(
 
 async fn rotate(
     connection: &Connection,
+    prefix: &str,
     source: &Source,
     id: Option<String>,
     reseal: bool,
@@ -122,11 +126,16 @@ async fn rotate(
     if !output.is_json() {
         output.line(&text)?;
     }
-    reseal_all(connection, &file.into_keyring(), output).await
+    reseal_all(connection, prefix, &file.into_keyring(), output).await
 }
 
-async fn reseal_all(connection: &Connection, keyring: &Keyring, output: &mut Output) -> Result<(), Failure> {
-    let done = values::reseal(&connect(connection)?, keyring, output).await?;
+async fn reseal_all(
+    connection: &Connection,
+    prefix: &str,
+    keyring: &Keyring,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let done = values::reseal(&connect(connection)?, prefix, keyring, output).await?;
     let id = keyring.primary();
     let text = format!(
         "key {id}: {} resealed, {} newly sealed, {} already up to date",
@@ -146,13 +155,14 @@ async fn reseal_all(connection: &Connection, keyring: &Keyring, output: &mut Out
 
 async fn drop_key(
     connection: &Connection,
+    prefix: &str,
     source: &Source,
     id: &str,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut file = KeyringFile::open(source)?;
     check_change(source, file.keyring.drop_key(id))?;
-    let count = values::count(&connect(connection)?, &file.keyring).await?;
+    let count = values::count(&connect(connection)?, prefix, &file.keyring).await?;
     if let Some(values) = count.sealed.get(id) {
         let example = count.example.get(id).map_or("", String::as_str);
         return Err(Failure::new(&format!(
@@ -167,9 +177,14 @@ async fn drop_key(
     output.print(text, json!({ "dropped": id }))
 }
 
-async fn list(connection: &Connection, source: &Source, output: &mut Output) -> Result<(), Failure> {
+async fn list(
+    connection: &Connection,
+    prefix: &str,
+    source: &Source,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let keyring = source.load()?;
-    let count = values::count(&connect(connection)?, &keyring).await?;
+    let count = values::count(&connect(connection)?, prefix, &keyring).await?;
     let sealed_with = |id: &str| count.sealed.get(id).copied().unwrap_or(0);
     let unknown: Vec<_> = count.sealed.iter().filter(|(id, _)| !keyring.has(id)).collect();
     let patterns: Vec<_> = keyring.patterns().iter().map(Pattern::as_str).collect();

@@ -15,10 +15,12 @@ mod notify;
 mod operate;
 mod output;
 mod schema;
+mod security;
 mod signals;
 mod snapshot;
 mod sys;
 mod time;
+mod users;
 mod value;
 
 use std::process::ExitCode;
@@ -53,6 +55,9 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Mirror(command) => mirror::run(connection, command, output).await,
         Command::Notify(command) => notify::run(&connect(connection)?, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
+        Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
+        Command::User(command) => users::user(&connect(connection)?, command, output).await,
+        Command::Role(command) => users::role(&connect(connection)?, command, output).await,
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Status => {
             let status = connect_running(connection)?.status().await?;
@@ -62,7 +67,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Documents(command) => {
             return documents::run(&connect_with_keyring(connection)?, command, output).await;
         }
-        Command::Keyring(command) => keyring::run(connection, command, output).await,
+        Command::Keyring { prefix, command } => keyring::run(connection, &prefix, command, output).await,
         Command::Keys(command) => return keys(&connect_with_keyring(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)
@@ -182,12 +187,12 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
 fn connect(connection: &Connection) -> Result<Client, Failure> {
-    with_address(connection, &connection.endpoints, !connection.no_start)
+    Ok(Client::new(options(connection, !connection.no_start)?)?)
 }
 
 /// Like `connect`, with the keyring for sealing and decrypting values.
 fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
-    let options = options(connection, &connection.endpoints, !connection.no_start)?;
+    let options = options(connection, !connection.no_start)?;
     Ok(Client::new(Options {
         keyring: keyring::live(connection)?,
         ..options
@@ -196,16 +201,24 @@ fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
 
 /// Like `connect`, but never starts a server.
 fn connect_running(connection: &Connection) -> Result<Client, Failure> {
-    with_address(connection, &connection.endpoints, false)
+    Ok(Client::new(options(connection, false)?)?)
 }
 
-fn with_address(connection: &Connection, address: &str, autostart: bool) -> Result<Client, Failure> {
-    Ok(Client::new(options(connection, address, autostart)?)?)
+fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
+    let security = security::of_endpoints(&connection.security)?;
+    options_for(connection, &connection.endpoints, security, autostart)
 }
 
-fn options(connection: &Connection, address: &str, autostart: bool) -> Result<Options, Failure> {
+fn options_for(
+    connection: &Connection,
+    address: &str,
+    (tls, credentials): security::Resolved,
+    autostart: bool,
+) -> Result<Options, Failure> {
     Ok(Options {
-        address: Address::parse(address)?,
+        address: Address::parse_with(address, &tls)?,
+        tls,
+        credentials,
         data_dir: connection.data_dir.clone(),
         autostart,
         call_timeout: seconds(connection.timeout),

@@ -14,7 +14,7 @@ use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::signals::Signals;
-use crate::{connect, with_address};
+use crate::{connect, options_for, security};
 use leases::Leases;
 use source::{Pages, Source};
 use target::Writer;
@@ -31,9 +31,9 @@ struct Counts {
 }
 
 pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output) -> Result<(), Failure> {
-    let mut signals = Signals::new()?;
     let target = connect(connection)?;
     let source = Source::open(connection, migrate).await?;
+    let mut signals = Signals::new()?;
     if migrate.follow && source.client().is_none() {
         return Err(Failure::invalid(
             "--follow needs a server to follow, not a file".to_owned(),
@@ -215,6 +215,12 @@ async fn follow(
 }
 
 /// Creates a client for the source, with autostart off.
-fn source_client(connection: &Connection, address: &str) -> Result<Client, Failure> {
-    with_address(connection, address, false)
+fn source_client(connection: &Connection, migrate: &Migrate) -> Result<Client, Failure> {
+    let security = security::of_source(&migrate.source_security)?;
+    Ok(Client::new(options_for(
+        connection,
+        &migrate.from,
+        security,
+        false,
+    )?)?)
 }

@@ -59,8 +59,8 @@ fn rule(set: SetNotify) -> NotificationRule {
             server: set.target.smtp.unwrap_or_default(),
             from: set.from.unwrap_or_default(),
             to: set.to,
-            user: set.user,
-            password: set.password,
+            user: set.smtp_user,
+            password: set.smtp_password,
         },
     };
     NotificationRule {

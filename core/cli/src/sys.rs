@@ -46,3 +46,25 @@ pub fn try_lock_exclusive(file: &File) -> io::Result<bool> {
         error => Err(error),
     }
 }
+
+/// Runs `read` while the terminal on standard input shows only the line breaks of what is typed.
+pub fn without_echo<T>(read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let check = |result| match result {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    };
+    let mut saved = std::mem::MaybeUninit::<libc::termios>::zeroed();
+    // SAFETY: the pointer is valid, and the struct consists of integers.
+    let saved = unsafe {
+        check(libc::tcgetattr(libc::STDIN_FILENO, saved.as_mut_ptr()))?;
+        saved.assume_init()
+    };
+    // SAFETY: the call only reads the struct.
+    let set =
+        |mode: &libc::termios| check(unsafe { libc::tcsetattr(libc::STDIN_FILENO, libc::TCSANOW, mode) });
+    let mut silent = saved;
+    silent.c_lflag = (saved.c_lflag & !libc::ECHO) | libc::ECHONL;
+    set(&silent)?;
+    let result = read();
+    set(&saved).and(result)
+}

@@ -4,6 +4,7 @@
 #[path = "../../../tests/src/sink.rs"]
 mod sink;
 mod support;
+mod users;
 
 use sink::HttpSink;
 use support::*;
@@ -315,9 +316,9 @@ fn notifications_are_set_listed_retried_and_removed() {
     set(&["--webhook", "ftp://x"], 2, "http");
     set(&["--slack", "https://h/x", "--secret", "env:X"], 2, "--secret");
     set(
-        &["--webhook", "https://h/x", "--password", "env:X"],
+        &["--webhook", "https://h/x", "--smtp-password", "env:X"],
         2,
-        "--password",
+        "--smtp-password",
     );
     set(&["--smtp", "smtps://h", "--from", "a@example.com"], 2, "--to");
     assert_eq!(server.fails(&["notify", "remove", "ops"]).0, 1);

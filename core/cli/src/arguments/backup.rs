@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::SourceSecurity;
+
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
     /// Save the whole store to a file in etcd's snapshot format
@@ -55,9 +57,11 @@ pub struct Restore {
 
 #[derive(Debug, Args)]
 pub struct Migrate {
-    /// Source: http://host:port[,…] of an etcd or cfgstore cluster, or a snapshot file
+    /// Source: http[s]://host:port[,…] of an etcd or cfgstore cluster, or a snapshot file
     #[arg(long, value_name = "SOURCE")]
     pub from: String,
+    #[command(flatten)]
+    pub source_security: SourceSecurity,
     /// Copy only keys with this prefix [default: all]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub prefix: String,

@@ -93,15 +93,15 @@ pub struct SetNotify {
     pub to: Vec<String>,
     /// SMTP user name [default: no authentication]
     #[arg(long, conflicts_with_all = ["webhook", "slack"], default_value = "", hide_default_value = true)]
-    pub user: String,
+    pub smtp_user: String,
     /// Reference to the SMTP password
     #[arg(
         long,
-        requires = "user",
+        requires = "smtp_user",
         conflicts_with_all = ["webhook", "slack"],
         value_name = "env:NAME|file:PATH",
         default_value = ""
     )]
     #[arg(hide_default_value = true)]
-    pub password: String,
+    pub smtp_password: String,
 }

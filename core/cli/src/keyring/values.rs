@@ -14,10 +14,11 @@ const PAGE_KEYS: u32 = 100;
 /// Maximum attempts to reseal a value that keeps changing.
 const ATTEMPTS: usize = 20;
 
-/// Reads all keys in pages, each at the then current revision. The client must have no keyring, so that
-/// values are returned as stored.
+/// Reads the keys with a prefix in pages, each at the then current revision. The client must have no keyring,
+/// so that values are returned as stored.
 struct Pages<'a> {
     client: &'a Client,
+    prefix: &'a str,
     after: Option<Vec<u8>>,
     done: bool,
 }
@@ -27,7 +28,7 @@ impl Pages<'_> {
         if self.done {
             return Ok(None);
         }
-        let mut range = Range::prefix("").limit(PAGE_KEYS);
+        let mut range = Range::prefix(self.prefix).limit(PAGE_KEYS);
         if let Some(after) = &self.after {
             range = range.after(after);
         }
@@ -38,9 +39,10 @@ impl Pages<'_> {
     }
 }
 
-fn pages(client: &Client) -> Pages<'_> {
+fn pages<'a>(client: &'a Client, prefix: &'a str) -> Pages<'a> {
     Pages {
         client,
+        prefix,
         after: None,
         done: false,
     }
@@ -59,9 +61,9 @@ pub struct Count {
     pub plain: u64,
 }
 
-pub async fn count(client: &Client, keyring: &Keyring) -> Result<Count, Failure> {
+pub async fn count(client: &Client, prefix: &str, keyring: &Keyring) -> Result<Count, Failure> {
     let mut count = Count::default();
-    let mut pages = pages(client);
+    let mut pages = pages(client, prefix);
     while let Some(page) = pages.next().await? {
         for kv in page {
             match key_id_of(&kv.value) {
@@ -96,9 +98,14 @@ pub struct Resealed {
 
 /// Seals with the primary key all values that use another key, and all plaintext values that match a pattern.
 /// Each write is conditional on the revision that was read.
-pub async fn reseal(client: &Client, keyring: &Keyring, output: &mut Output) -> Result<Resealed, Failure> {
+pub async fn reseal(
+    client: &Client,
+    prefix: &str,
+    keyring: &Keyring,
+    output: &mut Output,
+) -> Result<Resealed, Failure> {
     let mut done = Resealed::default();
-    let mut pages = pages(client);
+    let mut pages = pages(client, prefix);
     while let Some(page) = pages.next().await? {
         for kv in page {
             reseal_one(client, keyring, kv, &mut done, output).await?;

@@ -32,7 +32,7 @@ impl Source {
     pub async fn open(connection: &Connection, migrate: &Migrate) -> Result<Source, Failure> {
         let from = migrate.from.as_str();
         if from.contains("://") || from.starts_with("unix:") {
-            let client = source_client(connection, from)?;
+            let client = source_client(connection, migrate)?;
             let now = client
                 .range(&Range::prefix(&migrate.prefix).keys_only().limit(1))
                 .await?;

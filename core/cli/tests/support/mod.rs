@@ -38,6 +38,7 @@ impl Server {
             .args(["--advertise-client-urls", &endpoint])
             .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
             .args(["--initial-cluster", &format!("m={peer}")])
+            .args(["--bcrypt-cost", "4"])
             .args(["--heartbeat-interval", "20", "--election-timeout", "200"]);
         Server::start(command, dir, endpoint)
     }

@@ -1,0 +1,122 @@
+//! Arguments of `auth`, `user` and `role`.
+
+use cfgstore_client::{Access, Secret};
+use clap::{Args, Subcommand};
+
+use super::security::secret;
+
+fn access(text: &str) -> Result<Access, String> {
+    match text {
+        "read" => Ok(Access::Read),
+        "write" => Ok(Access::Write),
+        "readwrite" => Ok(Access::ReadWrite),
+        _ => Err("expected read, write or readwrite".to_owned()),
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum AuthCommand {
+    /// Require a user for calls; the user root must exist, and receives the role root
+    Enable,
+    /// Accept calls without a user; users and roles are kept
+    Disable,
+    /// Print whether authentication is enabled
+    Status,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Add a user, with a password from the terminal or from the first line of standard input
+    Add {
+        /// The user
+        #[arg(value_parser = secret, value_name = "NAME[:PASSWORD]")]
+        user: Secret,
+        /// Add a user whom only a client certificate can identify
+        #[arg(long)]
+        no_password: bool,
+    },
+    /// Delete a user
+    Delete {
+        /// The user
+        user: String,
+    },
+    /// Print the roles of a user
+    Get {
+        /// The user
+        user: String,
+    },
+    /// Print the names of all users
+    List,
+    /// Set a user's password from the terminal or from the first line of standard input
+    Passwd {
+        /// The user
+        user: String,
+    },
+    /// Give a role to a user
+    GrantRole {
+        /// The user
+        user: String,
+        /// The role
+        role: String,
+    },
+    /// Take a role from a user
+    RevokeRole {
+        /// The user
+        user: String,
+        /// The role
+        role: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum RoleCommand {
+    /// Add a role without permissions
+    Add {
+        /// The role
+        role: String,
+    },
+    /// Delete a role and take it from its users
+    Delete {
+        /// The role
+        role: String,
+    },
+    /// Print the permissions of a role
+    Get {
+        /// The role
+        role: String,
+    },
+    /// Print the names of all roles
+    List,
+    /// Give a role access to a key or a range of keys
+    GrantPermission {
+        /// The role
+        role: String,
+        /// read, write or readwrite
+        #[arg(value_parser = access)]
+        access: Access,
+        #[command(flatten)]
+        keys: PermissionKeys,
+    },
+    /// Take a permission from a role; the range must be the one that was granted
+    RevokePermission {
+        /// The role
+        role: String,
+        #[command(flatten)]
+        keys: PermissionKeys,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct PermissionKeys {
+    /// The key, or the start of the range
+    pub key: String,
+    /// The first key after the range
+    #[arg(conflicts_with_all = ["prefix", "from_key"])]
+    pub end: Option<String>,
+    /// Select all keys that start with KEY, which may be empty
+    #[arg(long, conflicts_with = "from_key")]
+    pub prefix: bool,
+    /// Select KEY and all keys that sort after it
+    #[arg(long)]
+    pub from_key: bool,
+}

@@ -1,0 +1,154 @@
+//! `cfgctl auth`, `user` and `role`, and the options for a login.
+
+use std::process::Command;
+
+use crate::support::*;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Enables authentication with the users `root:r` and `shop:s`. The latter has rights below `/shop/`.
+fn with_users(server: Server) -> Server {
+    assert!(server.fails(&["auth", "enable"]).1.contains("user add root"));
+    assert!(
+        server
+            .with_input(&words("user add root"), b"r\n")
+            .status
+            .success()
+    );
+    for line in [
+        "user add shop:s",
+        "role add shop",
+        "role grant-permission shop readwrite --prefix /shop/",
+        "user grant-role shop shop",
+        "auth enable",
+    ] {
+        server.ok(&words(line));
+    }
+    server
+}
+
+fn cfgstored() -> Server {
+    with_users(Server::cfgstored_with(&["--bcrypt-cost", "4"]))
+}
+
+#[test]
+fn users_and_roles_are_administered() {
+    for server in [with_users(Server::etcd()), cfgstored()] {
+        let root = |line: &str| server.ok(&words(&format!("--user root:r {line}")));
+        let code = |line: &str| server.fails(&words(line)).0;
+        assert_eq!(root("user list"), "root\nshop\n");
+        assert_eq!(root("user get shop"), "User: shop\nRoles: shop\n");
+        for keys in ["read a", "write b d", "read x --from-key", "read gone --prefix"] {
+            root(&format!("role grant-permission shop {keys}"));
+        }
+        root("role revoke-permission shop gone --prefix");
+        assert_eq!(
+            root("role get shop"),
+            "Role shop\nreadwrite: prefix /shop/\nread: key a\nwrite: range [b, d)\nread: all keys from x\n"
+        );
+        assert_eq!(
+            json(&root("role get shop --json"))["permissions"][0]["range_end"],
+            "/shop0"
+        );
+        assert_eq!(code("--user root:r role add shop"), 4);
+        assert_eq!(code("--user root:r user get nobody"), 1);
+        assert_eq!(code("--user root:r user add without-input"), 2);
+        assert_eq!(code("--user shop:s user list"), 5);
+        assert_eq!(code("get /shop/a"), 5);
+
+        assert!(
+            server
+                .with_input(&words("--user root:r user passwd shop"), b"a:b\n")
+                .status
+                .success()
+        );
+        assert_eq!(code("--user shop:s put /shop/a 1"), 5);
+        server.ok(&words("--user shop:a:b put /shop/a 1"));
+        root("user revoke-role shop shop");
+        assert_eq!(code("--user shop:a:b put /shop/a 1"), 5);
+        root("role delete shop");
+        root("user delete shop");
+        root("auth disable");
+        assert_eq!(server.ok(&words("role list")), "root\n");
+    }
+}
+
+#[test]
+fn a_password_comes_from_an_option_a_file_the_environment_or_the_terminal() {
+    const TYPE_PASSWORD: &str = "
+import os, pty, sys
+pid, terminal = pty.fork()
+if pid == 0:
+    os.execv(sys.argv[1], sys.argv[1:])
+output = os.fdopen(terminal, 'rb')
+assert output.read(10) == b'Password: '
+os.write(terminal, b's\\n')
+assert output.read(3) == b'\\r\\n1'
+";
+    let server = cfgstored();
+    server.ok(&words("put /shop/a 1 --user shop --password s"));
+    let piped = server.with_input(
+        &words("endpoint health --cluster --user shop --password-file /dev/stdin"),
+        b"s\n",
+    );
+    assert!(piped.status.success(), "{piped:?}");
+    let environment = [("CFGSTORE_USER", "shop"), ("CFGSTORE_PASSWORD", "s")];
+    assert!(
+        server
+            .command(&words("get /shop/a"))
+            .envs(environment)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    let get = words("get /shop/a --user shop");
+    assert!(server.fails(&get).1.contains("without a password"));
+    let typed = Command::new("python3")
+        .args([
+            "-c",
+            TYPE_PASSWORD,
+            env!("CARGO_BIN_EXE_cfgctl"),
+            "--endpoints",
+            &server.endpoint,
+        ])
+        .args(get)
+        .output()
+        .unwrap();
+    assert!(typed.status.success(), "{typed:?}");
+}
+
+#[test]
+fn commands_work_with_rights_on_one_prefix() {
+    let (source, server) = (with_users(Server::etcd()), cfgstored());
+    source.ok(&words("--user shop:s put /shop/a 1"));
+    let migrate = format!("--user shop:s migrate --prefix /shop/ --from {}", source.endpoint);
+    assert_eq!(
+        server.fails(&words(&migrate)).0,
+        5,
+        "the source must not get the target's password"
+    );
+    server.ok(&words(&format!("{migrate} --from-user shop:s")));
+
+    let dir = server.dir.path().display();
+    for line in [
+        "status",
+        "auth status",
+        "put /shop/a 2",
+        "history /shop/a",
+        "blame /shop/a",
+        "log --prefix /shop/",
+        "rollback --prefix /shop/ --to 2",
+        "diff --prefix /shop/ --from 2",
+        "watch --prefix /shop/ --from-revision 2 --max-changes 1",
+        "lock /shop/job -- true",
+        "schema list",
+        &format!("--keyring {dir}/ring keys new --pattern /shop/*"),
+        &format!("--keyring {dir}/ring keys rotate --reseal --prefix /shop/"),
+        &format!("--keyring {dir}/ring keys list --prefix /shop/"),
+    ] {
+        server.ok(&words(&format!("--user shop:s {line}")));
+    }
+}
