@@ -6,10 +6,11 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 5] = [
+const C_FILES: [&str; 6] = [
     "c/decode.c",
     "c/encode.c",
     "c/engine.c",
+    "c/secrets.c",
     "c/stream.c",
     "c/value.c",
 ];

@@ -6,7 +6,7 @@
  *
  * `UNKNOWN` marks an optional parameter without a default value: omitting it differs from passing any value.
  *
- * Parameters that carry values are marked `#[\SensitiveParameter]`, so stack traces hide them in PHP 8.2 and later.
+ * Parameters that carry values or secrets are marked `#[\SensitiveParameter]`, so stack traces hide them in PHP 8.2 and later.
  */
 
 namespace {
@@ -60,7 +60,7 @@ namespace Cfgstore {
          *
          * @param string|null                $prefix    Prepended to every key, for example `/shop/prod/`. Default:
          *                                              `cfgstore.prefix`.
-         * @param string|array<string>|null  $endpoints `unix:///path` of an agent, or `http://host:port` of cfgstore or
+         * @param string|array<string>|null  $endpoints `unix:///path` of an agent, or `http[s]://host:port` of cfgstore or
          *                                              etcd members, for which an agent is started on this host.
          *                                              Default: `cfgstore.endpoints`, or this host's embedded store if
          *                                              that is empty.
@@ -69,12 +69,32 @@ namespace Cfgstore {
          *                                              sealed values: an absolute path, `env:NAME`, or an empty string
          *                                              for no keyring. Default: `cfgstore.keyring`, which may also name
          *                                              a program.
+         * @param string|null $user         The user to log in as, or an empty string for no login. This and the following
+         *                                  parameters default to their settings, such as `cfgstore.password_file`, and
+         *                                  then to the environment. Paths must be absolute.
+         * @param string|null $password     The user's password.
+         * @param string|null $passwordFile A file whose first line is the password, in place of `$password`.
+         * @param string|null $caFile       The authorities that sign the members' certificates, in place of the system's.
+         * @param string|null $certFile     The client certificate.
+         * @param string|null $keyFile      The private key of the client certificate.
+         * @param string|null $serverName   The name that the members' certificates must have, in place of their hosts.
          *
-         * @throws Exception\InvalidArgumentException  An endpoint is malformed.
-         * @throws Exception\UnsupportedException      An endpoint needs a feature that this version lacks.
-         * @throws Exception\AccessDeniedException     The keyring is outside `open_basedir`, or names a program.
+         * @throws Exception\InvalidArgumentException  An endpoint is malformed, or a password or a private key is missing.
+         * @throws Exception\AccessDeniedException     A file is outside `open_basedir`, or the keyring names a program.
          */
-        public function __construct(?string $prefix = null, array|string|null $endpoints = null, ?float $timeout = null, ?string $keyring = null) {}
+        public function __construct(
+            ?string $prefix = null,
+            array|string|null $endpoints = null,
+            ?float $timeout = null,
+            ?string $keyring = null,
+            ?string $user = null,
+            #[\SensitiveParameter] ?string $password = null,
+            ?string $passwordFile = null,
+            ?string $caFile = null,
+            ?string $certFile = null,
+            ?string $keyFile = null,
+            ?string $serverName = null,
+        ) {}
 
         /**
          * Returns the value of a key, or the value at a path inside it.
@@ -1030,6 +1050,12 @@ namespace Cfgstore\Exception {
 
     /** This process lacks the required permission. */
     class AccessDeniedException extends StoreException {}
+
+    /** The store needs a user and the client named none, or it does not accept the user's password. */
+    class AuthenticationException extends StoreException {}
+
+    /** The TLS handshake with the members failed, for example because a certificate is not trusted. */
+    class TlsException extends StoreException {}
 
     /** The requested history was discarded. Read the current state and continue from there. */
     class CompactedException extends StoreException {}

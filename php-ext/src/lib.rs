@@ -26,6 +26,7 @@ mod interrupts;
 mod keyring;
 mod module;
 mod read;
+mod security;
 mod settings;
 
 pub use module::get_module;

@@ -12,12 +12,12 @@ use ext_php_rs::zend::{IniEntryDef, IniEntryDefs};
 
 use crate::engine::{self, sys, zval};
 use crate::failure::{boundary, invalid};
-use crate::keyring;
 use crate::module::globals;
+use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<15> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<22> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
     entry(c"cfgstore.data_dir", c"", PER_DIRECTORY),
@@ -32,6 +32,13 @@ static ENTRIES: IniEntryDefs<15> = IniEntryDefs::new([
     entry(c"cfgstore.consistency", c"auto", Permission::All),
     entry(c"cfgstore.stale_after", c"30", Permission::All),
     entry(c"cfgstore.on_stale", c"serve", Permission::All),
+    security_entry(c"cfgstore.user"),
+    security_entry(c"cfgstore.password"),
+    security_entry(c"cfgstore.password_file"),
+    security_entry(c"cfgstore.ca_file"),
+    security_entry(c"cfgstore.cert_file"),
+    security_entry(c"cfgstore.key_file"),
+    security_entry(c"cfgstore.server_name"),
     IniEntryDef::end(),
 ]);
 
@@ -46,6 +53,7 @@ pub struct Settings {
     pub seed: RefCell<Vec<u8>>,
     pub keyring: RefCell<Vec<u8>>,
     pub client_name: RefCell<Vec<u8>>,
+    pub security: security::Configured,
     pub autostart: Cell<bool>,
     pub timeout: Cell<Duration>,
     pub immutable_values: Cell<bool>,
@@ -171,6 +179,47 @@ const fn entry(name: &'static CStr, default: &'static CStr, permission: Permissi
     entry
 }
 
+const fn security_entry(name: &'static CStr) -> IniEntryDef {
+    let mut entry = IniEntryDef::new(name, c"", Permission::System);
+    entry.on_modify = Some(on_modify_security);
+    entry
+}
+
+/// # Safety
+/// The arguments must be those that the engine passed to a running handler.
+unsafe fn name_and_value<'a>(entry: *mut zend_ini_entry, value: *mut ZendStr) -> (&'a [u8], &'a [u8]) {
+    // SAFETY: the entry is registered, and the value is a string or null.
+    unsafe {
+        (
+            zval::bytes(&*(*entry).name),
+            value.as_ref().map_or(&[][..], zval::bytes),
+        )
+    }
+}
+
+/// Unlike `on_modify`, this never puts the value into a message.
+unsafe extern "C" fn on_modify_security(
+    entry: *mut zend_ini_entry,
+    value: *mut ZendStr,
+    _: *mut c_void,
+    _: *mut c_void,
+    _: *mut c_void,
+    stage: c_int,
+) -> c_int {
+    // A pool's `php_value` opens a setting to scripts, which could then read files outside `open_basedir`.
+    if matches!(stage, sys::INI_STAGE_RUNTIME | sys::INI_STAGE_HTACCESS) {
+        return sys::FAILURE;
+    }
+    // SAFETY: the engine passes a registered entry, and a string or null.
+    let (name, value) = unsafe { name_and_value(entry, value) };
+    let status = boundary(|| {
+        globals().settings.security.set(name, value);
+        globals().registry.reset_default_scope();
+        Ok(sys::SUCCESS)
+    });
+    status.unwrap_or(sys::FAILURE)
+}
+
 /// An invalid value is an exception in a running script, and otherwise a warning.
 unsafe extern "C" fn on_modify(
     entry: *mut zend_ini_entry,
@@ -181,12 +230,7 @@ unsafe extern "C" fn on_modify(
     stage: c_int,
 ) -> c_int {
     // SAFETY: the engine passes a registered entry, and a string or null.
-    let (name, value) = unsafe {
-        (
-            zval::bytes(&*(*entry).name),
-            value.as_ref().map_or(&[][..], zval::bytes),
-        )
-    };
+    let (name, value) = unsafe { name_and_value(entry, value) };
     let status = boundary(|| {
         let Err(expected) = globals().settings.set(name, value) else {
             return Ok(sys::SUCCESS);
@@ -208,6 +252,7 @@ unsafe extern "C" fn on_modify(
 pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     take_seed_from_environment()?;
     IniEntryDef::register(ENTRIES.as_slice(), module);
+    security::start();
     boundary(warn_about_unknown_settings);
     keyring::capture_environment(&globals().settings.keyring.borrow());
     Ok(())

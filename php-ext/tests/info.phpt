@@ -42,6 +42,13 @@ cfgstore.value_mode => immutable => immutable
 cfgstore.consistency => auto => auto
 cfgstore.stale_after => 30 => 30
 cfgstore.on_stale => serve => serve
+cfgstore.user => no value => no value
+cfgstore.password => no value => no value
+cfgstore.password_file => no value => no value
+cfgstore.ca_file => no value => no value
+cfgstore.cert_file => no value => no value
+cfgstore.key_file => no value => no value
+cfgstore.server_name => no value => no value
 cfgstore support => enabled
 Version => %d.%d.%d
 Value mode => refcounted

@@ -9,6 +9,7 @@ require __DIR__ . '/setup.inc';
 $client = client();
 $client->put('password', 'old');
 $calls = [
+    'constructor' => fn () => new Cfgstore\Client(password: 'hunter2'),
     'put' => fn () => $client->put('password', 'hunter2', ifRevision: 1),
     'putBytes' => fn () => $client->putBytes('password', 'hunter2', ifRevision: 1),
     'offsetSet' => fn () => $client->offsetSet('', 'hunter2'),
@@ -32,6 +33,7 @@ foreach ($calls as $name => $call) {
 }
 ?>
 --EXPECT--
+ok - constructor
 ok - put
 ok - putBytes
 ok - offsetSet

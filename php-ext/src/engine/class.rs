@@ -22,8 +22,8 @@ use super::zval::{self, Shared};
 use super::{arguments, protect, sys};
 use crate::failure::{self, ignore_panic};
 
-/// Parameters that stack traces must not show: values, their defaults, and URLs that may contain a password.
-const SENSITIVE_PARAMETERS: [&CStr; 4] = [c"value", c"bytes", c"default", c"target"];
+/// Parameters that stack traces must not show: values, their defaults, passwords, and URLs with secrets.
+const SENSITIVE_PARAMETERS: [&CStr; 5] = [c"value", c"bytes", c"default", c"password", c"target"];
 
 const FINAL: ClassFlags = ClassFlags::Final
     .union(ClassFlags::NoDynamicProperties)

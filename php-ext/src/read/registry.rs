@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use cfgstore_client::SecuritySettings;
 use cfgstore_local::path_setting;
 
 use super::value::RetiredBlocks;
@@ -15,8 +16,9 @@ use crate::module::globals;
 /// From this number of scopes on, unused scopes are dropped when another one is created.
 const MAX_IDLE_SCOPES: usize = 64;
 
-/// The endpoints, data directory, mirror directory and keyring with which a store was opened.
-type StoreKey = [Vec<u8>; 4];
+/// The endpoints, data directory, mirror directory and keyring with which a store was opened, and its identity.
+/// The password is a part of the key, so that a wrong one never finds the store of the right one.
+type StoreKey = ([Vec<u8>; 4], SecuritySettings);
 
 #[derive(Default)]
 pub struct Registry {
@@ -37,7 +39,7 @@ impl Registry {
         if let Some(scope) = &*self.default.borrow() {
             return Ok(scope.clone());
         }
-        let scope = self.open(None, None, None)?;
+        let scope = self.open(None, None, None, SecuritySettings::default())?;
         self.default.replace(Some(scope.clone()));
         Ok(scope)
     }
@@ -52,26 +54,35 @@ impl Registry {
         prefix: Option<&[u8]>,
         endpoints: Option<&[u8]>,
         keyring: Option<&[u8]>,
+        security: SecuritySettings,
     ) -> Result<Rc<Scope>> {
         let settings = &globals().settings;
-        let store = self.store([
-            endpoints.unwrap_or(&settings.endpoints.borrow()),
-            &settings.data_dir.borrow(),
-            &settings.mirror_dir.borrow(),
-            keyring.unwrap_or(&settings.keyring.borrow()),
-        ])?;
+        let store = self.store(
+            settings.security.complete(security)?,
+            [
+                endpoints.unwrap_or(&settings.endpoints.borrow()),
+                &settings.data_dir.borrow(),
+                &settings.mirror_dir.borrow(),
+                keyring.unwrap_or(&settings.keyring.borrow()),
+            ],
+        )?;
         Ok(self.scope(&store, prefix.unwrap_or(&settings.prefix.borrow())))
     }
 
-    fn store(&self, key: [&[u8]; 4]) -> Result<Rc<Store>> {
-        if let Some((_, store)) = self.stores.borrow().iter().find(|(known, _)| *known == key) {
+    fn store(&self, security: SecuritySettings, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+        if let Some((_, store)) = self
+            .stores
+            .borrow()
+            .iter()
+            .find(|(known, _)| known.0 == key && known.1 == security)
+        {
             return Ok(store.clone());
         }
-        self.add_store(key)
+        self.add_store(security, key)
     }
 
     #[cold]
-    fn add_store(&self, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+    fn add_store(&self, security: SecuritySettings, key: [&[u8]; 4]) -> Result<Rc<Store>> {
         if sys::cfg_is_preloading() {
             self.preloading.set(true);
         }
@@ -80,7 +91,7 @@ impl Registry {
         let endpoints = str::from_utf8(endpoints).map_err(|_| invalid("cfgstore.endpoints is not UTF-8"))?;
         let store = Rc::new(Store::new(cfgstore_local::Settings {
             endpoints: endpoints.to_owned(),
-            security: Default::default(),
+            security: security.clone(),
             data_dir: path_setting(data_dir),
             mirror_dir: path_setting(mirror_dir),
             cfgstored: path_setting(&settings.cfgstored.borrow()),
@@ -94,7 +105,7 @@ impl Registry {
         })?);
         self.stores
             .borrow_mut()
-            .push((key.map(<[u8]>::to_vec), store.clone()));
+            .push(((key.map(<[u8]>::to_vec), security), store.clone()));
         Ok(store)
     }
 

@@ -12,7 +12,7 @@ use crate::engine::convert::Type;
 use crate::engine::{arguments, class, zval};
 use crate::failure::{Failure, Result, boundary, invalid};
 use crate::module::globals;
-use crate::{keyring, settings};
+use crate::{keyring, security, settings};
 
 pub fn signature() -> FunctionBuilder<'static> {
     FunctionBuilder::constructor(construct)
@@ -21,6 +21,13 @@ pub fn signature() -> FunctionBuilder<'static> {
         .arg(Arg::new("endpoints", DataType::String).allow_null())
         .arg(Arg::new("timeout", DataType::Double).allow_null())
         .arg(Arg::new("keyring", DataType::String).allow_null())
+        .arg(Arg::new("user", DataType::String).allow_null())
+        .arg(Arg::new("password", DataType::String).allow_null())
+        .arg(Arg::new("passwordFile", DataType::String).allow_null())
+        .arg(Arg::new("caFile", DataType::String).allow_null())
+        .arg(Arg::new("certFile", DataType::String).allow_null())
+        .arg(Arg::new("keyFile", DataType::String).allow_null())
+        .arg(Arg::new("serverName", DataType::String).allow_null())
 }
 
 extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
@@ -38,16 +45,15 @@ extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
 
 #[inline(never)]
 fn construct_from_arguments(client: &Client, frame: &mut ExecuteData) {
-    const TYPES: [u32; 4] = [
-        Type::STRING,
-        Type::STRING | Type::ARRAY,
-        Type::FLOAT,
-        Type::STRING,
-    ];
-    let Some(arguments) = arguments::counted(frame, 0, 4) else {
+    let Some(arguments) = arguments::counted(frame, 0, 11) else {
         return;
     };
-    for (argument, mask) in arguments.iter_mut().zip(&TYPES) {
+    for (index, argument) in arguments.iter_mut().enumerate() {
+        let mask = match index {
+            1 => Type::STRING | Type::ARRAY,
+            2 => Type::FLOAT,
+            _ => Type::STRING,
+        };
         if arguments::coerce(argument, mask | Type::NULL).is_none() {
             return;
         }
@@ -70,14 +76,20 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
     if let Some(keyring) = keyring {
         keyring::check_allowed_in_script(keyring)?;
     }
+    let identity = std::array::from_fn(|index| text(4 + index));
     let registry = &globals().registry;
     let scope = match arguments.get(1).and_then(zval::as_array) {
-        Some(list) => registry.open(prefix, Some(&join_endpoints(list)?), keyring)?,
-        None if endpoints.or(keyring).is_none() => match prefix {
+        Some(list) => registry.open(
+            prefix,
+            Some(&join_endpoints(list)?),
+            keyring,
+            security::of_arguments(identity)?,
+        )?,
+        None if endpoints.or(keyring).is_none() && identity == [None; 7] => match prefix {
             Some(prefix) => registry.scope(&registry.default_scope()?.store, prefix),
             None => registry.default_scope()?,
         },
-        None => registry.open(prefix, endpoints, keyring)?,
+        None => registry.open(prefix, endpoints, keyring, security::of_arguments(identity)?)?,
     };
     client.scope.replace(Some(scope));
     client.timeout.set(timeout);
