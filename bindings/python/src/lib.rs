@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::seal::Source;
-use cfgstore_client::{LiveKeyring, Options};
+use cfgstore_client::{LiveKeyring, Options, Secret, SecuritySettings};
 use cfgstore_local::{ReadOptions, Store};
 use cfgstore_server::embedded;
 use pyo3::prelude::*;
@@ -36,6 +36,7 @@ use crate::errors::{IntoPython, invalid};
 /// - "unix:///path": the agent or member behind that socket.
 /// - "http://a:2379,http://b:2379": members of a cfgstore or etcd cluster. Every read is a request. If this
 ///   process is killed, its locks stay held until their ttl expires.
+/// - "https://a:2379,https://b:2379": the same, with TLS.
 /// - "agent:http://a:2379,http://b:2379": the same members, through one agent for all processes of this host.
 ///   The agent is started if necessary, and releases a lock as soon as its process exits.
 /// - "embedded:/dir": a member inside this process, with its files in that directory. It stops when its last
@@ -53,6 +54,11 @@ use crate::errors::{IntoPython, invalid};
 /// - linearizable sends every read to the server instead of reading from shared memory.
 /// - max_staleness makes reads raise Unavailable once the mirror has not been known to be current for that
 ///   long. The agent confirms it every second, so use at least 3.
+/// - user logs in with password, or with the first line of password_file. They default to $CFGSTORE_USER,
+///   $CFGSTORE_PASSWORD and $CFGSTORE_PASSWORD_FILE.
+/// - ca_file replaces the system's certificate authorities, cert_file and key_file are the client certificate,
+///   and server_name replaces the host when a member's certificate is checked. They default to
+///   $CFGSTORE_CACERT, $CFGSTORE_CERT, $CFGSTORE_KEY and $CFGSTORE_SERVER_NAME.
 ///
 /// This does not connect, except that "embedded:" waits until its member is ready.
 #[pyfunction]
@@ -60,10 +66,12 @@ use crate::errors::{IntoPython, invalid};
     address="", *, prefix=Key::default(), data_dir=None, cfgstored=None, autostart=true, client_name="",
     call_timeout=Seconds(Duration::from_secs(5)), connect_timeout=Seconds(Duration::from_secs(1)),
     start_timeout=Seconds(Duration::from_secs(10)), keyring=None, seed=None, linearizable=false,
-    max_staleness=None,
+    max_staleness=None, user=None, password=None, password_file=None, ca_file=None, cert_file=None,
+    key_file=None, server_name=None,
 ), text_signature = "(address='', *, prefix='', data_dir=None, cfgstored=None, autostart=True, client_name='', \
     call_timeout=5.0, connect_timeout=1.0, start_timeout=10.0, keyring=None, seed=None, linearizable=False, \
-    max_staleness=None)")]
+    max_staleness=None, user=None, password=None, password_file=None, ca_file=None, cert_file=None, \
+    key_file=None, server_name=None)")]
 #[allow(clippy::too_many_arguments, reason = "keyword arguments of Python")]
 fn open(
     py: Python<'_>,
@@ -80,12 +88,34 @@ fn open(
     seed: Option<std::path::PathBuf>,
     linearizable: bool,
     max_staleness: Option<Seconds>,
+    user: Option<String>,
+    password: Option<String>,
+    password_file: Option<std::path::PathBuf>,
+    ca_file: Option<std::path::PathBuf>,
+    cert_file: Option<std::path::PathBuf>,
+    key_file: Option<std::path::PathBuf>,
+    server_name: Option<String>,
 ) -> PyResult<Client> {
     let keyring = keyring
         .map(|location| Source::parse(location.as_os_str()))
         .transpose();
     let keyring = keyring.map_err(|error| invalid(py, error))?;
+    let security = SecuritySettings {
+        user,
+        password: password.map(Secret::new),
+        password_file,
+        ca_file,
+        cert_file,
+        key_file,
+        server_name,
+    };
+    let (tls, credentials) = security
+        .or(SecuritySettings::from_environment())
+        .resolve()
+        .into_python(py)?;
     let options = Options {
+        tls,
+        credentials,
         prefix: prefix.0,
         data_dir,
         cfgstored,

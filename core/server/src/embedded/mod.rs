@@ -48,7 +48,7 @@ impl Store {
     pub fn open(address: &str, mut options: Options) -> Result<Store> {
         let member = match address.trim().strip_prefix(EMBEDDED) {
             None => {
-                options.address = Address::parse(address)?;
+                options.address = Address::parse_with(address, &options.tls)?;
                 None
             }
             Some(directory) => {
