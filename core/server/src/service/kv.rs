@@ -114,7 +114,7 @@ fn cost_of_txn(txn: &Txn) -> usize {
 fn is_serializable(txn: &pb::TxnRequest) -> bool {
     use pb::request_op::Request as Op;
     let mut ops = txn.success.iter().chain(&txn.failure).peekable();
-    (ops.peek().is_some() || txn.compare.is_empty())
+    ops.peek().is_some()
         && ops.all(|op| match &op.request {
             Some(Op::RequestRange(range)) => range.serializable,
             Some(Op::RequestTxn(txn)) => is_serializable(txn),
@@ -221,7 +221,8 @@ impl kv_server::Kv for Kv {
         let caller = caller::of(&request);
         let request = request.into_inner();
         self.check_size(&request)?;
-        let serializable = is_serializable(&request);
+        // Clients verify a token with an empty transaction, which as in etcd needs no leader.
+        let serializable = is_serializable(&request) || request == pb::TxnRequest::default();
         let txn = convert::txn(request)?;
         if !txn.is_read_only() {
             return self.write_txn(caller, txn).await;
