@@ -31,12 +31,15 @@ pub(crate) use login::log_in;
 pub use settings::{AuthSettings, TokenKind};
 
 use crate::config::Config;
+use crate::context::Context;
 use crate::errors;
+use crate::net::budget::MemoryBudget;
 
 /// The authentication state that is local to one member.
 pub(crate) struct Authenticator {
     pub passwords: passwords::Passwords,
     tokens: tokens::Tokens,
+    anonymous_requests: MemoryBudget,
     /// Set until a new member has caught up. It replays the time before authentication was enabled, and must
     /// not serve the keys of that time to everybody.
     is_joining: AtomicBool,
@@ -48,9 +51,25 @@ impl Authenticator {
         Authenticator {
             passwords: passwords::Passwords::new(config.auth.bcrypt_cost),
             tokens: tokens::Tokens::new(&config.auth),
+            anonymous_requests: MemoryBudget::new(config.max_pending_bytes()),
             is_joining: is_joining.into(),
         }
     }
+}
+
+/// Returns the budget for the request of `call`, which is `None` if it has not been admitted. Clients without
+/// credentials have their own budget, so that they cannot exhaust the `usual` one.
+pub(crate) fn request_budget<'a>(
+    ctx: &'a Context,
+    call: Option<&Call>,
+    usual: &'a MemoryBudget,
+) -> &'a MemoryBudget {
+    let is_identified =
+        |call: &Call| call.refusal.is_none() && (call.caller.user.is_some() || call.caller.internal);
+    if call.is_some_and(is_identified) || !ctx.member.state().auth().is_enabled() {
+        return usual;
+    }
+    &ctx.auth.anonymous_requests
 }
 
 /// Returns a filter for schemas and retention rules, which accepts a range if `caller` may read a key in it.

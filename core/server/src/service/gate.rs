@@ -168,7 +168,7 @@ impl<S> Gate<S> {
         // Only long-running calls are interrupted. For a write, "no leader" would claim that it was not applied.
         let lost = (wants_leader && rpc.long_running)
             .then(|| self.ctx.leader_loss.lost().map(|()| errors::no_leader()).boxed());
-        let share = self.request_budget.share(peer.requests);
+        let share = auth::request_budget(&self.ctx, Some(&call), &self.request_budget).share(peer.requests);
         let request = request.map(|body| {
             if has_timeout {
                 Counted::new(body, share.clone())

@@ -26,6 +26,7 @@ use tonic::service::Routes;
 use tonic::{Code, Status};
 
 use super::response::{json, text};
+use crate::auth;
 use crate::context::Context;
 use crate::metrics::CallMetrics;
 use crate::net::budget::{MemoryBudget, Share};
@@ -49,6 +50,7 @@ const DISCARD_PAUSE: Duration = Duration::from_millis(100);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Gateway {
+    ctx: Arc<Context>,
     grpc: GrpcStack,
     calls: HashMap<String, Call>,
     max_body_bytes: usize,
@@ -64,8 +66,9 @@ struct Call {
 }
 
 impl Gateway {
-    pub fn new(grpc: GrpcStack, request_budget: MemoryBudget, ctx: &Context) -> Gateway {
+    pub fn new(grpc: GrpcStack, request_budget: MemoryBudget, ctx: &Arc<Context>) -> Gateway {
         Gateway {
+            ctx: ctx.clone(),
             grpc,
             calls: paths::calls(),
             // Allow for base64 encoding and field names.
@@ -97,6 +100,13 @@ impl Gateway {
         }
     }
 
+    /// Returns the share to which the JSON of a request is charged. It is read before the gate sees the call.
+    fn share(&self, call: &Call, head: &request::Parts) -> Arc<Share> {
+        let peer = head.extensions.get::<Peer>().cloned().unwrap_or_default();
+        let call = auth::admit_at_once(&self.ctx, rpc::properties(call.path.path()), &head.headers, &peer);
+        auth::request_budget(&self.ctx, call.as_deref(), &self.request_budget).share(Arc::default())
+    }
+
     async fn unary(
         &self,
         mut grpc: Grpc<GrpcStack>,
@@ -105,7 +115,7 @@ impl Gateway {
         body: Body,
     ) -> Result<String, Box<Response<Body>>> {
         // The request is charged to the budget until the call completes.
-        let share = self.request_budget.share(Arc::default());
+        let share = self.share(call, head);
         let body = read_all(body, &share, self.max_body_bytes).await?;
         let message = messages::encode_off_thread(&self.workers, call.method.input(), body)
             .await

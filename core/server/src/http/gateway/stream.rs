@@ -36,7 +36,7 @@ pub(super) async fn respond(
         kind: call.method.input(),
         body,
         values: Values::new(gateway.max_body_bytes),
-        share: gateway.request_budget.share(Arc::default()),
+        share: gateway.share(call, head),
         has_begun: false,
         workers: workers.clone(),
     };
