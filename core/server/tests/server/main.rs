@@ -1,6 +1,7 @@
 //! Tests of the server through its public interfaces. They share one binary to save link time.
 
 mod agent;
+mod auth;
 mod binary;
 mod bounded;
 mod common;

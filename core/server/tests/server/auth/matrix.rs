@@ -1,0 +1,248 @@
+//! Calls every RPC and every JSON path with every kind of caller.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use cfgstore_server::TokenKind;
+use http_body_util::BodyExt;
+use ring::hmac;
+use serde_json::Value;
+use tonic::{Code, Status};
+
+use super::rpc;
+use super::session::*;
+use crate::common::{TestServer, soon};
+use crate::http_client::HttpClient;
+
+/// The refusals for no token, an invalid token, user `b` and user `a`. `None` means that the call is admitted.
+type Refusals = [Option<&'static str>; 4];
+
+const OPEN: Refusals = [None; 4];
+const ANONYMOUS: Refusals = [None, Some(BAD_TOKEN), None, None];
+const ANY_USER: Refusals = [Some(NO_USER), Some(BAD_TOKEN), None, None];
+const OWNER: Refusals = [Some(NO_USER), Some(BAD_TOKEN), Some(DENIED), None];
+const ROOT: Refusals = [Some(NO_USER), Some(BAD_TOKEN), Some(DENIED), Some(DENIED)];
+const LOCK_OWNER: Refusals = [
+    Some("Unknown: etcdserver: user name is empty"),
+    Some("Unknown: etcdserver: invalid auth token"),
+    Some("Unknown: etcdserver: permission denied"),
+    None,
+];
+
+const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
+
+/// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
+#[rustfmt::skip]
+const ROWS: &[(&str, &str, Refusals, &str)] = &[
+    ("KV/Range", "'key':<a/k>", OWNER, OK),
+    ("KV/RangeStream", "'key':<a/k>", OWNER, OK),
+    ("KV/Put", "'key':<a/k>", OWNER, OK),
+    ("KV/DeleteRange", "'key':<a/k>", OWNER, OK),
+    ("KV/Txn", "'compare':[{'key':<a/k>}]", OWNER, OK),
+    ("KV/Compact", "'revision':99999", ROOT, "OutOfRange: etcdserver: mvcc: required revision is a future revision"),
+    ("Watch/Watch", "'create_request':{'key':<a/k>}", OWNER, OK),
+    ("Lease/LeaseGrant", "'TTL':600", ANY_USER, OK),
+    ("Lease/LeaseRevoke", "'ID':1", OWNER, OK),
+    ("Lease/LeaseKeepAlive", "'ID':1", OWNER, OK),
+    ("Lease/LeaseTimeToLive", "'ID':1,'keys':true", OWNER, OK),
+    ("Lease/LeaseLeases", "", OWNER, OK),
+    ("Cluster/MemberAdd", "", ROOT, "InvalidArgument: etcdserver: given member URLs are invalid"),
+    ("Cluster/MemberRemove", "'ID':1", ROOT, NO_MEMBER),
+    ("Cluster/MemberUpdate", "'ID':1,'peerURLs':['http://a:1']", ROOT, NO_MEMBER),
+    ("Cluster/MemberList", "", ANY_USER, OK),
+    ("Cluster/MemberPromote", "'ID':1", ROOT, NO_MEMBER),
+    ("Maintenance/Alarm", "", ANY_USER, OK),
+    ("Maintenance/Alarm", "'action':'DEACTIVATE'", ROOT, OK),
+    ("Maintenance/Status", "", ANY_USER, OK),
+    ("Maintenance/Defragment", "", ROOT, OK),
+    ("Maintenance/Hash", "", ROOT, OK),
+    ("Maintenance/HashKV", "", ROOT, OK),
+    ("Maintenance/Snapshot", "", ROOT, OK),
+    ("Maintenance/MoveLeader", "'targetID':1", ROOT, "FailedPrecondition: etcdserver: bad leader transferee"),
+    ("Maintenance/Downgrade", "'action':'CANCEL'", ROOT, OK),
+    ("Auth/AuthEnable", "", ROOT, OK),
+    ("Auth/AuthStatus", "", ANONYMOUS, OK),
+    ("Auth/Authenticate", "'name':'a','password':'secret-a'", OPEN, OK),
+    ("Auth/UserAdd", "'name':'a'", ROOT, "FailedPrecondition: etcdserver: user name already exists"),
+    ("Auth/UserGet", "'name':'a'", OWNER, OK),
+    ("Auth/UserList", "", ROOT, OK),
+    ("Auth/UserDelete", "'name':'x'", ROOT, NO_SUCH_USER),
+    ("Auth/UserChangePassword", "'name':'a','password':'secret-a'", ROOT, OK),
+    ("Auth/UserGrantRole", "'user':'a','role':'a'", ROOT, OK),
+    ("Auth/UserRevokeRole", "'name':'a','role':'b'", ROOT, "FailedPrecondition: etcdserver: role is not granted to the user"),
+    ("Auth/RoleAdd", "'name':'a'", ROOT, "FailedPrecondition: etcdserver: role name already exists"),
+    ("Auth/RoleGet", "'role':'a'", OWNER, OK),
+    ("Auth/RoleList", "", ROOT, OK),
+    ("Auth/RoleDelete", "'role':'x'", ROOT, NO_SUCH_ROLE),
+    ("Auth/RoleGrantPermission", "'name':'a','perm':{'key':<x>}", ROOT, OK),
+    ("Auth/RoleRevokePermission", "'role':'a','key':<y>", ROOT, "FailedPrecondition: etcdserver: permission is not granted to the role"),
+    ("Election/Campaign", "'name':<a/e>,'lease':1", LOCK_OWNER, OK),
+    ("Election/Proclaim", "'leader':{'key':<a/e/1>,'lease':1}", LOCK_OWNER, "Unknown: election: not leader"),
+    ("Election/Leader", "'name':<a/e>", LOCK_OWNER, OK),
+    ("Election/Observe", "'name':<a/e>", LOCK_OWNER, OK),
+    ("Election/Resign", "'leader':{'key':<a/e/1>}", LOCK_OWNER, OK),
+    ("Lock/Lock", "'name':<a/l>,'lease':1", LOCK_OWNER, OK),
+    ("Lock/Unlock", "'key':<a/l/1>", LOCK_OWNER, OK),
+    ("Health/Check", "", OPEN, OK),
+    ("Health/List", "", OPEN, OK),
+    ("Health/Watch", "", OPEN, OK),
+    ("Access/Watch", "", ANY_USER, OK),
+    ("Agent/Status", "", OPEN, OK),
+    ("Agent/Hold", "'acquire':{'name':<a/h>}", OWNER, OK),
+    ("History/Changes", "'key':<a/k>", OWNER, OK),
+    ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),
+    ("History/Apply", "'entries':[{'key':<a/k>}]", OWNER, OK),
+    ("History/Rollback", "'key':<a/k>,'revision':1", OWNER, OK),
+    ("History/SetRetention", "'retention':{'prefix':<a/>,'count':9}", ROOT, OK),
+    ("History/ListRetention", "", ANY_USER, OK),
+    ("Notifications/Set", "'notification':{'name':'n','key':<a/n>,'webhook':{'url':'http://127.0.0.1:1/'}}", ROOT, OK),
+    ("Notifications/List", "", ROOT, OK),
+    ("Notifications/DeadLetters", "", ROOT, OK),
+    ("Notifications/RetryDeadLetters", "'name':'n'", ROOT, OK),
+    ("Notifications/Remove", "'name':'n'", ROOT, OK),
+    ("Schemas/Bind", "'schema':{'pattern':'a/s','schema':<{}>}", ROOT, OK),
+    ("Schemas/List", "", ANY_USER, OK),
+    ("Schemas/Check", "'key':<a/s>", OWNER, OK),
+    ("Schemas/Unbind", "'pattern':'a/s'", ROOT, OK),
+    ("Auth/AuthDisable", "", ROOT, OK),
+];
+
+fn is_named(path: &str, name: &str) -> bool {
+    path.rsplit('.').next() == Some(name)
+}
+
+#[test]
+fn every_rpc_has_a_row() {
+    for (path, _) in METHODS.iter() {
+        assert!(ROWS.iter().any(|row| is_named(path, row.0)), "{path} needs a row");
+    }
+}
+
+#[tokio::test]
+async fn with_simple_tokens() {
+    let (server, anonymous) = start(|_| {}).await;
+    let ended = anonymous.token("root").await;
+    let change = "'name':'root','password':'secret-root'";
+    anonymous
+        .with("token", &ended)
+        .ok("Auth/UserChangePassword", change)
+        .await;
+    run(&server, &anonymous, "sHJkwmOqpLXbTcGa.7", &ended).await;
+}
+
+#[tokio::test]
+async fn with_json_web_tokens() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, "key").unwrap();
+    let tokens = TokenKind::parse(&format!(
+        "jwt,sign-method=HS256,priv-key={}",
+        key.path().display()
+    ));
+    let (server, anonymous) = start(|config| config.auth.tokens = tokens.unwrap()).await;
+    let (forged, expired) = (
+        root_jwt("other", "'revision':999"),
+        root_jwt("key", "'revision':999,'exp':1"),
+    );
+    run(&server, &anonymous, &forged, &expired).await;
+
+    // Root got its password at revision 2. As in etcd, an outdated token still permits administration.
+    for (revision, read, list) in [
+        (999, OK, OK),
+        (2, OLD_REVISION, OK),
+        (1, OLD_REVISION, OLD_REVISION),
+        (0, NO_USER, NO_USER),
+    ] {
+        let root = anonymous.with("token", &root_jwt("key", &format!("'revision':{revision}")));
+        root.expect("KV/Range", "'key':<k>", read).await;
+        root.expect("Watch/Watch", "'create_request':{'key':<k>}", read)
+            .await;
+        root.expect("Auth/UserList", "", list).await;
+    }
+}
+
+fn root_jwt(key: &str, claims: &str) -> String {
+    let parts = ["'alg':'HS256'", &format!("'username':'root',{claims}")];
+    let message = parts.map(|part| BASE64.encode(json(part))).join(".");
+    let tag = hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()),
+        message.as_bytes(),
+    );
+    format!("{message}.{}", BASE64.encode(tag))
+}
+
+async fn run(server: &TestServer, anonymous: &Session, bad: &str, expired: &str) {
+    grant_lease(anonymous).await;
+    let mut wrong = Vec::new();
+    for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
+        let rpc = rpc::RPCS.iter().find(|rpc| is_named(rpc.path, name)).expect(name);
+        for json_path in rpc.json_paths.iter().map(Some).chain([None]) {
+            for (caller, refusal) in [
+                ("none", no_token),
+                ("bad", invalid),
+                ("expired", invalid),
+                ("b", b),
+                ("a", a),
+                ("root", None),
+            ] {
+                let token = match caller {
+                    "none" => None,
+                    "bad" => Some(bad.to_owned()),
+                    "expired" => Some(expired.to_owned()),
+                    user => Some(anonymous.token(user).await),
+                };
+                let result = outcome(match (json_path, token) {
+                    (Some(path), token) => post(server, path, request, token).await,
+                    (None, Some(token)) => anonymous.with("token", &token).call(name, request).await,
+                    (None, None) => anonymous.call(name, request).await,
+                });
+                match (name, result.as_str()) {
+                    ("Auth/AuthDisable", OK) => drop(anonymous.ok("Auth/AuthEnable", "").await),
+                    ("Lease/LeaseRevoke", OK) => grant_lease(anonymous).await,
+                    _ => {}
+                }
+                if result != refusal.unwrap_or(admitted) {
+                    wrong.push(format!("{name} at {json_path:?} as {caller}: {result}"));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+async fn grant_lease(anonymous: &Session) {
+    let a = anonymous.log_in("a").await;
+    a.ok("Lease/LeaseGrant", "'ID':1,'TTL':3600").await;
+    a.ok("KV/Put", "'key':<a/e/1>,'lease':1").await;
+}
+
+/// Returns the first message or the error of a call through the gateway, and checks its HTTP status.
+async fn post(server: &TestServer, path: &str, fields: &str, token: Option<String>) -> Result<Value, Status> {
+    let mut request = hyper::Request::post(format!("/v3/{path}"));
+    if let Some(token) = token {
+        request = request.header("authorization", format!("Bearer {token}"));
+    }
+    let mut client = HttpClient::connect(server).await;
+    let (mut response, mut bytes) = (client.send(request, &json(fields)).await, Vec::new());
+    let first: Value = loop {
+        let frame = soon(response.frame()).await.unwrap().unwrap();
+        bytes.extend(frame.into_data().unwrap());
+        if let Some(Ok(first)) = serde_json::Deserializer::from_slice(&bytes).into_iter().next() {
+            break first;
+        }
+    };
+    if response.status() == 200 {
+        return Ok(first.get("result").unwrap_or(&first).clone());
+    }
+    let error = first
+        .get("error")
+        .filter(|error| error.is_object())
+        .unwrap_or(&first);
+    let code = Code::from(error["code"].as_i64().unwrap() as i32);
+    let http_status = match code {
+        Code::Unauthenticated => 401,
+        Code::PermissionDenied => 403,
+        Code::NotFound => 404,
+        Code::Unknown => 500,
+        _ => 400,
+    };
+    assert_eq!(response.status(), http_status, "{path}: {first}");
+    Err(Status::new(code, error["message"].as_str().unwrap()))
+}
