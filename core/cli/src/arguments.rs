@@ -8,6 +8,7 @@ mod notify;
 mod operate;
 mod schema;
 mod security;
+mod tls;
 mod users;
 
 use std::ffi::OsString;
@@ -23,6 +24,7 @@ pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
+pub use tls::{TlsCommand, TlsInit};
 pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
 
 const EXAMPLES: &str = "\
@@ -128,6 +130,9 @@ pub enum Command {
     },
     /// Print the server's status
     Status,
+    /// Create certificates
+    #[command(subcommand)]
+    Tls(TlsCommand),
     /// Back up the store to a file, or restore a new cluster from one
     #[command(subcommand)]
     Snapshot(SnapshotCommand),

@@ -20,6 +20,7 @@ mod signals;
 mod snapshot;
 mod sys;
 mod time;
+mod tls;
 mod users;
 mod value;
 
@@ -29,7 +30,7 @@ use std::time::Duration;
 use cfgstore_client::{Address, Client, DeleteOptions, Error, Options, PutOptions, Range, WatchOptions};
 use clap::Parser;
 
-use arguments::{Arguments, Command, Connection, KeysCommand};
+use arguments::{Arguments, Command, Connection, KeysCommand, TlsCommand};
 use failure::Failure;
 use output::Output;
 
@@ -59,6 +60,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::User(command) => users::user(&connect(connection)?, command, output).await,
         Command::Role(command) => users::role(&connect(connection)?, command, output).await,
         Command::Operate(command) => operate::run(connection, command, output).await,
+        Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
         Command::Status => {
             let status = connect_running(connection)?.status().await?;
             output.status(&status).map_err(Failure::from)

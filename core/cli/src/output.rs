@@ -57,6 +57,7 @@ struct JsonStatus<'a> {
     revision: i64,
     term: u64,
     db_size_bytes: i64,
+    warnings: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     agent: Option<JsonAgent<'a>>,
 }
@@ -169,6 +170,7 @@ impl Output {
                 revision: status.revision,
                 term: status.term,
                 db_size_bytes: status.db_size_bytes,
+                warnings: &status.warnings,
                 agent: agent.map(|agent| JsonAgent {
                     version: &agent.version,
                     pid: agent.pid,
@@ -193,6 +195,9 @@ impl Output {
         writeln!(self.out, "leader     {leader} (term {})", status.term)?;
         writeln!(self.out, "revision   {}", status.revision)?;
         writeln!(self.out, "data       {} bytes", status.db_size_bytes)?;
+        for warning in &status.warnings {
+            writeln!(self.out, "warning    {warning}")?;
+        }
         if let Some(agent) = agent {
             writeln!(
                 self.out,

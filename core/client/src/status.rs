@@ -30,6 +30,14 @@ pub struct Status {
     pub db_size_bytes: i64,
     /// The agent's status, or `None` if the server is not a host agent.
     pub agent: Option<AgentStatus>,
+    /// Describes the member's addresses that other hosts can reach without TLS or users.
+    pub warnings: Vec<String>,
+}
+
+impl Status {
+    /// The response metadata in which a member sends `warnings`. The field `errors` of etcd's message is not
+    /// used, because tools take a member with errors for unhealthy.
+    pub const WARNING_METADATA: &str = "cfgstore-warning";
 }
 
 /// The status that a host agent reports.
@@ -58,13 +66,18 @@ impl Client {
     /// Returns the status of the connected server.
     pub async fn status(&self) -> Result<Status> {
         let call = Call::read("status", b"");
-        let (endpoint, response) = self
+        let (endpoint, warnings, response) = self
             .call(call, |connection| async move {
                 let endpoint = connection.endpoint().to_string();
                 let response = on!(MaintenanceClient, connection)
                     .status(pb::StatusRequest {})
                     .await?;
-                Ok(response.map(|response| (endpoint, response)))
+                let warnings = response.metadata().get_all(Status::WARNING_METADATA).iter();
+                let warnings = warnings
+                    .flat_map(|text| text.to_str())
+                    .map(str::to_owned)
+                    .collect();
+                Ok(response.map(|response| (endpoint, warnings, response)))
             })
             .await?;
         let mut status = Status {
@@ -76,6 +89,7 @@ impl Client {
             term: response.raft_term,
             db_size_bytes: response.db_size,
             agent: None,
+            warnings,
         };
         if self.connections().endpoints()[0].is_unix() {
             status.agent = self.agent_status().await?;

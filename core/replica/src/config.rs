@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use cfgstore_tls::ServerTls;
+
 use crate::clock::Clock;
 use crate::cluster::Bootstrap;
 use crate::compaction::CompactionHook;
@@ -28,6 +30,10 @@ pub struct MemberConfig {
     pub listen_peers: Vec<SocketAddr>,
     /// Additional Unix sockets for connections from members on the same host.
     pub listen_peer_sockets: Vec<PathBuf>,
+    /// Like `listen_peers`, for connections with TLS. Requires `peer_tls`.
+    pub listen_peers_tls: Vec<SocketAddr>,
+    /// The certificates for `listen_peers_tls` and for connections to `https` peer URLs.
+    pub peer_tls: Option<ServerTls>,
     /// How a member without data creates or joins a cluster.
     pub bootstrap: Bootstrap,
     /// Removes all other members from the membership and keeps the data. Use it when the majority is
@@ -103,6 +109,8 @@ impl MemberConfig {
             client_urls: Vec::new(),
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
+            listen_peers_tls: Vec::new(),
+            peer_tls: None,
             bootstrap: Bootstrap::Alone,
             force_new_cluster: false,
             max_learners: 1,

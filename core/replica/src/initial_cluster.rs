@@ -22,16 +22,12 @@ pub fn parse(list: &str) -> Result<Vec<InitialMember>, String> {
 
 /// Checks the syntax of a peer URL. Host names are allowed, because peers resolve them when they connect.
 pub fn check_peer_url(url: &str) -> Result<(), String> {
-    if url.starts_with("https://") {
-        return Err(format!(
-            "{url:?} asks for TLS, which this version does not serve; use http://"
-        ));
-    }
     if url.strip_prefix("unix://").is_some_and(|path| !path.is_empty()) {
         return Ok(());
     }
     let port = url
         .strip_prefix("http://")
+        .or_else(|| url.strip_prefix("https://"))
         .filter(|authority| !authority.contains(['/', '?', '#', '@']))
         .and_then(|authority| authority.rsplit_once(':'))
         .filter(|(host, _)| !host.is_empty())
@@ -39,7 +35,7 @@ pub fn check_peer_url(url: &str) -> Result<(), String> {
     match port {
         Some(_) => Ok(()),
         None => Err(format!(
-            "{url:?} is not of the form http://host:port or unix://path"
+            "{url:?} is not of the form http://host:port, https://host:port or unix://path"
         )),
     }
 }
@@ -57,7 +53,7 @@ mod tests {
             "a",
             "a=",
             "a=x:1",
-            "=https://x:1",
+            "a=unixs://x:1",
             "a=http://x",
             "a=http://x:1,b=http://x:1",
         ] {

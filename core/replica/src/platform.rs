@@ -14,11 +14,15 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_tls::{ServerTls, Stream};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::server::Router;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::service_fn;
 
 use crate::peer::accept::arrivals;
 #[cfg(test)]
@@ -121,21 +125,49 @@ pub(crate) fn has_checkpoints() -> bool {
 }
 
 /// Creates a channel to another member that connects on first use.
-pub(crate) fn channel(endpoint: &Endpoint) -> Channel {
+pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&ServerTls>) -> Channel {
     #[cfg(test)]
     if simulation::is_running() {
         return endpoint.connect_with_connector_lazy(simulation::connector());
+    }
+    if uses_tls(endpoint) {
+        let tls = tls.cloned();
+        return endpoint.connect_with_connector_lazy(service_fn(move |url| connect_tls(url, tls.clone())));
     }
     endpoint.connect_lazy()
 }
 
 /// Connects to another member immediately.
-pub(crate) async fn connect(endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
+pub(crate) async fn connect(
+    endpoint: &Endpoint,
+    tls: Option<&ServerTls>,
+) -> Result<Channel, tonic::transport::Error> {
     #[cfg(test)]
     if simulation::is_running() {
         return endpoint.connect_with_connector(simulation::connector()).await;
     }
+    if uses_tls(endpoint) {
+        let tls = tls.cloned();
+        return endpoint
+            .connect_with_connector(service_fn(move |url| connect_tls(url, tls.clone())))
+            .await;
+    }
     endpoint.connect().await
+}
+
+fn uses_tls(endpoint: &Endpoint) -> bool {
+    endpoint.uri().scheme_str() == Some("https")
+}
+
+async fn connect_tls(url: Uri, tls: Option<ServerTls>) -> io::Result<TokioIo<Stream<TcpStream>>> {
+    let (Some(tls), Some(address)) = (tls, url.authority()) else {
+        return Err(io::Error::other(format!(
+            "{url} requires TLS: start this member with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
+        )));
+    };
+    let socket = TcpStream::connect(address.as_str()).await?;
+    socket.set_nodelay(true)?;
+    tls.connect(address.host(), socket).await.map(TokioIo::new)
 }
 
 /// A socket that accepts connections from other members.
@@ -198,7 +230,7 @@ impl Listener {
     }
 
     /// Serves peers until the returned task is aborted.
-    pub(crate) fn serve(self, router: Router) -> io::Result<JoinHandle<()>> {
+    pub(crate) fn serve(self, router: Router, tls: Option<ServerTls>) -> io::Result<JoinHandle<()>> {
         let report = |result: Result<(), tonic::transport::Error>| {
             if let Err(error) = result {
                 tracing::error!(%error, "the peer server has stopped");
@@ -207,12 +239,12 @@ impl Listener {
         match self {
             Listener::Tcp(listener, _) => {
                 let listener = tokio::net::TcpListener::from_std(listener)?;
-                let serving = router.serve_with_incoming(arrivals(listener));
+                let serving = router.serve_with_incoming(arrivals(listener, tls));
                 Ok(tokio::spawn(async move { report(serving.await) }))
             }
             Listener::Unix(listener, file) => {
                 let listener = tokio::net::UnixListener::from_std(listener)?;
-                let serving = router.serve_with_incoming(arrivals(listener));
+                let serving = router.serve_with_incoming(arrivals(listener, tls));
                 Ok(tokio::spawn(async move {
                     let _file = file;
                     report(serving.await);

@@ -45,7 +45,7 @@ mod workers;
 
 pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
-pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse};
+pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfig};
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};
 pub use hooks::{Hook, Hooks, MAX_HOOKS};

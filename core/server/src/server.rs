@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::member_source;
 use crate::host::mirror::MirrorThread;
-use crate::net::listen::Listener;
+use crate::net::port::Port;
 use crate::net::routes::{Listeners, Serving};
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
@@ -80,24 +80,29 @@ impl Server {
         let lock = data_dir::open(&config.paths())?;
         // Bind before opening the member, so that an address in use is reported immediately.
         let mut listeners = Listeners {
-            clients: bind(&config.listen).await?,
-            http: bind(&config.listen_http).await?,
-            metrics: bind(&config.listen_metrics).await?,
+            clients: Port::bind_all(&config.listen).await?,
+            http: Port::bind_all(&config.listen_http).await?,
+            metrics: Port::bind_all(&config.listen_metrics).await?,
+            tls: config.start_client_tls()?,
         };
-        for listener in &listeners.metrics {
-            listener.allow_all_users()?;
+        for port in &listeners.metrics {
+            port.listener.allow_all_users()?;
         }
         let mut config = config;
         // Record the ports that the system chose.
-        config.listen = addresses(&listeners.clients)?;
-        config.listen_http = addresses(&listeners.http)?;
-        config.listen_metrics = addresses(&listeners.metrics)?;
+        config.listen = addresses(&listeners.clients);
+        config.listen_http = addresses(&listeners.http);
+        config.listen_metrics = addresses(&listeners.metrics);
+        for warning in config.transport_warnings() {
+            tracing::warn!("{warning}");
+        }
         // The host's socket is added afterwards, because it must not be advertised.
         listeners
             .clients
-            .push(Listener::bind(&ListenAddress::Unix(config.socket_path())).await?);
+            .extend(Port::bind_all(&[ListenAddress::Unix(config.socket_path())]).await?);
 
         let mut member_config = config.member_config();
+        member_config.peer_tls = config.start_peer_tls()?;
         let hashes = CompactionHashes::default();
         // The hub is created after the member opens. No watch exists before that.
         let hub = Arc::new(OnceLock::<Hub>::new());
@@ -113,6 +118,9 @@ impl Server {
             }
         });
         let member = Member::open(member_config).await?;
+        if let Some(warning) = config.users_warning(member.state().auth().is_enabled()) {
+            tracing::warn!("{warning}");
+        }
         let ctx = Arc::new(Context::new(member.clone(), config, hashes));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
@@ -231,22 +239,8 @@ fn urls(addresses: &[ListenAddress]) -> Vec<String> {
     addresses.iter().map(ToString::to_string).collect()
 }
 
-async fn bind(addresses: &[ListenAddress]) -> Result<Vec<Listener>, StartError> {
-    let mut listeners = Vec::new();
-    for address in addresses {
-        listeners.push(Listener::bind(address).await?);
-    }
-    Ok(listeners)
-}
-
-fn addresses(listeners: &[Listener]) -> Result<Vec<ListenAddress>, StartError> {
-    let address = |listener: &Listener| {
-        listener.address().map_err(|source| StartError::Listen {
-            address: "a bound socket".to_owned(),
-            source,
-        })
-    };
-    listeners.iter().map(address).collect()
+fn addresses(ports: &[Port]) -> Vec<ListenAddress> {
+    ports.iter().flat_map(|port| port.urls.clone()).collect()
 }
 
 impl Running {

@@ -21,6 +21,9 @@ pub enum StartError {
         /// The reason for the rejection and the accepted values.
         reason: String,
     },
+    /// A certificate, a key or a revocation list cannot be loaded or created.
+    #[error(transparent)]
+    Tls(Box<dyn std::error::Error + Send + Sync>),
     /// Another process has locked the data directory.
     #[error(
         "the data directory {} is in use by {}: stop it first, or give --data-dir another directory",

@@ -20,6 +20,8 @@ mod revocation;
 mod server;
 mod stream;
 mod sys;
+#[cfg(test)]
+mod tests;
 mod thread;
 mod trust;
 mod verifier;

@@ -1,8 +1,8 @@
 //! Logs failed handshakes without letting a client fill the log.
 
 use std::collections::HashSet;
+use std::fmt::Arguments;
 use std::io;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 const PERIOD: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ pub(crate) struct RefusalLog {
 }
 
 impl RefusalLog {
-    pub fn record(&mut self, from: Option<SocketAddr>, error: &io::Error) {
+    pub fn record(&mut self, message: Arguments<'_>, host: &str, error: &io::Error) {
         // Load balancers check a port by connecting and closing.
         if matches!(
             error.kind(),
@@ -26,10 +26,8 @@ impl RefusalLog {
         ) {
             return;
         }
-        let key = format!("{:?} {error}", from.map(|from| from.ip()));
-        if let Some(suppressed) = self.admit(key, Instant::now()) {
-            let from = from.map_or_else(|| "unix".to_owned(), |from| from.to_string());
-            tracing::warn!(from, error = error.to_string(), suppressed, "rejected connection");
+        if let Some(suppressed) = self.admit(format!("{host} {error}"), Instant::now()) {
+            tracing::warn!(host, error = error.to_string(), suppressed, "{message}");
         }
     }
 

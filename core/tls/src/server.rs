@@ -1,7 +1,8 @@
 //! TLS for a member: towards its clients, or towards the other members.
 
+use std::fmt::Arguments;
 use std::io;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::rustls::crypto::CryptoProvider;
 use crate::rustls::server::NoServerSessionStorage;
 use crate::rustls::{self, CertificateError, ServerConfig};
 use crate::stream::Stream;
-use crate::thread::HandshakeThread;
+use crate::thread::{HandshakeThread, Turns};
 use crate::trust::Trust;
 use crate::verifier::{AllowedNames, AnyServer, Verifier};
 use crate::{address, client};
@@ -77,6 +78,8 @@ pub struct ServerTls {
 
 #[derive(Debug)]
 struct Shared {
+    endpoint: &'static str,
+    turns: Turns,
     settings: ServerSettings,
     provider: Arc<CryptoProvider>,
     identity: Option<Reloading<Identity>>,
@@ -87,12 +90,14 @@ struct Shared {
 }
 
 impl ServerTls {
-    /// Loads the files and starts the thread.
+    /// Loads the files and starts the thread. `endpoint` is `client` or `peer`, and appears in the log.
     ///
     /// # Errors
     /// Fails if a file is invalid or if no thread can be created.
-    pub fn start(settings: ServerSettings) -> io::Result<ServerTls> {
+    pub fn start(endpoint: &'static str, settings: ServerSettings) -> io::Result<ServerTls> {
         let shared = Arc::new(Shared {
+            endpoint,
+            turns: Turns::new(),
             provider: settings.protocol.provider(),
             identity: settings.identity.as_ref().map(KeyFiles::open).transpose()?,
             client_identity: settings
@@ -119,14 +124,21 @@ impl ServerTls {
     pub async fn accept<S: Socket>(
         &self,
         socket: S,
-        from: Option<SocketAddr>,
+        from: Option<IpAddr>,
         alpn: Alpn,
     ) -> io::Result<Stream<S>> {
         let shared = self.shared.clone();
         self.thread
             .run(async move {
-                let accepted = shared.accept(socket, from, alpn).await.map_err(explained);
-                accepted.inspect_err(|error| shared.refusals.lock().ignore_poison().record(from, error))
+                let accepted = shared.turns.run(from, shared.accept(socket, from, alpn)).await;
+                accepted.map_err(explained).inspect_err(|error| {
+                    let host = from.map_or_else(|| "unix".to_owned(), |from| from.to_string());
+                    shared.log(
+                        format_args!("rejected connection on {} endpoint", shared.endpoint),
+                        &host,
+                        error,
+                    );
+                })
             })
             .await
     }
@@ -138,18 +150,22 @@ impl ServerTls {
     pub async fn connect<S: Socket>(&self, host: &str, socket: S) -> io::Result<Stream<S>> {
         let (shared, host) = (self.shared.clone(), host.to_owned());
         self.thread
-            .run(async move { shared.connect(&host, socket).await.map_err(explained) })
+            .run(async move {
+                let connected = shared.connect(&host, socket).await.map_err(explained);
+                connected.inspect_err(|error| {
+                    shared.log(
+                        format_args!("the TLS handshake with a member failed"),
+                        &host,
+                        error,
+                    )
+                })
+            })
             .await
     }
 }
 
 impl Shared {
-    async fn accept<S: Socket>(
-        &self,
-        socket: S,
-        from: Option<SocketAddr>,
-        alpn: Alpn,
-    ) -> io::Result<Stream<S>> {
+    async fn accept<S: Socket>(&self, socket: S, from: Option<IpAddr>, alpn: Alpn) -> io::Result<Stream<S>> {
         let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
         let tls = match self.acceptor(alpn)?.accept(socket).into_fallible().await {
             Ok(tls) => tls,
@@ -163,7 +179,7 @@ impl Shared {
         if let Some([der, ..]) = tls.get_ref().1.peer_certificates() {
             let certificate = Certificate::parse(der).map_err(invalid)?;
             if let Some(from) = from.filter(|_| self.settings.verify_client_address) {
-                address::check(certificate.hosts().map_err(invalid)?, from.ip()).await?;
+                address::check(certificate.hosts().map_err(invalid)?, from).await?;
             }
             common_name = certificate.common_name();
         }
@@ -180,6 +196,10 @@ impl Shared {
         let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
         let tls = connector.connect(client::server_name(host)?, socket).await?;
         self.stream(tls.into(), None)
+    }
+
+    fn log(&self, message: Arguments<'_>, host: &str, error: &io::Error) {
+        self.refusals.lock().ignore_poison().record(message, host, error);
     }
 
     /// Prepares one incoming handshake.

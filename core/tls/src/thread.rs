@@ -3,14 +3,21 @@
 //! A handshake reads files and computes signatures, and anybody who reaches the port can request one. On a
 //! thread of their own, a flood of handshakes delays only other handshakes, and uses at most one core.
 
+use std::future::poll_fn;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::task::Poll;
 
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 
 /// Maximum number of concurrent DNS queries, each of which blocks a thread.
 const MAX_LOOKUPS: usize = 16;
+/// Number of queues over which the addresses are distributed.
+const QUEUES: usize = 256;
 
 /// A handle that stops the thread when it is dropped.
 #[derive(Debug)]
@@ -26,9 +33,8 @@ impl HandshakeThread {
         std::thread::Builder::new()
             .name("cfgstore-tls".to_owned())
             .spawn(move || {
-                // Sockets stay registered with the runtime that created them, so this one needs no I/O driver.
                 match Builder::new_current_thread()
-                    .enable_time()
+                    .enable_all()
                     .max_blocking_threads(MAX_LOOKUPS)
                     .build()
                 {
@@ -59,5 +65,65 @@ impl HandshakeThread {
         let mut task = JoinSet::new();
         task.spawn_on(work, &self.runtime);
         async move { task.join_next().await.expect("the set has one task")? }
+    }
+}
+
+/// Lets addresses take turns, so that a client does not wait for all handshakes of a flooding host. A
+/// handshake that waits for the network holds no turn.
+#[derive(Debug)]
+pub(crate) struct Turns {
+    queues: Vec<Mutex<()>>,
+    hasher: RandomState,
+}
+
+impl Turns {
+    pub fn new() -> Turns {
+        Turns {
+            queues: (0..QUEUES).map(|_| Mutex::new(())).collect(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    fn queue(&self, address: Option<IpAddr>) -> &Mutex<()> {
+        &self.queues[self.hasher.hash_one(address) as usize % QUEUES]
+    }
+
+    /// Runs `work`, and waits for the turn of `address` before each of its steps.
+    pub async fn run<T>(&self, address: Option<IpAddr>, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            let mut turn = Some(self.queue(address).lock().await);
+            // Other tasks of this address now join the queue instead of running one after the other.
+            tokio::task::yield_now().await;
+            let step = poll_fn(|cx| match turn.take() {
+                Some(_turn) => work.as_mut().poll(cx).map(Some),
+                // The work has woken this task and needs another turn.
+                None => Poll::Ready(None),
+            });
+            if let Some(done) = step.await {
+                return done;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn another_address_overtakes_a_flood() {
+        let (turns, finished) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
+        let start = |address| {
+            let (turns, finished) = (turns.clone(), finished.clone());
+            tokio::spawn(async move { turns.run(address, async { finished.fetch_add(1, Relaxed) }).await })
+        };
+        let _flood: Vec<_> = (0..1_000).map(|_| start(None)).collect();
+        let mut others = (0..=255).map(|host| IpAddr::from([10, 0, 0, host]));
+        let other = others.find(|&other| !std::ptr::eq(turns.queue(Some(other)), turns.queue(None)));
+        assert!(start(other).await.unwrap() < 10);
     }
 }

@@ -57,11 +57,8 @@ async fn one(config: &MemberConfig, url: &str) -> QueryResult {
     #[cfg(test)]
     let reached = config.reach.get(url).cloned().unwrap_or_else(|| url.to_owned());
     #[cfg(not(test))]
-    let reached = {
-        let _ = config;
-        url.to_owned()
-    };
-    let response = match tokio::time::timeout(LIMIT, query(reached)).await {
+    let reached = url.to_owned();
+    let response = match tokio::time::timeout(LIMIT, query(config, reached)).await {
         Ok(response) => response,
         Err(_) => Err(format!("no response within {LIMIT:?}")),
     };
@@ -71,12 +68,14 @@ async fn one(config: &MemberConfig, url: &str) -> QueryResult {
     }
 }
 
-async fn query(url: String) -> Result<ClusterInfo, String> {
+async fn query(config: &MemberConfig, url: String) -> Result<ClusterInfo, String> {
     let endpoint = Endpoint::from_shared(url).map_err(|error| error.to_string())?;
-    let channel = platform::connect(&endpoint).await.map_err(|error| {
-        // tonic's own message is only "transport error".
-        std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
-    })?;
+    let channel = platform::connect(&endpoint, config.peer_tls.as_ref())
+        .await
+        .map_err(|error| {
+            // tonic's own message is only "transport error".
+            std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
+        })?;
     let response = JoinClient::new(channel).cluster(pb::ClusterRequest {}).await;
     let response = response
         .map_err(|status| status.message().to_owned())?

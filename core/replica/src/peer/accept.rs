@@ -1,15 +1,18 @@
 //! Accepts connections from other members.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use cfgstore_tls::{Alpn, ServerTls, Socket};
 use futures_util::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
@@ -17,16 +20,18 @@ use tonic::transport::server::Connected;
 /// Maximum number of open connections. Further connections wait. Each peer uses five, and briefly more when
 /// it reconnects.
 const MAX_CONNECTIONS: usize = 128;
-/// Timeout for the first bytes of a connection, so that idle connections cannot occupy all slots.
-const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of connections that have not sent data or completed their TLS handshake, or that wait.
+const MAX_PENDING: usize = 64;
+/// Time limit for a pending connection.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a failed accept. An error such as a lack of file descriptors would recur immediately.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A listening TCP or Unix socket.
 pub(crate) trait Acceptor: Send + 'static {
-    type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
+    type Stream: Socket;
 
-    fn accept(&self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+    fn accept(&self) -> impl Future<Output = io::Result<(Self::Stream, Option<IpAddr>)>> + Send;
 
     /// Waits until the peer has sent data.
     fn first_bytes(stream: &Self::Stream) -> impl Future<Output = io::Result<()>> + Send;
@@ -35,8 +40,10 @@ pub(crate) trait Acceptor: Send + 'static {
 impl Acceptor for TcpListener {
     type Stream = TcpStream;
 
-    async fn accept(&self) -> io::Result<TcpStream> {
-        self.accept().await.map(|(stream, _)| stream)
+    async fn accept(&self) -> io::Result<(TcpStream, Option<IpAddr>)> {
+        self.accept()
+            .await
+            .map(|(stream, from)| (stream, Some(from.ip())))
     }
 
     async fn first_bytes(stream: &TcpStream) -> io::Result<()> {
@@ -49,8 +56,8 @@ impl Acceptor for TcpListener {
 impl Acceptor for UnixListener {
     type Stream = UnixStream;
 
-    async fn accept(&self) -> io::Result<UnixStream> {
-        self.accept().await.map(|(stream, _)| stream)
+    async fn accept(&self) -> io::Result<(UnixStream, Option<IpAddr>)> {
+        self.accept().await.map(|(stream, _)| (stream, None))
     }
 
     async fn first_bytes(stream: &UnixStream) -> io::Result<()> {
@@ -61,23 +68,34 @@ impl Acceptor for UnixListener {
 /// Accepts connections for as long as the stream lives.
 pub(crate) fn arrivals<D: Acceptor + Sync>(
     listener: D,
-) -> impl Stream<Item = io::Result<Connection<D::Stream>>> {
+    tls: Option<ServerTls>,
+) -> impl Stream<Item = io::Result<Connection>> {
     let (arrived, arrivals) = mpsc::channel(1);
     tokio::spawn(async move {
         let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let mut is_failing = false;
-        while let Ok(slot) = slots.clone().acquire_owned().await {
+        let mut pending = Pending::default();
+        loop {
             let accepted = tokio::select! {
                 accepted = Acceptor::accept(&listener) => accepted,
                 () = arrived.closed() => return,
             };
             match accepted {
-                Ok(stream) => {
+                Ok((stream, from)) => {
                     is_failing = false;
-                    tokio::spawn(await_first_bytes::<D>(
-                        Connection { stream, _slot: slot },
+                    let (opening, arrived) = (
+                        open::<D>(stream, from, tls.clone(), slots.clone()),
                         arrived.clone(),
-                    ));
+                    );
+                    let task = tokio::spawn(async move {
+                        if let Ok(Ok(connection)) = timeout(PENDING_TIMEOUT, opening).await {
+                            // The receiver is gone if the member is stopping.
+                            let _ = arrived.send(Ok(connection)).await;
+                        }
+                    });
+                    pending.add(from, task.abort_handle());
+                    // A flood of connections must not delay Raft, which shares this thread.
+                    tokio::task::yield_now().await;
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
@@ -91,30 +109,59 @@ pub(crate) fn arrivals<D: Acceptor + Sync>(
     ReceiverStream::new(arrivals)
 }
 
-async fn await_first_bytes<D: Acceptor>(
-    connection: Connection<D::Stream>,
-    arrived: mpsc::Sender<io::Result<Connection<D::Stream>>>,
-) {
-    let first_bytes = timeout(FIRST_BYTES_TIMEOUT, D::first_bytes(&connection.stream)).await;
-    if matches!(first_bytes, Ok(Ok(()))) {
-        // The receiver is gone if the member is stopping.
-        let _ = arrived.send(Ok(connection)).await;
+/// A connection gets its slot only after the handshake, so that strangers cannot occupy the slots.
+async fn open<D: Acceptor>(
+    stream: D::Stream,
+    from: Option<IpAddr>,
+    tls: Option<ServerTls>,
+    slots: Arc<Semaphore>,
+) -> io::Result<Connection> {
+    D::first_bytes(&stream).await?;
+    let stream: Box<dyn Socket> = match tls {
+        Some(tls) => Box::new(tls.accept(stream, from, Alpn::PreferHttp2).await?),
+        None => Box::new(stream),
+    };
+    let _slot = slots.acquire_owned().await.map_err(io::Error::other)?;
+    Ok(Connection { stream, _slot })
+}
+
+/// The tasks of the pending connections, oldest first.
+#[derive(Default)]
+struct Pending(Vec<(Option<IpAddr>, AbortHandle)>);
+
+impl Pending {
+    /// At the limit, closes the oldest connection of the address that has the most. A member can therefore
+    /// connect however many handshakes another host leaves unfinished.
+    fn add(&mut self, from: Option<IpAddr>, task: AbortHandle) {
+        self.0.retain(|(_, task)| !task.is_finished());
+        self.0.push((from, task));
+        let of_same_address = |&at: &usize| {
+            self.0[at..]
+                .iter()
+                .filter(|(from, _)| *from == self.0[at].0)
+                .count()
+        };
+        if self.0.len() > MAX_PENDING
+            && let Some(oldest) = (0..self.0.len()).rev().max_by_key(of_same_address)
+        {
+            self.0.remove(oldest).1.abort();
+        }
     }
 }
 
 /// A connection together with its connection slot.
-pub(crate) struct Connection<S> {
-    stream: S,
+pub(crate) struct Connection {
+    stream: Box<dyn Socket>,
     _slot: OwnedSemaphorePermit,
 }
 
-impl<S> Connected for Connection<S> {
+impl Connected for Connection {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -124,7 +171,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
+impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
@@ -147,5 +194,21 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_displaces_only_its_own_connections() {
+        let mut pending = Pending::default();
+        let (member, stranger) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
+        for from in [member; 5].into_iter().chain([stranger; 3 * MAX_PENDING]) {
+            pending.add(from, tokio::spawn(std::future::pending::<()>()).abort_handle());
+        }
+        assert_eq!(pending.0.len(), MAX_PENDING);
+        assert!(pending.0[..5].iter().all(|(from, _)| *from == member));
     }
 }

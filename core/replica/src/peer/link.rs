@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_tls::ServerTls;
 use tokio::sync::mpsc;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
@@ -39,6 +40,7 @@ struct Shared {
     identity: Identity,
     published: Published,
     counters: Arc<Counters>,
+    tls: Option<ServerTls>,
     connect_timeout: Duration,
     /// Idle time after which a connection is pinged.
     ping_interval: Duration,
@@ -129,6 +131,7 @@ impl Peers {
             identity,
             published,
             counters,
+            tls: config.peer_tls.clone(),
             // This allows for one lost SYN packet, which is retransmitted after a second.
             connect_timeout: Duration::from_millis(config.election_timeout_max_ms),
             ping_interval: Duration::from_millis((config.election_timeout_min_ms / 2).max(1)),
@@ -211,7 +214,10 @@ impl Peers {
             .http2_keep_alive_interval(self.0.ping_interval)
             .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true);
-        let channel = PeerChannel::new(platform::channel(&endpoint), peer.counters.clone());
+        let channel = PeerChannel::new(
+            platform::channel(&endpoint, self.0.tls.as_ref()),
+            peer.counters.clone(),
+        );
         state.channel = Some(channel.clone());
         Ok((channel, state.generation))
     }

@@ -11,6 +11,7 @@ use cfgstore_proto::cfgstore::peer::v1::leader_server::LeaderServer;
 use cfgstore_proto::cfgstore::peer::v1::raft_server::{self, RaftServer};
 use cfgstore_proto::cfgstore::peer::v1::snapshots_server::SnapshotsServer;
 use cfgstore_store::FeatureLevel;
+use cfgstore_tls::ServerTls;
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use tokio::task::JoinHandle;
@@ -41,8 +42,8 @@ use crate::snapshot::transfer::SnapshotService;
 use crate::space::LogSpace;
 use crate::stats::Counters;
 
-/// The sockets of the peer server.
-pub(crate) struct Listeners(Vec<Listener>);
+/// The sockets of the peer server, each with its TLS settings.
+pub(crate) struct Listeners(Vec<(Listener, Option<ServerTls>)>);
 
 impl Listeners {
     /// Binds all configured peer addresses.
@@ -52,12 +53,22 @@ impl Listeners {
         let tcp = tcp.map(|address| Listener::bind(*address).map_err(error(address.to_string())));
         let unix = config.listen_peer_sockets.iter();
         let unix = unix.map(|path| Listener::bind_unix(path).map_err(error(path.display().to_string())));
-        tcp.chain(unix).collect::<Result<_, _>>().map(Listeners)
+        let plain = tcp.chain(unix).map(|listener| Ok((listener?, None)));
+        let bind_tls = |address| match &config.peer_tls {
+            Some(tls) => Ok((Listener::bind(address)?, Some(tls.clone()))),
+            None => Err(std::io::Error::other("TLS needs a peer certificate")),
+        };
+        let tls = config.listen_peers_tls.iter();
+        let tls = tls.map(|address| bind_tls(*address).map_err(error(address.to_string())));
+        plain.chain(tls).collect::<Result<_, _>>().map(Listeners)
     }
 
     /// Returns the bound TCP addresses, with port 0 replaced by the actual port.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
-        self.0.iter().filter_map(Listener::address).collect()
+        self.0
+            .iter()
+            .filter_map(|(listener, _)| listener.address())
+            .collect()
     }
 }
 
@@ -116,9 +127,9 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
             check,
         ))
         .add_service(JoinServer::new(JoinService(services.clone())));
-    let serve = |listener: Listener| {
+    let serve = |(listener, tls): (Listener, _)| {
         listener
-            .serve(router.clone())
+            .serve(router.clone(), tls)
             .map_err(|error| OpenError::Raft(format!("cannot start the peer server: {error}")))
     };
     listeners.0.into_iter().map(serve).collect()

@@ -4,11 +4,13 @@
 //! [`flags`](crate::flags) builds a [`Config`] from the command line. By default, a server listens on no TCP
 //! port.
 
+mod address;
 pub(crate) mod discovery;
 pub(crate) mod duration;
+mod exposure;
+mod tls;
 
-use std::fmt;
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,6 +21,9 @@ use tokio::sync::Semaphore;
 use crate::auth::AuthSettings;
 use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
+pub use address::ListenAddress;
+pub(crate) use address::{host_of, without_port};
+pub use tls::TlsConfig;
 
 /// Number of bytes by which a request may exceed `max_request_bytes` on the wire before it is rejected unread
 /// (as in etcd).
@@ -26,96 +31,6 @@ pub(crate) const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
 /// Default directory for the secrets of notification rules.
 pub const DEFAULT_SECRETS_DIR: &str = "/etc/cfgstore/secrets";
-
-/// An address to serve on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ListenAddress {
-    /// A TCP address; port 0 lets the system choose.
-    Tcp(SocketAddr),
-    /// The absolute path of a unix socket.
-    Unix(PathBuf),
-}
-
-impl ListenAddress {
-    /// Parses `http://host:port` or `unix:///path`. A host name resolves to all of its local addresses, for
-    /// example `localhost` to 127.0.0.1 and ::1. As in etcd, `unix://host:port` is a socket with that name in
-    /// the working directory.
-    pub fn parse(url: &str) -> Result<Vec<ListenAddress>, String> {
-        if let Some(path) = url.strip_prefix("unix://") {
-            if path.is_empty() {
-                return Err(format!("{url:?} names no path; use unix:///run/cfgstore.sock"));
-            }
-            return std::path::absolute(path)
-                .map(|path| vec![ListenAddress::Unix(path)])
-                .map_err(|error| {
-                    format!("{url:?} is relative to a working directory that cannot be used: {error}")
-                });
-        }
-        if url.starts_with("https://") || url.starts_with("unixs://") {
-            return Err(format!(
-                "{url:?} asks for TLS, which this version does not serve; use http:// or unix://"
-            ));
-        }
-        let Some(authority) = url.strip_prefix("http://") else {
-            return Err(format!(
-                "{url:?} is not an address; use http://host:port or unix:///path"
-            ));
-        };
-        let authority = authority.strip_suffix('/').unwrap_or(authority);
-        let found = authority
-            .to_socket_addrs()
-            .map_err(|error| format!("{url:?} does not name an address with a port: {error}"))?;
-        let found = of_this_host(found.collect());
-        if found.is_empty() {
-            return Err(format!("{url:?} names no address"));
-        }
-        Ok(found.into_iter().map(ListenAddress::Tcp).collect())
-    }
-
-    /// Parses several URLs and removes duplicate addresses.
-    pub(crate) fn parse_all<'a>(
-        urls: impl IntoIterator<Item = &'a String>,
-    ) -> Result<Vec<ListenAddress>, String> {
-        let mut all = Vec::new();
-        for url in urls {
-            for address in ListenAddress::parse(url)? {
-                if !all.contains(&address) {
-                    all.push(address);
-                }
-            }
-        }
-        Ok(all)
-    }
-}
-
-/// Removes addresses that this host cannot bind, such as `::1` when IPv6 is disabled. If no address would
-/// remain, all are kept so that binding reports the error.
-fn of_this_host(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    let is_here = |address: &SocketAddr| match TcpListener::bind((address.ip(), 0)) {
-        Ok(_) => true,
-        Err(error) => !matches!(
-            error.raw_os_error(),
-            Some(libc::EADDRNOTAVAIL | libc::EAFNOSUPPORT)
-        ),
-    };
-    if found.len() > 1 && found.iter().any(is_here) {
-        found.retain(is_here);
-    }
-    // The system would choose a different port for each address, but clients need a single port for the name.
-    if found.first().is_some_and(|address| address.port() == 0) {
-        found.truncate(1);
-    }
-    found
-}
-
-impl fmt::Display for ListenAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ListenAddress::Tcp(address) => write!(f, "http://{address}"),
-            ListenAddress::Unix(path) => write!(f, "unix://{}", path.display()),
-        }
-    }
-}
 
 /// Determines when a server starts to publish the host's mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,17 +68,24 @@ pub struct Config {
     pub listen_metrics: Vec<ListenAddress>,
     /// Addresses that serve only HTTP. If set, the addresses in `listen` serve only gRPC. Empty by default.
     pub listen_http: Vec<ListenAddress>,
-    /// Origins whose web pages may read HTTP responses. The default, `*`, allows all.
+    /// Origins whose web pages may send requests; `*` allows all. Empty by default.
     pub cors: Vec<String>,
-    /// Host names accepted in HTTP requests. The default, `*`, allows all.
+    /// Host names accepted in HTTP requests without TLS; `*` allows all. If it is empty, as by default, a
+    /// loopback address refuses foreign domain names and other addresses accept every name.
     pub host_whitelist: Vec<String>,
     /// Whether the metrics include a latency histogram for each method.
     pub extensive_metrics: bool,
+    /// TLS for `listen`, `listen_http` and `listen_metrics`.
+    pub client_tls: TlsConfig,
 
     /// Addresses to listen on for other members; none by default.
     pub listen_peers: Vec<SocketAddr>,
     /// Unix sockets to listen on for other members of this host; none by default.
     pub listen_peer_sockets: Vec<PathBuf>,
+    /// Like `listen_peers`, for connections with TLS.
+    pub listen_peers_tls: Vec<SocketAddr>,
+    /// TLS for `listen_peers_tls` and for connections to `https` peer URLs.
+    pub peer_tls: TlsConfig,
     /// URLs that other members reach this one at.
     pub peer_urls: Vec<String>,
     /// How a new member creates or joins its cluster. By default, it forms a single-member cluster.
@@ -197,6 +119,17 @@ pub struct Config {
     pub max_connections: usize,
     /// Maximum number of concurrent calls and streams per connection; further ones wait. Default 16,384.
     pub max_concurrent_streams: u32,
+    /// Maximum number of connections from one IP address; further ones are closed. `None` means 8,192, at
+    /// most half of all connections, and no limit for loopback.
+    pub max_connections_per_address: Option<u32>,
+    /// Maximum number of concurrent HTTP/2 calls and streams from one IP address; further ones are rejected.
+    /// `None` means 65,536, and no limit for loopback.
+    pub max_streams_per_address: Option<u32>,
+    /// Time limit for a client's TLS handshake. Default 10 s.
+    pub handshake_timeout: Duration,
+    /// Time limit for the first bytes of a connection and for the headers of each request. It also closes
+    /// idle HTTP/1 connections. Default 30 s.
+    pub header_timeout: Duration,
     /// Maximum number of watches per stream. Default 10,000.
     pub max_watches_per_stream: usize,
     /// Maximum number of watches on this member (about 500 bytes each). Default 1,000,000.
@@ -246,11 +179,14 @@ impl Config {
             mirror_use: MirrorUse::Always,
             listen_metrics: Vec::new(),
             listen_http: Vec::new(),
-            cors: vec!["*".to_owned()],
-            host_whitelist: vec!["*".to_owned()],
+            cors: Vec::new(),
+            host_whitelist: Vec::new(),
             extensive_metrics: false,
+            client_tls: TlsConfig::default(),
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
+            listen_peers_tls: Vec::new(),
+            peer_tls: TlsConfig::default(),
             peer_urls: Vec::new(),
             bootstrap: Bootstrap::Alone,
             force_new_cluster: false,
@@ -264,6 +200,10 @@ impl Config {
             quota_backend_bytes: 2 << 30,
             max_connections: 65_536,
             max_concurrent_streams: 16_384,
+            max_connections_per_address: None,
+            max_streams_per_address: None,
+            handshake_timeout: Duration::from_secs(10),
+            header_timeout: Duration::from_secs(30),
             max_watches_per_stream: 10_000,
             max_watches: 1_000_000,
             watch_progress_notify_interval: Duration::from_secs(600),
@@ -318,6 +258,23 @@ impl Config {
         if self.quota_backend_bytes == 0 {
             return refuse("--quota-backend-bytes", "must be at least 1".into());
         }
+        for (setting, is_zero) in [
+            (
+                "--max-connections-per-address",
+                self.max_connections_per_address == Some(0),
+            ),
+            (
+                "--max-streams-per-address",
+                self.max_streams_per_address == Some(0),
+            ),
+            ("--handshake-timeout", self.handshake_timeout.is_zero()),
+            ("--header-timeout", self.header_timeout.is_zero()),
+        ] {
+            if is_zero {
+                return refuse(setting, "must be greater than 0".into());
+            }
+        }
+        self.validate_tls()?;
         if self.election_timeout_ms > 50_000 {
             return refuse(
                 "--election-timeout",
@@ -340,8 +297,8 @@ impl Config {
                 reason: error.reason,
             })?;
         let sockets = self.listen.iter().filter_map(|address| match address {
-            ListenAddress::Unix(path) => Some(path.clone()),
-            ListenAddress::Tcp(_) => None,
+            ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => Some(path.clone()),
+            ListenAddress::Tcp(_) | ListenAddress::TcpTls(_) => None,
         });
         sockets
             .chain([self.socket_path()])
@@ -380,6 +337,7 @@ impl Config {
         member.client_urls = self.client_urls();
         member.listen_peers = self.listen_peers.clone();
         member.listen_peer_sockets = self.listen_peer_sockets.clone();
+        member.listen_peers_tls = self.listen_peers_tls.clone();
         member.peer_urls = self.peer_urls.clone();
         member.bootstrap = self.bootstrap.clone();
         member.force_new_cluster = self.force_new_cluster;
@@ -461,48 +419,5 @@ mod tests {
         let mut config = Config::new("/d");
         config.max_request_bytes = 64 << 20;
         config.validate().unwrap();
-    }
-
-    #[test]
-    fn addresses() {
-        let tcp = ListenAddress::parse("http://127.0.0.1:2379").unwrap();
-        assert_eq!(tcp, [ListenAddress::Tcp("127.0.0.1:2379".parse().unwrap())]);
-        assert_eq!(tcp[0].to_string(), "http://127.0.0.1:2379");
-        assert_eq!(
-            ListenAddress::parse("unix:///run/x").unwrap(),
-            [ListenAddress::Unix("/run/x".into())]
-        );
-        assert_eq!(
-            ListenAddress::parse("unix://localhost:2379").unwrap(),
-            [ListenAddress::Unix(
-                std::env::current_dir().unwrap().join("localhost:2379")
-            )]
-        );
-        for (url, text) in [
-            ("https://127.0.0.1:1", "TLS"),
-            ("127.0.0.1:1", "http://host:port"),
-            ("http://127.0.0.1", "port"),
-            ("unix://", "names no path"),
-            ("", "not an address"),
-        ] {
-            let error = ListenAddress::parse(url).unwrap_err();
-            assert!(error.contains(text), "{url}: {error}");
-        }
-    }
-    #[test]
-    fn a_host_name_resolves_to_its_local_addresses() {
-        let addresses =
-            |texts: &[&str]| -> Vec<SocketAddr> { texts.iter().map(|text| text.parse().unwrap()).collect() };
-        // 240.0.0.0/4 is reserved: no host has such an address.
-        let found = of_this_host(addresses(&["240.0.0.1:80", "127.0.0.1:80", "127.0.0.2:80"]));
-        assert_eq!(found, addresses(&["127.0.0.1:80", "127.0.0.2:80"]));
-        let elsewhere = addresses(&["240.0.0.1:80", "240.0.0.2:80"]);
-        assert_eq!(of_this_host(elsewhere.clone()), elsewhere);
-        assert_eq!(
-            of_this_host(addresses(&["127.0.0.1:0", "127.0.0.2:0"])),
-            addresses(&["127.0.0.1:0"])
-        );
-        let urls = ["http://127.0.0.1:1", "http://127.0.0.1:1/", "unix:///s"].map(str::to_owned);
-        assert_eq!(ListenAddress::parse_all(&urls).unwrap().len(), 2);
     }
 }

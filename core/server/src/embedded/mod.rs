@@ -215,6 +215,7 @@ fn lock_members() -> MutexGuard<'static, Members> {
 fn refused(directory: &Path, error: &StartError) -> Error {
     let kind = match error {
         StartError::Config { .. }
+        | StartError::Tls(_)
         | StartError::SocketPathTooLong { .. }
         | StartError::NotADirectory(_)
         | StartError::OtherStore { .. } => ErrorKind::InvalidArgument,

@@ -1,9 +1,13 @@
 //! The flags of etcd's v3 discovery.
 
-use cfgstore_client::{Address, Options};
+use std::convert::Infallible;
+use std::path::PathBuf;
+
+use cfgstore_client::{Address, Credentials, Options, Secret, TlsOptions};
 use cfgstore_replica::Discovery;
 use clap::Args;
 
+use super::values::{Switch, given};
 use crate::config::discovery;
 use crate::config::duration;
 use crate::start_error::StartError;
@@ -14,7 +18,7 @@ const TOKEN: &str = "--discovery-token";
 #[derive(Debug, Args)]
 pub(super) struct DiscoveryFlags {
     /// Find the other initial members through this cfgstore or etcd instead of listing them (comma-separated
-    /// http://host:port)
+    /// http[s]://host:port)
     #[arg(long, value_name = "URLS", help_heading = "Cluster")]
     discovery_endpoints: Option<String>,
     /// Token of the cluster to discover. Before the members start, set the key
@@ -27,16 +31,44 @@ pub(super) struct DiscoveryFlags {
     /// Timeout for requests to the discovery store
     #[arg(long, default_value = "5s", value_name = "TIME", help_heading = "Cluster")]
     discovery_request_timeout: String,
+    /// Authorities that sign the discovery store's certificate [default: those of the system]
+    #[arg(long, value_name = "FILE", help_heading = "Cluster")]
+    discovery_cacert: Option<String>,
+    /// Client certificate for the discovery store
+    #[arg(long, value_name = "FILE", help_heading = "Cluster")]
+    discovery_cert: Option<String>,
+    /// Private key of --discovery-cert
+    #[arg(long, value_name = "FILE", help_heading = "Cluster")]
+    discovery_key: Option<String>,
+    /// Use no TLS for discovery endpoints without a scheme, unless another discovery flag implies TLS
+    #[arg(long, switch = true, help_heading = "Cluster")]
+    discovery_insecure_transport: bool,
+    /// Accept any certificate from the discovery store
+    #[arg(long, switch = false, help_heading = "Cluster")]
+    discovery_insecure_skip_tls_verify: bool,
+    /// User for the discovery store
+    #[arg(long, value_name = "NAME", help_heading = "Cluster")]
+    discovery_user: Option<String>,
+    /// Password of --discovery-user. Prefer ETCD_DISCOVERY_PASSWORD, because others can see command lines
+    #[arg(long, value_parser = secret, allow_hyphen_values = true, value_name = "PASSWORD", help_heading = "Cluster")]
+    discovery_password: Option<Secret>,
 }
 
-fn given(text: &Option<String>) -> Option<&str> {
-    text.as_deref().filter(|text| !text.is_empty())
+fn secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret::new(text))
 }
 
 impl DiscoveryFlags {
     /// Returns whether the flags request discovery.
     pub fn is_enabled(&self) -> bool {
         given(&self.discovery_endpoints).is_some() || given(&self.discovery_token).is_some()
+    }
+
+    fn url(&self, endpoint: &str) -> String {
+        match self.discovery_insecure_transport || endpoint.contains("://") {
+            true => endpoint.to_owned(),
+            false => format!("https://{}", endpoint.trim()),
+        }
     }
 
     /// Returns the discovery procedure for member `name`.
@@ -54,7 +86,18 @@ impl DiscoveryFlags {
             ));
         }
         let time = |setting, text: &str| duration::parse(text).map_err(|reason| refuse(setting, reason));
-        let address = match Address::parse(endpoints) {
+        let tls = TlsOptions {
+            ca_file: given(&self.discovery_cacert).map(PathBuf::from),
+            cert_file: given(&self.discovery_cert).map(PathBuf::from),
+            key_file: given(&self.discovery_key).map(PathBuf::from),
+            server_name: None,
+            skip_verify: self.discovery_insecure_skip_tls_verify,
+        };
+        let credentials =
+            Credentials::from_parts(self.discovery_user.clone(), self.discovery_password.clone(), None)
+                .map_err(|error| refuse("--discovery-user", error.message))?;
+        let urls: Vec<String> = endpoints.split(',').map(|endpoint| self.url(endpoint)).collect();
+        let address = match Address::parse_with(&urls.join(","), &tls) {
             Ok(address @ Address::Members(_)) => address,
             Ok(_) => {
                 let reason =
@@ -65,6 +108,8 @@ impl DiscoveryFlags {
         };
         let options = Options {
             address,
+            tls,
+            credentials,
             connect_timeout: time("--discovery-dial-timeout", &self.discovery_dial_timeout)?,
             call_timeout: time("--discovery-request-timeout", &self.discovery_request_timeout)?,
             ..Options::default()

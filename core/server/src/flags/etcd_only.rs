@@ -13,7 +13,9 @@ const WITHOUT_EFFECT: &[&str] = &[
     "backend-batch-limit",
     "backend-bbolt-freelist-type",
     "bootstrap-defrag-threshold-megabytes",
-    "cipher-suites",
+    // etcd's JSON gateway presents this certificate to its own gRPC server.
+    "client-cert-file",
+    "client-key-file",
     "cluster-active-size",
     "cluster-remove-delay",
     "cluster-sync-interval",
@@ -25,7 +27,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "debug",
     "disable-log-sampling",
     "discovery-fallback",
-    "discovery-insecure-skip-tls-verify",
     "discovery-keepalive-time",
     "discovery-keepalive-timeout",
     "distributed-tracing-address",
@@ -58,12 +59,9 @@ const WITHOUT_EFFECT: &[&str] = &[
     "raft-read-timeout",
     "raft-write-timeout",
     "retry-interval",
-    "self-signed-cert-validity",
     "snapshot",
     "snapshot-catchup-entries",
     "stop-grpc-service-on-defrag",
-    "tls-max-version",
-    "tls-min-version",
     "txn-mode-write-with-shared-buffer",
     "v",
     "v2-deprecation",
@@ -72,33 +70,17 @@ const WITHOUT_EFFECT: &[&str] = &[
     "warning-unary-request-duration",
 ];
 
-const NO_TLS: &str = "TLS is not supported by this version";
 const NO_OLD_DISCOVERY: &str = "only etcd's v3 discovery is supported: use --discovery-endpoints and --discovery-token, or list the members with --initial-cluster";
-const NO_USERS: &str = "users are not supported by this version";
 const NO_V2: &str = "etcd's v2 API is not served";
 
 /// Flags that request a missing feature. Each entry has the name, a harmless value (see [`is_harmless`]) and
 /// the error message.
 const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
-    ("auto-tls", "", NO_TLS),
-    ("cert-file", "", NO_TLS),
-    ("client-cert-allowed-cn", "", NO_TLS),
-    ("client-cert-allowed-hostname", "", NO_TLS),
-    ("client-cert-auth", "", NO_TLS),
-    ("client-cert-file", "", NO_TLS),
-    ("client-crl-file", "", NO_TLS),
-    ("client-key-file", "", NO_TLS),
     ("config", "", "etcd ignores it: use --config-file"),
     ("discovery", "", NO_OLD_DISCOVERY),
-    ("discovery-cacert", "", NO_TLS),
-    ("discovery-cert", "", NO_TLS),
-    ("discovery-insecure-transport", "true", NO_TLS),
-    ("discovery-key", "", NO_TLS),
-    ("discovery-password", "", NO_USERS),
     ("discovery-proxy", "", NO_OLD_DISCOVERY),
     ("discovery-srv", "", NO_OLD_DISCOVERY),
     ("discovery-srv-name", "", NO_OLD_DISCOVERY),
-    ("discovery-user", "", NO_USERS),
     (
         "enable-distributed-tracing",
         "",
@@ -116,18 +98,6 @@ const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
     ),
     ("enable-v2", "", NO_V2),
     ("enable-v2v3", "", NO_V2),
-    ("key-file", "", NO_TLS),
-    ("peer-auto-tls", "", NO_TLS),
-    ("peer-cert-allowed-cn", "", NO_TLS),
-    ("peer-cert-allowed-hostname", "", NO_TLS),
-    ("peer-cert-file", "", NO_TLS),
-    ("peer-client-cert-auth", "", NO_TLS),
-    ("peer-client-cert-file", "", NO_TLS),
-    ("peer-client-key-file", "", NO_TLS),
-    ("peer-crl-file", "", NO_TLS),
-    ("peer-key-file", "", NO_TLS),
-    ("peer-skip-client-san-verification", "", NO_TLS),
-    ("peer-trusted-ca-file", "", NO_TLS),
     (
         "pre-vote",
         "true",
@@ -136,7 +106,6 @@ const NOT_SUPPORTED: &[(&str, &str, &str)] = &[
     ("proxy", "off", NO_V2),
     ("socket-reuse-address", "", "it is not supported by this version"),
     ("socket-reuse-port", "", "it is not supported by this version"),
-    ("trusted-ca-file", "", NO_TLS),
     (
         "unsafe-no-fsync",
         "",

@@ -6,12 +6,15 @@
 mod auth;
 mod discovery;
 mod etcd_only;
+mod limits;
 mod logs;
 mod notifications;
 mod peers;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod tls;
+mod values;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -19,6 +22,7 @@ use std::sync::LazyLock;
 use cfgstore_client::host;
 use clap::Parser;
 pub use logs::Logging;
+use values::{Switch, listed};
 
 use crate::agent::AgentConfig;
 use crate::config::duration;
@@ -56,7 +60,7 @@ pub struct Flags {
     /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
-    /// Addresses to serve in addition to the socket (comma-separated http://host:port or unix:///path)
+    /// Addresses to serve in addition to the socket (comma-separated http[s]://host:port or unix[s]:///path)
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_urls: Vec<String>,
     /// Addresses to advertise to clients [default: the listen addresses]
@@ -68,11 +72,12 @@ pub struct Flags {
     /// Addresses that serve only HTTP; --listen-client-urls then serves only gRPC
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_http_urls: Vec<String>,
-    /// Origins whose web pages may read HTTP responses
-    #[arg(long, value_delimiter = ',', default_value = "*", value_name = "ORIGINS")]
+    /// Origins whose web pages may send requests, or * for all [default: none]
+    #[arg(long, value_delimiter = ',', value_name = "ORIGINS")]
     cors: Vec<String>,
-    /// Host names accepted in HTTP requests
-    #[arg(long, value_delimiter = ',', default_value = "*", value_name = "HOSTS")]
+    /// Host names accepted in HTTP requests without TLS, or * for all [default: all, but no foreign domain
+    /// names on a loopback address]
+    #[arg(long, value_delimiter = ',', value_name = "HOSTS")]
     host_whitelist: Vec<String>,
     /// Level of detail of the metrics: basic, or extensive (adds latency histograms per method)
     #[arg(long, default_value = "basic", value_name = "DETAIL")]
@@ -97,6 +102,8 @@ pub struct Flags {
     /// Maximum number of concurrent calls and streams per connection
     #[arg(long, default_value_t = 16_384, value_name = "COUNT")]
     max_concurrent_streams: u32,
+    #[command(flatten)]
+    limits: limits::LimitFlags,
     /// Data size in bytes above which puts are rejected; 0 selects the default of 2 GiB
     #[arg(
         long,
@@ -142,7 +149,7 @@ pub struct Flags {
     #[command(flatten)]
     logs: logs::Logs,
 
-    /// Addresses to listen on for other members (comma-separated http://ip:port or unix://path) [default:
+    /// Addresses to listen on for other members (comma-separated http[s]://ip:port or unix://path) [default:
     /// http://localhost:2380 if a cluster is configured]
     #[arg(long, value_delimiter = ',', value_name = "URLS", help_heading = "Cluster")]
     listen_peer_urls: Vec<String>,
@@ -168,32 +175,17 @@ pub struct Flags {
     discovery: discovery::DiscoveryFlags,
     /// Turn this existing member into a single-member cluster, to recover from the permanent loss of a
     /// majority. Afterwards, add new members and remove the flag
-    #[arg(
-        long,
-        default_value_t = false,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        action = clap::ArgAction::Set,
-        value_name = "BOOL",
-        help_heading = "Cluster"
-    )]
+    #[arg(long, switch = false, help_heading = "Cluster")]
     force_new_cluster: bool,
     /// Refuse changes of the membership that would put the majority at risk
-    #[arg(
-        long,
-        default_value_t = true,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        action = clap::ArgAction::Set,
-        value_name = "BOOL",
-        help_heading = "Cluster"
-    )]
+    #[arg(long, switch = true, help_heading = "Cluster")]
     strict_reconfig_check: bool,
     /// Maximum number of learners
     #[arg(long, default_value_t = 1, value_name = "COUNT", help_heading = "Cluster")]
     max_learners: usize,
+
+    #[command(flatten)]
+    tls: tls::TlsFlags,
 }
 
 /// etcd's default client address. It ensures that clients can reach a cluster member.
@@ -243,6 +235,7 @@ impl Flags {
                     .to_owned(),
             });
         }
+        self.tls.check_unset()?;
         let data_dir = match &self.data_dir {
             Some(data_dir) => data_dir.clone(),
             None => host::agent_dir(&host::default_data_dir(), &members),
@@ -273,8 +266,11 @@ impl Flags {
         config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
         config.listen_http = addresses("--listen-client-http-urls", &self.listen_client_http_urls)?;
-        config.cors = self.cors;
-        config.host_whitelist = self.host_whitelist;
+        config.cors = listed(&self.cors);
+        config.host_whitelist = listed(&self.host_whitelist);
+        config.client_tls = self.tls.for_clients()?;
+        config.peer_tls = self.tls.for_peers()?;
+        self.limits.set(&mut config)?;
         config.extensive_metrics = match self.metrics.as_str() {
             "basic" => false,
             "extensive" => true,
@@ -294,7 +290,9 @@ impl Flags {
                 config.listen =
                     ListenAddress::parse(DEFAULT_CLIENT_URL).map_err(refuse("--listen-client-urls"))?;
             }
-            (config.listen_peers, config.listen_peer_sockets) = cluster.listen;
+            config.listen_peers = cluster.listen.tcp;
+            config.listen_peers_tls = cluster.listen.tls;
+            config.listen_peer_sockets = cluster.listen.unix;
             config.peer_urls = cluster.advertise;
             config.bootstrap = cluster.bootstrap;
             config.mirror_use = MirrorUse::OnDemand;

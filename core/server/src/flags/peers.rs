@@ -14,10 +14,16 @@ const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// The cluster settings derived from the flags.
 pub(super) struct Cluster {
-    /// TCP addresses, and unix sockets.
-    pub listen: (Vec<SocketAddr>, Vec<PathBuf>),
+    pub listen: PeerAddresses,
     pub advertise: Vec<String>,
     pub bootstrap: Bootstrap,
+}
+
+#[derive(Default)]
+pub(super) struct PeerAddresses {
+    pub tcp: Vec<SocketAddr>,
+    pub tls: Vec<SocketAddr>,
+    pub unix: Vec<PathBuf>,
 }
 
 impl Cluster {
@@ -171,15 +177,21 @@ fn check_myself(name: &str, members: &[InitialMember], advertise: &[String]) -> 
     Ok(())
 }
 
-fn peer_addresses(urls: &[String]) -> Result<(Vec<SocketAddr>, Vec<PathBuf>), String> {
-    let (mut tcp, mut unix) = (Vec::new(), Vec::new());
+fn peer_addresses(urls: &[String]) -> Result<PeerAddresses, String> {
+    let mut all = PeerAddresses::default();
     for address in ListenAddress::parse_all(urls)? {
         match address {
-            ListenAddress::Tcp(address) => tcp.push(address),
-            ListenAddress::Unix(path) => unix.push(path),
+            ListenAddress::Tcp(address) => all.tcp.push(address),
+            ListenAddress::TcpTls(address) => all.tls.push(address),
+            ListenAddress::Unix(path) => all.unix.push(path),
+            ListenAddress::UnixTls(_) => {
+                return Err(format!(
+                    "{address} is not supported between members; use https:// or unix://"
+                ));
+            }
         }
     }
-    Ok((tcp, unix))
+    Ok(all)
 }
 
 #[cfg(test)]

@@ -180,8 +180,12 @@ fn contradictory_cluster_flags_are_rejected() {
             "--discovery-token: is missing",
         ),
         (
-            &["--discovery-token=t", "--discovery-endpoints=https://d:1"],
-            "TLS",
+            &[
+                "--discovery-token=t",
+                "--discovery-endpoints=https://d:1",
+                "--discovery-user=u",
+            ],
+            "without a password",
         ),
         (
             &["--discovery-token=t", "--discovery-endpoints=unix:///d"],
@@ -216,13 +220,11 @@ fn harmless_etcd_flags_are_accepted_and_unsupported_ones_rejected() {
     ])
     .unwrap();
     for (argument, text) in [
-        ("--cert-file=/c", "TLS"),
         ("--wal-dir=/w", "data directory"),
         ("--pre-vote=false", "pre-vote"),
         ("--unsafe-no-fsync", "synced"),
         ("--discovery=http://d/t", "--discovery-endpoints"),
         ("--discovery-srv=d", "--initial-cluster"),
-        ("--discovery-cacert=/c", "TLS"),
         ("--enable-distributed-tracing", "tracing"),
         ("--experimental-enable-distributed-tracing", "tracing"),
         ("--enable-grpc-gateway=false", "--listen-client-http-urls"),
@@ -444,6 +446,46 @@ fn addresses_for_http_and_metrics() {
     assert_eq!(config.cors, ["http://a", "http://b"]);
     assert_eq!(config.host_whitelist, ["a"]);
     assert!(config.extensive_metrics);
+}
+
+#[test]
+fn tls_flags_that_would_not_protect_are_rejected() {
+    let clients = "--listen-client-urls=https://127.0.0.1:1 --auto-tls";
+    let peers = "--listen-peer-urls=https://127.0.0.1:2 --peer-auto-tls";
+    let read = |line: &str| config(&line.split_whitespace().collect::<Vec<_>>());
+    read(&format!(
+        "{clients} {peers} --tls-max-version= --cipher-suites= --client-cert-auth=false"
+    ))
+    .unwrap();
+    for (base, flags, text) in [
+        ("", "--cert-file=/c", "must be set together"),
+        (
+            "",
+            "--listen-metrics-urls=https://127.0.0.1:1",
+            "for metrics secure url",
+        ),
+        ("", "--listen-peer-urls=https://127.0.0.1:1", "--peer-cert-file"),
+        ("", "--tls-min-version=TLS1.1", "unexpected TLS version"),
+        (
+            "",
+            "--tls-min-version=TLS1.3 --tls-max-version=TLS1.2",
+            "greater than",
+        ),
+        ("", "--cipher-suites=X", "unexpected TLS cipher suite"),
+        (clients, "--client-cert-auth", "--trusted-ca-file"),
+        (clients, "--client-crl-file=/r", "--trusted-ca-file"),
+        (clients, "--self-signed-cert-validity=0", "at least 1"),
+        (peers, "--peer-cert-allowed-cn=a", "--peer-trusted-ca-file"),
+        (peers, "--peer-trusted-ca-file=/a", "cannot verify"),
+        (
+            peers,
+            "--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b",
+            "exclusive",
+        ),
+    ] {
+        let error = read(&format!("{base} {flags}")).unwrap_err();
+        assert!(error.contains(text), "{flags}: {error}");
+    }
 }
 
 #[test]

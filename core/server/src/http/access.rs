@@ -1,10 +1,17 @@
 //! Checks the host name and the origin of HTTP requests.
+//!
+//! Any web page can make a browser send requests to a port that only the browser's host can reach. Missing CORS
+//! headers merely hide the response, so such requests are refused before they have an effect.
+
+use std::net::IpAddr;
 
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, header, request};
 
 use super::response;
+use crate::config::{Config, host_of, without_port};
+use crate::net::caller::Peer;
 
 /// The wildcard in a list of hosts or origins.
 const ANY: &str = "*";
@@ -20,10 +27,11 @@ const CORS: [(HeaderName, &str); 2] = [
     ),
 ];
 
-/// Returns an error response if the request's host name is not in `hosts`. This prevents DNS rebinding
-/// attacks.
-pub(super) fn refuse_host(head: &request::Parts, hosts: &[String]) -> Option<Response<Body>> {
-    if hosts.is_empty() || hosts.iter().any(|host| host == ANY) {
+/// Returns an error response if the request's host name is not allowed. This prevents DNS rebinding, in which
+/// the owner of a web page points its domain at this server. With TLS, the certificate prevents it.
+pub(super) fn refuse_host(head: &request::Parts, config: &Config) -> Option<Response<Body>> {
+    let peer = head.extensions.get::<Peer>();
+    if peer.is_some_and(|peer| peer.is_tls) {
         return None;
     }
     let asked = head
@@ -33,7 +41,13 @@ pub(super) fn refuse_host(head: &request::Parts, hosts: &[String]) -> Option<Res
         .or_else(|| head.headers.get(header::HOST)?.to_str().ok())
         .unwrap_or_default();
     let name = without_port(asked);
-    if hosts.iter().any(|host| host == name) {
+    let is_allowed = match config.host_whitelist.as_slice() {
+        [] => !peer.is_some_and(|peer| peer.is_loopback_port) || is_own_name(name, config),
+        hosts => hosts
+            .iter()
+            .any(|host| host == ANY || unbracketed(host).eq_ignore_ascii_case(unbracketed(name))),
+    };
+    if is_allowed {
         return None;
     }
     let refusal = format!(
@@ -42,12 +56,36 @@ pub(super) fn refuse_host(head: &request::Parts, hosts: &[String]) -> Option<Res
     Some(response::text(StatusCode::MISDIRECTED_REQUEST, refusal))
 }
 
-fn without_port(host: &str) -> &str {
-    match host.rsplit_once(':') {
-        // The colon could also be part of an IPv6 address.
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-        _ => host,
+/// Returns whether a name is advertised, or is one that a stranger cannot register.
+fn is_own_name(name: &str, config: &Config) -> bool {
+    let mut advertised = config.advertise_client_urls.iter().filter_map(|url| host_of(url));
+    !name.contains('.')
+        || name.ends_with(".localhost")
+        || unbracketed(name).parse::<IpAddr>().is_ok()
+        || advertised.any(|host| host.eq_ignore_ascii_case(name))
+}
+
+fn unbracketed(host: &str) -> &str {
+    host.trim_matches(['[', ']'])
+}
+
+/// Returns an error response if a web page outside `origins` caused the request. An origin that equals the
+/// request's host is no exception, because DNS rebinding produces exactly that.
+pub(crate) fn refuse_origin(headers: &HeaderMap, origins: &[String]) -> Option<Response<Body>> {
+    let is = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
+    let is_allowed = match headers.get(header::ORIGIN) {
+        Some(origin) => origins.iter().any(|allowed| origin == allowed),
+        // Browsers name no origin when a page embeds a URL, or when the user follows a link.
+        None => {
+            !(is("sec-fetch-site", "cross-site") || is("sec-fetch-site", "same-site"))
+                || is("sec-fetch-dest", "document")
+        }
+    };
+    if is_allowed || origins.iter().any(|origin| origin == ANY) {
+        return None;
     }
+    let refusal = "requests from this web page are not allowed: add its origin to --cors\n";
+    Some(response::text(StatusCode::FORBIDDEN, refusal))
 }
 
 /// Adds the CORS headers if the origin is allowed.
@@ -67,6 +105,7 @@ pub(super) fn allow_origin(head: &request::Parts, origins: &[String], response: 
         }
     };
     response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    response.append(header::VARY, HeaderValue::from_static("origin"));
     for (name, value) in CORS {
         response.insert(name, HeaderValue::from_static(value));
     }
@@ -102,14 +141,16 @@ mod tests {
 
     #[test]
     fn hosts_are_compared_without_their_port() {
-        let hosts = ["etcd.example".to_owned(), "[::1]".to_owned()];
+        let mut config = Config::new("/d");
+        assert!(refuse_host(&head("evil.example", None), &config).is_none());
+        config.host_whitelist = vec!["etcd.example".to_owned(), "[::1]".to_owned()];
         for host in ["etcd.example", "etcd.example:2379", "[::1]:2379", "[::1]"] {
-            assert!(refuse_host(&head(host, None), &hosts).is_none(), "{host}");
+            assert!(refuse_host(&head(host, None), &config).is_none(), "{host}");
         }
-        let refusal = refuse_host(&head("evil.example:2379", None), &hosts).unwrap();
+        let refusal = refuse_host(&head("evil.example:2379", None), &config).unwrap();
         assert_eq!(refusal.status(), 421);
-        assert!(refuse_host(&head("evil.example", None), &["*".to_owned()]).is_none());
-        assert!(refuse_host(&head("evil.example", None), &[]).is_none());
+        config.host_whitelist = vec!["*".to_owned()];
+        assert!(refuse_host(&head("evil.example", None), &config).is_none());
     }
 
     #[test]

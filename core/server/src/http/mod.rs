@@ -24,6 +24,7 @@ use tower::Service;
 use crate::context::Context;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
+pub(crate) use access::refuse_origin;
 use gateway::Gateway;
 pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};
@@ -48,6 +49,15 @@ pub(crate) fn too_many_connections() -> Response<Body> {
     let mut response = text(StatusCode::SERVICE_UNAVAILABLE, refusal);
     close_after(&mut response);
     response
+}
+
+/// Returns the response for a request beyond the stream limit of its address.
+pub(crate) fn too_many_streams<B>(request: &Request<B>) -> Response<Body> {
+    let status = crate::errors::too_many_requests();
+    match is_grpc(request) {
+        true => status.into_http(),
+        false => text(StatusCode::TOO_MANY_REQUESTS, format!("{}\n", status.message())),
+    }
 }
 
 /// Closes the connection after this response, which frees its slot.
@@ -88,7 +98,9 @@ impl HttpService {
     {
         let (mut head, body) = request.into_parts();
         let config = &self.0.ctx.config;
-        if let Some(refusal) = access::refuse_host(&head, &config.host_whitelist) {
+        if let Some(refusal) =
+            access::refuse_host(&head, config).or_else(|| refuse_origin(&head.headers, &config.cors))
+        {
             return refusal;
         }
         let mut response = if head.method == Method::OPTIONS {

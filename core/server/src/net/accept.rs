@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_tls::{Alpn, ServerTls};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -16,6 +17,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tonic::transport::server::Connected;
 
 use crate::context::Context;
@@ -23,13 +25,11 @@ use crate::http::{self, HttpService};
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
 use crate::net::listen::Acceptor;
+use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
 
-/// Time limit for the first bytes of a connection and for the head of each HTTP/1 request. It also closes
-/// idle keep-alive connections.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// A shorter limit for reserve slots, which are scarce.
-const HEAD_TIMEOUT_IN_RESERVE: Duration = Duration::from_secs(3);
+/// Limits the handshake and the headers in reserve slots, which are scarce.
+const TIMEOUT_IN_RESERVE: Duration = Duration::from_secs(3);
 /// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
 /// last stream id 0.
 const REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x07";
@@ -50,6 +50,11 @@ pub(crate) struct ListenerServices {
     pub http1: Option<HttpService>,
     /// Limits the number of open connections.
     pub slots: Arc<ConnectionSlots>,
+    pub addresses: Arc<AddressLimits>,
+    /// `None` if the socket does not serve TLS.
+    pub tls: Option<ServerTls>,
+    pub serves_plain_text: bool,
+    pub is_loopback: bool,
     pub ctx: Arc<Context>,
 }
 
@@ -61,7 +66,9 @@ pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
         tokio::select! {
             () = &mut stopped => break,
             connection = acceptor.accept(&services.slots) => {
-                open.spawn(dispatch(connection, services.clone()));
+                if let Some(connection) = connection.admit(&services.addresses, services.is_loopback) {
+                    open.spawn(dispatch(connection, services.clone()));
+                }
             }
             Some(_) = open.join_next(), if !open.is_empty() => {}
         }
@@ -70,29 +77,33 @@ pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     while open.join_next().await.is_some() {}
 }
 
-async fn dispatch(mut connection: Connection, services: ListenerServices) {
+async fn dispatch(connection: Connection, services: ListenerServices) {
     let slot = connection.slot().clone();
-    let head_timeout = if slot.is_reserve() {
-        HEAD_TIMEOUT_IN_RESERVE
-    } else {
-        HEAD_TIMEOUT
+    let limit = |time: Duration| {
+        if slot.is_reserve() {
+            time.min(TIMEOUT_IN_RESERVE)
+        } else {
+            time
+        }
     };
+    let head_timeout = limit(services.ctx.config.header_timeout);
+    let handshake_timeout = limit(services.ctx.config.handshake_timeout);
     let detected = async {
-        let protocol = tokio::time::timeout(head_timeout, connection.protocol()).await;
-        // After a timeout, an error or a disconnect, the connection is simply dropped.
-        let protocol = protocol.ok()?.ok()??;
+        let (mut connection, protocol) = open(connection, &services, handshake_timeout, head_timeout).await?;
         // Over HTTP/1, the path of each request determines whether it needs a client slot.
         if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
             refuse_http2(&mut connection).await;
             return None;
         }
-        Some(protocol)
+        Some((connection, protocol))
     };
-    let protocol = tokio::select! {
-        protocol = detected => protocol,
+    let detected = tokio::select! {
+        detected = detected => detected,
         () = services.ctx.stop.stopped() => return,
     };
-    let Some(protocol) = protocol else { return };
+    let Some((connection, protocol)) = detected else {
+        return;
+    };
     match (protocol, services.http2, services.http1) {
         // Sending fails only during shutdown.
         (Protocol::Http2, Some(grpc), _) => {
@@ -108,6 +119,38 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     }
 }
 
+/// Starts TLS if necessary, and detects the protocol. Returns `None` after a timeout, an error or a disconnect.
+async fn open(
+    mut connection: Connection,
+    services: &ListenerServices,
+    handshake_timeout: Duration,
+    head_timeout: Duration,
+) -> Option<(Connection, Protocol)> {
+    let config = &services.ctx.config;
+    connection.limit_header_time(config.header_timeout);
+    if let Some(tls) = &services.tls {
+        let alpn = if services.http2.is_some() {
+            Alpn::PreferHttp2
+        } else {
+            Alpn::Http1
+        };
+        let handshake = async move {
+            connection.protocol().await.ok()??;
+            if connection.requests_tls() || !services.serves_plain_text {
+                connection = connection
+                    .start_tls(tls, alpn, config.client_tls.cert_auth)
+                    .await
+                    .ok()?;
+                connection.limit_header_time(config.header_timeout);
+            }
+            Some(connection)
+        };
+        connection = timeout(handshake_timeout, handshake).await.ok()??;
+    }
+    let protocol = timeout(head_timeout, connection.protocol()).await.ok()?.ok()??;
+    Some((connection, protocol))
+}
+
 /// Notifies the client that none of its calls was processed, so it can safely retry them, including writes.
 async fn refuse_http2(connection: &mut Connection) {
     let refusal = async {
@@ -117,7 +160,7 @@ async fn refuse_http2(connection: &mut Connection) {
         tokio::io::copy(connection, &mut tokio::io::sink()).await
     };
     // The connection is closed in any case.
-    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, refusal).await;
+    let _ = timeout(REFUSAL_TIMEOUT, refusal).await;
 }
 
 async fn serve_http1(

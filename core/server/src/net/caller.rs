@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use cfgstore_store::Caller;
+use tokio::sync::Semaphore;
 use tonic::Request;
 use tonic::codegen::http::HeaderMap;
 
@@ -29,8 +30,13 @@ const MAX_COMMENT_BYTES: usize = 1_024;
 pub(crate) struct Peer {
     /// The remote address, or the user id of a local process.
     pub address: Option<Arc<str>>,
-    /// The common name of the client's verified certificate.
+    /// The common name of the client's verified certificate. Set only with `--client-cert-auth`.
     pub common_name: Option<Arc<str>>,
+    pub is_tls: bool,
+    /// Whether the connection arrived at a socket that is bound to a loopback address.
+    pub is_loopback_port: bool,
+    /// The streams that the client's address may still open, or `None` without a limit.
+    pub streams: Option<Arc<Semaphore>>,
     /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
     /// Memory used by the connection's requests.

@@ -1,26 +1,33 @@
-//! A client connection over TCP or a unix socket.
+//! A client connection over TCP or a unix socket, with or without TLS.
 
 use std::io::{self, IoSlice};
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use cfgstore_tls::{Alpn, ServerTls};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, tcp};
+use tokio::net::TcpStream;
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
 use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
-use crate::net::local_stream::{LocalReading, LocalStream};
+use crate::net::header_timeout::HeaderTimeout;
+use crate::net::local_stream::LocalStream;
 use crate::net::outgoing::Outgoing;
+use crate::net::per_address::{AddressLimits, Admitted};
 use crate::net::slots::Slot;
+use crate::net::socket::Socket;
 
 /// Size of each read while the `:authority` filter is active.
 const FILTERED_READ_BYTES: usize = 4_096;
+/// The first byte of a TLS handshake. No HTTP request starts with it.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// An accepted connection, with its slot and its per-connection state.
 #[derive(Debug)]
@@ -36,15 +43,9 @@ pub(crate) struct Connection {
     /// `None` for HTTP/2, where many responses share the connection.
     write_timeout: Option<WriteTimeout>,
     slot: Arc<Slot>,
-}
-
-#[derive(Debug)]
-enum Socket {
-    Tcp(TcpStream),
-    Unix(LocalStream),
-    /// Only the read half remains in these variants. [`Outgoing`] owns the write half.
-    TcpReading(tcp::OwnedReadHalf),
-    UnixReading(LocalReading),
+    /// The client's address, or `None` on a unix socket.
+    ip: Option<IpAddr>,
+    _admitted: Option<Admitted>,
 }
 
 /// Limits how long writes may stay blocked because the client does not read.
@@ -57,7 +58,7 @@ struct WriteTimeout {
 
 impl WriteTimeout {
     /// Returns `written`, or an error if writes have been blocked for too long.
-    fn bound(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn bound<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.running = None;
             return written;
@@ -81,14 +82,16 @@ struct Filtered {
 }
 
 impl Connection {
-    pub fn tcp(stream: TcpStream, slot: Slot) -> Connection {
-        let address = stream.peer_addr().ok().map(|address| address.to_string().into());
-        Connection::new(Socket::Tcp(stream), address, slot)
+    pub fn tcp(stream: TcpStream, from: SocketAddr, slot: Slot) -> Connection {
+        Connection {
+            ip: Some(from.ip()),
+            ..Connection::new(Socket::tcp(stream), Some(from.to_string().into()), slot)
+        }
     }
 
     pub fn unix(stream: LocalStream, slot: Slot) -> Connection {
         let user = stream.peer_user.map(|id| format!("unix:uid={id}").into());
-        Connection::new(Socket::Unix(stream), user, slot)
+        Connection::new(Socket::unix(stream), user, slot)
     }
 
     fn new(socket: Socket, address: Option<Arc<str>>, slot: Slot) -> Connection {
@@ -100,36 +103,55 @@ impl Connection {
             write_timeout: None,
             peer: Peer {
                 address,
-                common_name: None,
-                waiting: Arc::default(),
-                requests: Arc::default(),
-                responses: Arc::default(),
+                ..Peer::default()
             },
             slot: Arc::new(slot),
+            ip: None,
+            _admitted: None,
         }
+    }
+
+    /// Counts the connection for its address. Returns `None` if the address has reached its limit.
+    pub fn admit(mut self, limits: &Arc<AddressLimits>, is_loopback_port: bool) -> Option<Connection> {
+        if let Some(ip) = self.ip {
+            let admitted = limits.admit(ip)?;
+            self.peer.streams.clone_from(&admitted.streams);
+            self._admitted = Some(admitted);
+        }
+        self.peer.is_loopback_port = is_loopback_port;
+        Some(self)
+    }
+
+    /// Returns whether the bytes that [`Connection::protocol`] has read start a TLS handshake.
+    pub fn requests_tls(&self) -> bool {
+        self.filter
+            .as_ref()
+            .is_some_and(|filtered| filtered.passed.first() == Some(&TLS_HANDSHAKE))
+    }
+
+    /// Performs the TLS handshake, after which the protocol must be detected again. With `cert_auth`, the
+    /// client's certificate names its user.
+    pub async fn start_tls(mut self, tls: &ServerTls, alpn: Alpn, cert_auth: bool) -> io::Result<Connection> {
+        let read = self.filter.replace(Box::default()).unwrap_or_default().passed;
+        let stream = tls.accept(self.socket.rewind(read)?, self.ip, alpn).await?;
+        self.peer.is_tls = true;
+        self.peer.common_name = stream.common_name().filter(|_| cert_auth).map(Arc::from);
+        self.socket = Socket::of_halves(tokio::io::split(stream));
+        Ok(self)
+    }
+
+    /// Limits the time for HTTP/2 headers. Must be called before the first read. Local processes are exempt,
+    /// because a PHP worker may pause at any byte between two calls.
+    pub fn limit_header_time(&mut self, limit: Duration) {
+        self.socket.header_timeout = self.ip.map(|_| HeaderTimeout::new(limit));
     }
 
     /// Starts to count traffic and to batch writes. For HTTP/2, where many responses are ready at the same
     /// time.
     pub fn batch_writes(mut self, traffic: Arc<Traffic>) -> Connection {
-        let (socket, outgoing) = match self.socket {
-            Socket::Tcp(stream) => {
-                let (reading, writing) = stream.into_split();
-                (Socket::TcpReading(reading), Outgoing::spawn(writing))
-            }
-            Socket::Unix(stream) => (
-                Socket::UnixReading(stream.reading),
-                Outgoing::spawn(stream.writing),
-            ),
-            gathered => {
-                return Connection {
-                    socket: gathered,
-                    ..self
-                };
-            }
-        };
-        self.socket = socket;
-        self.outgoing = Some(outgoing);
+        if let Some(writing) = self.socket.writing.take() {
+            self.outgoing = Some(Outgoing::spawn(writing));
+        }
         self.traffic = Some(traffic);
         self
     }
@@ -145,6 +167,13 @@ impl Connection {
 
     pub fn slot(&self) -> &Arc<Slot> {
         &self.slot
+    }
+
+    fn bound<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        match &mut self.write_timeout {
+            Some(write_timeout) => write_timeout.bound(cx, written),
+            None => written,
+        }
     }
 
     fn count_sent(&self, written: &Poll<io::Result<usize>>) {
@@ -167,6 +196,10 @@ impl Connection {
             if !ready!(filtered.read_more(&mut self.socket, cx))? {
                 return Poll::Ready(Ok(None));
             }
+        }
+        if filtered.filter.protocol() == Some(Protocol::Http1) {
+            // The HTTP/1 server has its own limit.
+            self.socket.header_timeout = None;
         }
         Poll::Ready(Ok(filtered.filter.protocol()))
     }
@@ -206,26 +239,6 @@ impl Filtered {
 
     fn is_done(&self) -> bool {
         self.filter.is_done() && self.passed.is_empty()
-    }
-}
-
-impl Socket {
-    fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match self {
-            Socket::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
-            Socket::Unix(stream) => Pin::new(&mut stream.reading).poll_read(cx, buf),
-            Socket::TcpReading(half) => Pin::new(half).poll_read(cx, buf),
-            Socket::UnixReading(half) => Pin::new(half).poll_read(cx, buf),
-        }
-    }
-
-    /// Returns the write half, unless [`Outgoing`] owns it.
-    fn writing(&mut self) -> Option<&mut (dyn AsyncWrite + Unpin)> {
-        match self {
-            Socket::Tcp(stream) => Some(stream),
-            Socket::Unix(stream) => Some(&mut stream.writing),
-            Socket::TcpReading(_) | Socket::UnixReading(_) => None,
-        }
     }
 }
 
@@ -275,16 +288,13 @@ impl AsyncWrite for Connection {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = match (&mut this.outgoing, this.socket.writing()) {
+        let written = match (&mut this.outgoing, &mut this.socket.writing) {
             (Some(outgoing), _) => outgoing.poll_write(cx, bufs),
             (None, Some(socket)) => Pin::new(socket).poll_write_vectored(cx, bufs),
             (None, None) => broken_pipe(),
         };
         this.count_sent(&written);
-        match &mut this.write_timeout {
-            Some(write_timeout) => write_timeout.bound(cx, written),
-            None => written,
-        }
+        this.bound(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -293,19 +303,21 @@ impl AsyncWrite for Connection {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        match (&mut this.outgoing, this.socket.writing()) {
+        let written = match (&mut this.outgoing, &mut this.socket.writing) {
             (Some(outgoing), _) => outgoing.poll_flush(),
             (None, Some(socket)) => Pin::new(socket).poll_flush(cx),
             (None, None) => broken_pipe(),
-        }
+        };
+        this.bound(cx, written)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        match (&mut this.outgoing, this.socket.writing()) {
+        let written = match (&mut this.outgoing, &mut this.socket.writing) {
             (Some(outgoing), _) => outgoing.poll_shutdown(cx),
             (None, Some(socket)) => Pin::new(socket).poll_shutdown(cx),
             (None, None) => broken_pipe(),
-        }
+        };
+        this.bound(cx, written)
     }
 }

@@ -47,11 +47,11 @@ impl Listener {
     /// Binds `address`. A unix socket has a temporary name until [`Listener::publish`].
     pub async fn bind(address: &ListenAddress) -> Result<Listener, StartError> {
         match address {
-            ListenAddress::Tcp(at) => match TcpListener::bind(at).await {
+            ListenAddress::Tcp(at) | ListenAddress::TcpTls(at) => match TcpListener::bind(at).await {
                 Ok(listener) => Ok(Listener::Tcp(listener)),
                 Err(error) => Err(listen_error(address, error)),
             },
-            ListenAddress::Unix(path) => {
+            ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => {
                 check_unused(path)
                     .await
                     .map_err(|error| listen_error(address, error))?;
@@ -201,8 +201,8 @@ impl Acceptor {
             Acceptor::Tcp(listener) => loop {
                 let stream = retry(|| listener.accept()).await;
                 // An error means that the client has already disconnected.
-                if prepare(&stream).is_ok() {
-                    break Connection::tcp(stream, slot);
+                if let Ok(from) = prepare(&stream).and_then(|()| stream.peer_addr()) {
+                    break Connection::tcp(stream, from, slot);
                 }
             },
             Acceptor::Unix(listener) => {

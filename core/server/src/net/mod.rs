@@ -4,9 +4,10 @@
 //!
 //! 1. [`listen`] binds the sockets and accepts connections. Each connection occupies one of the [`slots`],
 //!    whose number depends on the limit on [`open_files`].
-//! 2. [`accept`] detects HTTP/1 or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a
-//!    header that some gRPC clients get wrong.
-//! 3. [`routes`] decides which services are available on which socket.
+//! 2. [`accept`] applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1
+//!    or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a header that some gRPC
+//!    clients get wrong, and [`header_timeout`] ends connections that stall.
+//! 3. [`routes`] decides which services are available on which socket, and [`streams`] admits each call.
 //! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
 //! 5. [`outgoing`] combines the responses of a connection into few system calls.
 
@@ -16,12 +17,17 @@ pub(crate) mod budget;
 pub(crate) mod caller;
 pub(crate) mod connection;
 pub(crate) mod framing;
+mod header_timeout;
 pub(crate) mod interruptible;
 pub(crate) mod listen;
 mod local_stream;
 pub(crate) mod open_files;
 mod outgoing;
 pub(crate) mod oversize;
+mod per_address;
+pub(crate) mod port;
 pub(crate) mod request_body;
 pub(crate) mod routes;
 pub(crate) mod slots;
+mod socket;
+mod streams;

@@ -160,7 +160,8 @@ impl State {
         self.waiting.clear();
         self.waiting.shrink_to(KEPT_BYTES);
         self.written = 0;
-        Poll::Ready(Ok(()))
+        // TLS keeps what the socket has not accepted yet.
+        Pin::new(socket).poll_flush(cx)
     }
 }
 

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_tls::ServerTls;
 use futures_util::Stream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -21,7 +22,10 @@ use crate::net::connection::Connection;
 use crate::net::listen::{Acceptor, Listener, UnixSocket};
 use crate::net::open_files;
 use crate::net::oversize::OversizeLayer;
+use crate::net::per_address::AddressLimits;
+use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
+use crate::net::streams::AdmissionLayer;
 use crate::service;
 
 /// Maximum number of connections to the addresses for metrics and health checks.
@@ -31,11 +35,13 @@ const MAX_MONITORS: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Listeners {
     /// These serve gRPC, and also HTTP if `http` is empty. They include the host's socket.
-    pub clients: Vec<Listener>,
+    pub clients: Vec<Port>,
     /// These serve only HTTP.
-    pub http: Vec<Listener>,
+    pub http: Vec<Port>,
     /// These serve only metrics and health checks.
-    pub metrics: Vec<Listener>,
+    pub metrics: Vec<Port>,
+    /// Set if any of the sockets serves TLS.
+    pub tls: Option<ServerTls>,
 }
 
 impl Listeners {
@@ -44,6 +50,7 @@ impl Listeners {
             .iter_mut()
             .chain(&mut self.http)
             .chain(&mut self.metrics)
+            .map(|port| &mut port.listener)
     }
 }
 
@@ -64,20 +71,27 @@ impl Serving {
             ConnectionSlots::new(max_connections),
         );
         let monitoring_slots = ConnectionSlots::without_reserve(MAX_MONITORS);
+        let client_addresses = AddressLimits::new(&ctx.config, max_connections);
+        let monitoring_addresses = AddressLimits::new(&ctx.config, MAX_MONITORS);
         // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
         // acknowledge pings between calls, so they would lose their connections and locks.
         let tcp = serving.handlers(ctx, mirror, false, Some(ctx.config.grpc_keepalive_interval));
         let unix = serving.handlers(ctx, mirror, true, None);
         let split = !listeners.http.is_empty();
-        let mut open = |listeners: Vec<Listener>, http2: bool, http1: bool, monitoring: bool| {
-            for listener in listeners {
-                let (acceptor, socket) = listener.into_acceptor();
+        let mut open = |ports: Vec<Port>, http2: bool, http1: bool, monitoring: bool| {
+            for port in ports {
+                let tls = listeners.tls.clone().filter(|_| port.serves_tls());
+                let (serves_plain_text, is_loopback) = (port.serves_plain_text(), port.is_loopback());
+                let (acceptor, socket) = port.listener.into_acceptor();
                 serving.sockets.extend(socket);
                 let (handlers, slots) = match acceptor {
                     Acceptor::Tcp(_) => (&tcp, &tcp_slots),
                     Acceptor::Unix(_) => (&unix, &unix_slots),
                 };
-                let slots = if monitoring { &monitoring_slots } else { slots };
+                let (slots, addresses) = match monitoring {
+                    true => (&monitoring_slots, &monitoring_addresses),
+                    false => (slots, &client_addresses),
+                };
                 let http = match monitoring {
                     true => HttpService::for_monitoring(ctx.clone()),
                     false => handlers.http.clone(),
@@ -86,6 +100,10 @@ impl Serving {
                     http2: http2.then(|| handlers.grpc.clone()),
                     http1: http1.then_some(http),
                     slots: slots.clone(),
+                    addresses: addresses.clone(),
+                    tls,
+                    serves_plain_text,
+                    is_loopback,
                     ctx: ctx.clone(),
                 };
                 serving.tasks.spawn(serve(acceptor, services));
@@ -122,6 +140,7 @@ impl Serving {
             .http2_keepalive_timeout(ping_interval.map(|_| ctx.config.grpc_keepalive_timeout))
             .layer(count)
             .layer(OversizeLayer)
+            .layer(AdmissionLayer(ctx.clone()))
             .add_routes(with_http)
             .serve_with_incoming_shutdown(incoming(arrivals), ctx.stop.stopped());
         self.tasks.spawn(async {

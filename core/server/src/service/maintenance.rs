@@ -102,7 +102,7 @@ impl maintenance_server::Maintenance for Maintenance {
         // Both sizes are equal, because there is no fragmentation. The minimum is 1, because JSON responses
         // omit zeros.
         let db_size = status.data_bytes.max(1) as i64;
-        Ok(Response::new(pb::StatusResponse {
+        let mut response = Response::new(pb::StatusResponse {
             header: Some(self.0.header(state.revision())),
             version: ETCD_API_VERSION.to_owned(),
             db_size,
@@ -116,7 +116,15 @@ impl maintenance_server::Maintenance for Maintenance {
             storage_version: STORAGE_VERSION.to_owned(),
             db_size_quota: i64::try_from(quota).unwrap_or(i64::MAX),
             downgrade_info: Some(pb::DowngradeInfo::default()),
-        }))
+        });
+        let mut warnings = self.0.config.transport_warnings();
+        warnings.extend(self.0.config.users_warning(state.auth().is_enabled()));
+        for warning in warnings.iter().flat_map(|warning| warning.parse()) {
+            response
+                .metadata_mut()
+                .append(cfgstore_client::Status::WARNING_METADATA, warning);
+        }
+        Ok(response)
     }
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {

@@ -132,7 +132,7 @@ fn comparable(path: &str, mut response: HttpResponse) -> (u16, Option<String>, S
 #[tokio::test]
 async fn the_same_requests_get_the_same_responses() {
     let etcd = Etcd::start().await;
-    let server = TestServer::start().await;
+    let server = TestServer::start_with(|config| config.cors = vec!["*".to_owned()]).await;
     let mut ours = HttpClient::connect(&server).await;
     let mut theirs = HttpClient::connect_to(&etcd.url).await;
     let mut differing = Vec::new();

@@ -119,7 +119,46 @@ async fn methods_and_paths_that_are_not_there_are_refused_as_etcd_does() {
             (status, body),
             "{method} {path}"
         );
-        assert_eq!(response.header("access-control-allow-origin"), Some("*"));
+        assert_eq!(response.header("access-control-allow-origin"), None);
+    }
+}
+
+#[tokio::test]
+async fn web_pages_are_refused_by_default() {
+    let server = TestServer::start().await;
+    let mut http = HttpClient::connect(&server).await;
+    for origin in ["http://evil.example", "null", &server.server.urls()[0]] {
+        let form = Request::post("/v3/kv/put")
+            .header("origin", origin)
+            .header("content-type", "text/plain");
+        let response = HttpClient::connect(&server)
+            .await
+            .request(form, r#"{"key": "YQ=="}"#)
+            .await;
+        assert_eq!(response.status, 403, "{origin}");
+    }
+    assert!(
+        !http
+            .post("/v3/kv/range", r#"{"key": "YQ=="}"#)
+            .await
+            .body
+            .contains("kvs")
+    );
+    for (headers, status) in [
+        ("Host: rebound.example:2379", 421),
+        ("Host: localhost:2379", 200),
+        ("Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: script", 403),
+        ("Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: document", 200),
+    ] {
+        let response = raw(
+            &server,
+            format!("GET /version HTTP/1.0\r\n{headers}\r\n\r\n").as_bytes(),
+        )
+        .await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.0 {status} ")),
+            "{headers}: {response}"
+        );
     }
 }
 

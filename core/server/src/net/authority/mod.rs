@@ -13,8 +13,9 @@ mod huffman;
 
 use tonic::codegen::http::uri;
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const FRAME_HEADER_BYTES: usize = 9;
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const FRAME_HEADER_BYTES: usize = 9;
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 0x4;
@@ -160,16 +161,25 @@ impl Filter {
 }
 
 #[derive(Clone, Copy)]
-struct FrameHeader {
-    length: usize,
+pub(super) struct FrameHeader {
+    pub length: usize,
     kind: u8,
     flags: u8,
     stream: [u8; 4],
 }
 
 impl FrameHeader {
+    pub fn is_data(self) -> bool {
+        self.kind == DATA
+    }
+
+    /// Returns whether the frame leaves a header block incomplete.
+    pub fn is_continued(self) -> bool {
+        matches!(self.kind, HEADERS | CONTINUATION) && self.flags & END_HEADERS == 0
+    }
+
     /// The header at the beginning of `bytes`, if it is complete.
-    fn of(bytes: &[u8]) -> Option<FrameHeader> {
+    pub fn of(bytes: &[u8]) -> Option<FrameHeader> {
         let [a, b, c, kind, flags, stream @ ..] = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
         Some(FrameHeader {
             length: u32::from_be_bytes([0, *a, *b, *c]) as usize,

@@ -1,5 +1,8 @@
 //! Invalid input causes a clear, typed error and no data loss. These tests cover the errors that users see in
-//! PHP and when cfgstored starts.
+//! PHP and when cfgstored starts. The modules cover bad input from the network.
+
+mod limits;
+mod tls;
 
 use cfgstore_client::{PutOptions, Range};
 use cfgstore_tests::{Host, Process};

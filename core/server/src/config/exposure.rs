@@ -1,0 +1,65 @@
+//! Warnings about addresses that other hosts can reach without protection.
+
+use std::net::SocketAddr;
+
+use super::{Config, ListenAddress};
+
+impl Config {
+    /// Describes the addresses beyond loopback that lack TLS, or that accept anybody as a member.
+    pub(crate) fn transport_warnings(&self) -> Vec<String> {
+        let clients = self.exposed_to_clients().filter(|address| !address.is_tls()).map(|address| {
+            format!("{address} serves clients without TLS, so values and passwords can be read on the network: use https:// with --cert-file and --key-file")
+        });
+        let peers = self.listen_peers.iter().filter(is_exposed).map(|address| {
+            format!("http://{address} serves members without TLS, so anybody who reaches it can read and change all data: use https:// with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
+        });
+        let verifies = self.peer_tls.settings.ca_file.is_some();
+        let unverified = self.listen_peers_tls.iter().filter(|address| !verifies && is_exposed(address)).map(|address| {
+            format!("https://{address} does not verify members, so anybody who reaches it can read and change all data: set --peer-trusted-ca-file")
+        });
+        clients.chain(peers).chain(unverified).collect()
+    }
+
+    /// Returns a warning if clients beyond loopback need no user.
+    pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<String> {
+        let address = self.exposed_to_clients().next().filter(|_| !is_auth_enabled)?;
+        Some(format!(
+            "{address} serves clients without users, so every client can read and change all data: add users and run `cfgctl auth enable`"
+        ))
+    }
+
+    fn exposed_to_clients(&self) -> impl Iterator<Item = &ListenAddress> {
+        self.listen
+            .iter()
+            .chain(&self.listen_http)
+            .filter(|address| address.tcp().filter(is_exposed).is_some())
+    }
+}
+
+fn is_exposed(address: &&SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unprotected_addresses_beyond_loopback_are_reported() {
+        let mut config = Config::new("/d");
+        config.listen = ListenAddress::parse("http://127.0.0.1:1").unwrap();
+        config.listen_peers = vec!["[::1]:2".parse().unwrap()];
+        assert!(config.transport_warnings().is_empty() && config.users_warning(false).is_none());
+
+        config.listen = ListenAddress::parse("https://0.0.0.0:1").unwrap();
+        assert!(config.transport_warnings().is_empty() && config.users_warning(true).is_none());
+        assert!(config.users_warning(false).is_some());
+
+        config.listen_http = ListenAddress::parse("http://10.0.0.1:3").unwrap();
+        config.listen_peers = vec!["10.0.0.1:2".parse().unwrap()];
+        config.listen_peers_tls = vec!["10.0.0.1:4".parse().unwrap()];
+        assert_eq!(config.transport_warnings().len(), 3);
+        config.peer_tls.settings.ca_file = Some("ca.crt".into());
+        assert_eq!(config.transport_warnings().len(), 2);
+    }
+}

@@ -1,0 +1,172 @@
+//! The TLS settings of a member, and its self-signed certificates.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use cfgstore_tls::{AllowedNames, KeyFiles, ServerSettings, ServerTls, Subject};
+
+use super::{Config, ListenAddress, host_of};
+use crate::start_error::StartError;
+
+/// TLS towards either the clients or the other members. It applies only to `https` and `unixs` URLs.
+#[derive(Clone, Debug, Default)]
+pub struct TlsConfig {
+    /// The certificates and the rules for verification.
+    pub settings: ServerSettings,
+    /// Whether certificates authenticate their owners: the common name of a client's certificate is its user.
+    /// Requires a CA file.
+    pub cert_auth: bool,
+    /// If `settings` has no certificate, creates a self-signed one that is valid for this many years. Other
+    /// members are then not verified.
+    pub self_signed_years: Option<u32>,
+}
+
+impl TlsConfig {
+    fn has_certificate(&self) -> bool {
+        self.settings.identity.is_some() || self.self_signed_years.is_some()
+    }
+
+    /// Returns whether a certificate or an authority is configured.
+    pub(crate) fn is_set(&self) -> bool {
+        self.has_certificate() || self.settings.client_identity.is_some() || self.settings.ca_file.is_some()
+    }
+
+    /// Returns whether a check of certificates is requested that could not be made.
+    fn lacks_authority(&self) -> bool {
+        let settings = &self.settings;
+        settings.ca_file.is_none()
+            && (self.cert_auth || settings.crl_file.is_some() || settings.allowed != AllowedNames::Any)
+    }
+
+    fn start(
+        &self,
+        endpoint: &'static str,
+        data_dir: &Path,
+        urls: &[String],
+    ) -> Result<ServerTls, StartError> {
+        let mut settings = self.settings.clone();
+        if let (None, Some(years)) = (&settings.identity, self.self_signed_years) {
+            // Scripts expect the files where etcd puts them.
+            settings.identity = Some(self_signed(
+                &data_dir.join("fixtures").join(endpoint),
+                urls,
+                years,
+            )?);
+            settings.skip_server_verification = true;
+        }
+        ServerTls::start(endpoint, settings).map_err(|error| StartError::Tls(error.into()))
+    }
+}
+
+impl Config {
+    fn client_addresses(&self) -> impl Iterator<Item = &ListenAddress> {
+        self.listen
+            .iter()
+            .chain(&self.listen_http)
+            .chain(&self.listen_metrics)
+    }
+
+    pub(super) fn validate_tls(&self) -> Result<(), StartError> {
+        const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
+                                    certificate of the authority that issues them";
+        let refuse = |setting, reason: &str| {
+            Err(StartError::Config {
+                setting,
+                reason: reason.to_owned(),
+            })
+        };
+        if let Some(url) = self.client_addresses().find(|address| address.is_tls()) {
+            if !self.client_tls.has_certificate() {
+                let (setting, kind) = match self.listen_metrics.contains(url) {
+                    true => ("--listen-metrics-urls", "metrics secure"),
+                    false => ("--listen-client-urls", "client"),
+                };
+                return refuse(
+                    setting,
+                    &format!(
+                        "client TLS key/cert (--cert-file, --key-file) must be provided for {kind} url {url}"
+                    ),
+                );
+            }
+            // etcd would accept every certificate of a public authority.
+            if self.client_tls.lacks_authority() {
+                return refuse("--trusted-ca-file", NO_AUTHORITY);
+            }
+        }
+        let peers = &self.peer_tls;
+        let listens = !self.listen_peers_tls.is_empty();
+        let advertises = self.peer_urls.iter().any(|url| url.starts_with("https://"));
+        if (listens && !peers.has_certificate()) || (advertises && !peers.is_set()) {
+            return refuse(
+                "--peer-cert-file",
+                "is missing, but a peer URL uses TLS: set it and --peer-key-file, or --peer-auto-tls",
+            );
+        }
+        if listens && peers.lacks_authority() {
+            return refuse("--peer-trusted-ca-file", NO_AUTHORITY);
+        }
+        if peers.settings.identity.is_none()
+            && peers.self_signed_years.is_some()
+            && peers.settings.ca_file.is_some()
+        {
+            return refuse(
+                "--peer-auto-tls",
+                "creates a certificate that --peer-trusted-ca-file cannot verify: remove one of the flags",
+            );
+        }
+        Ok(())
+    }
+
+    /// Loads the certificates for clients, if an address needs them. The data directory must be locked.
+    pub(crate) fn start_client_tls(&self) -> Result<Option<ServerTls>, StartError> {
+        if !self.client_addresses().any(ListenAddress::is_tls) {
+            if self.client_tls.is_set() || self.client_tls.cert_auth {
+                tracing::warn!(
+                    "the TLS flags for clients have no effect, because no client URL starts with https://"
+                );
+            }
+            return Ok(None);
+        }
+        let mut urls = self.advertise_client_urls.clone();
+        urls.extend(self.client_addresses().map(ToString::to_string));
+        self.client_tls.start("client", &self.data_dir, &urls).map(Some)
+    }
+
+    /// Loads the certificates for other members. During a change to TLS, a member needs them to connect even
+    /// if it does not listen with TLS yet.
+    pub(crate) fn start_peer_tls(&self) -> Result<Option<ServerTls>, StartError> {
+        let start = || self.peer_tls.start("peer", &self.data_dir, &self.peer_urls);
+        self.peer_tls.is_set().then(start).transpose()
+    }
+}
+
+/// Returns the certificate in `directory`, which is created for the hosts of `urls` if it is missing.
+fn self_signed(directory: &Path, urls: &[String], years: u32) -> Result<KeyFiles, StartError> {
+    let files = KeyFiles {
+        cert_file: directory.join("cert.pem"),
+        key_file: directory.join("key.pem"),
+    };
+    if files.cert_file.exists() && files.key_file.exists() {
+        return Ok(files);
+    }
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(|error| StartError::io("create", directory, error))?;
+    let mut hosts: Vec<&str> = urls
+        .iter()
+        .filter_map(|url| host_of(url))
+        .chain(["localhost"])
+        .collect();
+    hosts.sort_unstable();
+    hosts.dedup();
+    Subject::member("", &hosts)
+        .valid_for_years(years)
+        .self_signed()
+        .and_then(|issued| issued.write_to(&files))
+        .map_err(|error| StartError::Tls(error.into()))?;
+    tracing::info!(file = %files.cert_file.display(), "created a self-signed certificate");
+    Ok(files)
+}

@@ -1,0 +1,50 @@
+//! A listening socket together with the URL schemes that it serves.
+
+use crate::config::ListenAddress;
+use crate::net::listen::Listener;
+use crate::start_error::StartError;
+
+/// As in etcd, an address that is listed with `http` and with `https` serves both on one socket.
+#[derive(Debug)]
+pub(crate) struct Port {
+    pub listener: Listener,
+    /// One URL for each scheme, with the port that the system chose.
+    pub urls: Vec<ListenAddress>,
+}
+
+impl Port {
+    pub async fn bind_all(urls: &[ListenAddress]) -> Result<Vec<Port>, StartError> {
+        let mut ports: Vec<Port> = Vec::new();
+        for url in urls {
+            let other_scheme = url.clone().with_tls(!url.is_tls());
+            if let Some(port) = ports.iter_mut().find(|port| port.urls.contains(&other_scheme)) {
+                port.urls.push(url.clone());
+                continue;
+            }
+            let listener = Listener::bind(url).await?;
+            let bound = listener.address().map_err(|source| StartError::Listen {
+                address: url.to_string(),
+                source,
+            })?;
+            ports.push(Port {
+                listener,
+                urls: vec![bound.with_tls(url.is_tls())],
+            });
+        }
+        Ok(ports)
+    }
+
+    pub fn serves_tls(&self) -> bool {
+        self.urls.iter().any(ListenAddress::is_tls)
+    }
+
+    pub fn serves_plain_text(&self) -> bool {
+        !self.urls.iter().all(ListenAddress::is_tls)
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        self.urls[0]
+            .tcp()
+            .is_some_and(|address| address.ip().to_canonical().is_loopback())
+    }
+}
