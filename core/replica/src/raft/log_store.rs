@@ -192,6 +192,15 @@ impl LogStore {
         Ok(entries)
     }
 
+    /// Makes the commit index durable without waiting for the next entry.
+    pub(crate) async fn sync_committed(&self) -> io::Result<()> {
+        let committed = self.lock().state.committed;
+        match committed {
+            Some(committed) => self.submit_and_wait(vec![Record::Committed(committed)]).await,
+            None => Ok(()),
+        }
+    }
+
     async fn submit_and_wait(&self, records: Vec<Record>) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         let done = move |result| {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{Auth, State};
+use cfgstore_store::{Auth, Command, State};
 use futures_util::{Stream, StreamExt};
-use openraft::OptionalSend;
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 
 use crate::disk::is_out_of_space;
@@ -30,6 +30,9 @@ const CHUNK_BYTES: usize = 2 << 20;
 const CHUNK_ENTRIES: usize = 16 << 10;
 /// Delay before the installation of a snapshot is retried on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
+/// Maximum time for which a change of users or roles waits for the commit index to become durable. A full or
+/// hanging disk must not keep a member from withdrawing rights.
+const COMMIT_SYNC_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The newest applied state, shared with readers. Clones share it.
 #[derive(Clone)]
@@ -127,6 +130,14 @@ impl StateMachine {
         entries: Vec<Entry>,
         responders: Vec<ApplyResponder<TypeConfig>>,
     ) -> io::Result<()> {
+        // A restarted member serves the state at its durable commit index until it finds a leader. That state
+        // must not bring back rights that the member had already withdrawn.
+        if let Some(log) = &self.log
+            && entries.iter().any(changes_auth)
+            && let Ok(synced) = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, log.sync_committed()).await
+        {
+            synced?;
+        }
         self.applier.apply(entries).await?;
         for responder in responders {
             // The reply is empty, because the applier of the proposing member sends the real results.
@@ -141,6 +152,14 @@ impl StateMachine {
         }
         Ok(())
     }
+}
+
+fn changes_auth(entry: &Entry) -> bool {
+    let EntryPayload::Normal(content) = &entry.payload else {
+        return false;
+    };
+    let mut commands = content.0.batches.iter().flat_map(|batch| &batch.0.commands);
+    commands.any(|(_, command)| matches!(command, Command::Auth(_)))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
