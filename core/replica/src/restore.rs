@@ -66,12 +66,11 @@ pub(crate) fn restore_on(
     let dir = &config.data_dir;
 
     let wal_dir = dir.join("wal");
-    disk.create_dir(dir, false)
-        .map_err(OpenError::io("create", dir))?;
+    disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
     if !disk.list(dir).map_err(OpenError::io("list", dir))?.is_empty() {
         return Err(OpenError::NotEmpty(dir.clone()));
     }
-    disk.create_dir(&wal_dir, true)
+    disk.create_dir(&wal_dir)
         .map_err(OpenError::io("create", &wal_dir))?;
 
     let settings = LogSettings {

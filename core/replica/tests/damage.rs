@@ -267,10 +267,10 @@ async fn a_directory_in_use_is_refused_untouched() {
     open(&data).await.unwrap();
 }
 
-/// Gives the file the next format version, as a newer program would.
+/// Gives the file a higher format version, as a newer program would.
 fn make_newer(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
-    bytes[8] += 1;
+    bytes[8] += 100;
     fs::write(path, bytes).unwrap();
 }
 
@@ -300,7 +300,7 @@ async fn is_refused_as_newer(data: &Path, newer: &Path, kind: &str) {
     let error = refusal(data).await;
     assert!(
         matches!(&error, OpenError::NewerFormat { file, kind: of, found, supported }
-            if file == newer && *of == kind && *found == supported + 1),
+            if file == newer && *of == kind && found > supported),
         "{error}"
     );
     let text = error.to_string();

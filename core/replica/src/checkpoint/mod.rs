@@ -27,7 +27,7 @@ use pages::Pages;
 use sled_db::{Changes, SledDb};
 
 pub(crate) use load::load;
-pub(crate) use sled_db::wait_unlocked;
+pub(crate) use sled_db::{make_private, wait_unlocked};
 
 /// Why the checkpoint cannot be used.
 #[derive(Debug, Error)]

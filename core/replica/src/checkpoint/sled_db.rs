@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -49,6 +50,18 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Chec
     move |source| CheckpointError::Io { action, path, source }
 }
 
+/// Closes a checkpoint and its quarantined predecessor to other users. Earlier versions created them with the
+/// default mode. A failure is only logged, because an unusable checkpoint must not prevent the start.
+pub(crate) fn make_private(dir: &Path) {
+    for path in [dir, &quarantine_path(dir)] {
+        if path.is_dir()
+            && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(0o700))
+        {
+            tracing::warn!(%error, directory = %path.display(), "cannot set the mode of a checkpoint to 0700");
+        }
+    }
+}
+
 /// Calls sled and converts its errors and panics to a [`CheckpointError`].
 fn guarded<T>(action: &'static str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, CheckpointError> {
     match catch_unwind(AssertUnwindSafe(call)) {
@@ -62,6 +75,9 @@ impl SledDb {
     /// Opens the database, creating it in an empty or missing directory.
     pub(super) fn open(dir: &Path) -> Result<SledDb, CheckpointError> {
         wait_unlocked(dir)?;
+        // sled creates its files with the default mode, so only the directory protects them.
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        created.map_err(io_error("create", dir))?;
         let config = sled::Config::new()
             .path(dir)
             .cache_capacity(CACHE_BYTES)

@@ -26,9 +26,9 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file's name.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Creates a directory (and its parents) if it is missing and makes it durable. A `private` one can be
-    /// entered by its owner only.
-    fn create_dir(&self, dir: &Path, private: bool) -> io::Result<()>;
+    /// Creates a directory (and its parents) if it is missing and makes it durable. Only its owner can enter
+    /// the new directory.
+    fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Returns the free space of the file system that contains a directory, or `None` if it is unknown or

@@ -18,6 +18,22 @@ pub(crate) struct RealDisk;
 
 struct RealFile(File);
 
+/// Creates a directory durably. Missing parents get the default mode, because they may be shared.
+fn create_dir(dir: &Path, mode: u32) -> io::Result<()> {
+    if dir.is_dir() {
+        return Ok(());
+    }
+    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+    if let Some(parent) = parent {
+        create_dir(parent, 0o777)?;
+    }
+    match DirBuilder::new().mode(mode).create(dir) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        _ => {}
+    }
+    RealDisk.sync_dir(parent.unwrap_or(Path::new(".")))
+}
+
 impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new()
@@ -53,20 +69,8 @@ impl Disk for RealDisk {
         fs::remove_file(path)
     }
 
-    fn create_dir(&self, dir: &Path, private: bool) -> io::Result<()> {
-        if dir.is_dir() {
-            return Ok(());
-        }
-        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-        if let Some(parent) = parent {
-            self.create_dir(parent, false)?;
-        }
-        let mode = if private { 0o700 } else { 0o777 };
-        match DirBuilder::new().mode(mode).create(dir) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            _ => {}
-        }
-        self.sync_dir(parent.unwrap_or(Path::new(".")))
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        create_dir(dir, 0o700)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

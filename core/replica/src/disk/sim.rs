@@ -390,7 +390,7 @@ impl Disk for SimDisk {
         Ok(())
     }
 
-    fn create_dir(&self, _dir: &Path, _private: bool) -> io::Result<()> {
+    fn create_dir(&self, _dir: &Path) -> io::Result<()> {
         Ok(())
     }
 

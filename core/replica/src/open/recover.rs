@@ -29,14 +29,14 @@ pub(super) struct Recovered {
 /// Creates the directories and reads the identity. Returns `None` for a new member.
 pub(super) fn prepare(disk: &dyn Disk, config: &MemberConfig) -> Result<Option<Identity>, OpenError> {
     let wal_dir = config.data_dir.join("wal");
-    for (dir, private) in [(&config.data_dir, false), (&wal_dir, true)] {
-        disk.create_dir(dir, private)
-            .map_err(OpenError::io("create", dir))?;
+    for dir in [&config.data_dir, &wal_dir] {
+        disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
     }
     // This detects another process in the directory before anything is changed, but only if that process has
     // opened its checkpoint. Reliable locking is the caller's responsibility.
     checkpoint::wait_unlocked(&config.data_dir.join("checkpoint"))
         .map_err(|_| OpenError::InUse(config.data_dir.clone()))?;
+    checkpoint::make_private(&config.data_dir.join("checkpoint"));
     let has_log = wal::recover::has_segments(disk, &wal_dir)?;
     identity::read(disk, &config.data_dir, has_log)
 }

@@ -27,8 +27,11 @@ pub(crate) use read::load;
 
 /// First bytes of a snapshot file.
 pub(crate) const MAGIC: [u8; 8] = *b"CFGSNAP\x1a";
-/// The only format that this program reads and writes.
-pub(crate) const FORMAT_VERSION: u32 = 3;
+/// The format version at the lowest feature level. Each level adds one, so that an older program recognises
+/// the file as newer and does not quarantine it as damaged.
+const BASE_VERSION: u32 = 3;
+/// The newest format that this program reads.
+pub(crate) const FORMAT_VERSION: u32 = BASE_VERSION + cfgstore_store::FeatureLevel::SUPPORTED as u32;
 /// Bytes of the header before the membership.
 const HEADER_BYTES: usize = 112;
 /// Bytes of a block before its items.
@@ -162,7 +165,7 @@ impl SnapshotDir {
             let path = dir.clone();
             move |source| SnapshotError::Io { action, path, source }
         };
-        disk.create_dir(&dir, true).map_err(io_error("create"))?;
+        disk.create_dir(&dir).map_err(io_error("create"))?;
         let mut files = Vec::new();
         let mut newer = None;
         for name in disk.list(&dir).map_err(io_error("list"))? {

@@ -8,8 +8,8 @@ use bytes::{Buf, Bytes};
 use cfgstore_store::{StateHeader, StateLoader, Store, codec};
 
 use super::{
-    BLOCK_ALARMS, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_RECORDS, BLOCK_RULES,
-    FORMAT_VERSION, HEADER_BYTES, MAGIC, SnapshotError, SnapshotFile, SnapshotInfo,
+    BASE_VERSION, BLOCK_ALARMS, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_RECORDS,
+    BLOCK_RULES, FORMAT_VERSION, HEADER_BYTES, MAGIC, SnapshotError, SnapshotFile, SnapshotInfo,
 };
 use crate::checkpoint::format::take_item;
 use crate::disk::{Disk, DiskFile};
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
         }
         let crc = fixed.get_u32_le();
         let len = fixed.get_u64_le();
-        if version != FORMAT_VERSION || len < HEADER_BYTES as u64 || len > MAX_HEADER_BYTES {
+        if version < BASE_VERSION || len < HEADER_BYTES as u64 || len > MAX_HEADER_BYTES {
             return Err(self.damaged("a valid header"));
         }
         let mut rest = self.read(len as usize - 16, 16)?;

@@ -120,7 +120,7 @@ fn rules_and_changes_round_trip() {
         };
         let caller = Caller {
             comment: Some("why".to_owned()),
-            ..Caller::default()..Caller::default()
+            ..Caller::default()
         };
         store.apply(7, &caller, &Command::Put(put)).unwrap();
     }
@@ -186,11 +186,11 @@ fn foreign_older_and_newer_files_are_distinguished() {
         matches!(load(&disk, &path, CLUSTER), Err(SnapshotError::Damaged(_))),
         "older formats are refused"
     );
-    bytes[8] = 4;
+    bytes[8] = 5;
     disk.set_content(&path, bytes.clone());
     assert!(matches!(
         load(&disk, &path, CLUSTER),
-        Err(SnapshotError::Newer { found: 4, .. })
+        Err(SnapshotError::Newer { found: 5, .. })
     ));
     bytes[0] = b'?';
     disk.set_content(&path, bytes);
@@ -309,7 +309,7 @@ fn a_read_error_is_not_reported_as_damage() {
         fn remove(&self, _: &Path) -> io::Result<()> {
             Ok(())
         }
-        fn create_dir(&self, _: &Path, _: bool) -> io::Result<()> {
+        fn create_dir(&self, _: &Path) -> io::Result<()> {
             Ok(())
         }
         fn sync_dir(&self, _: &Path) -> io::Result<()> {

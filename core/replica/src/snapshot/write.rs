@@ -8,8 +8,8 @@ use bytes::{BufMut, BytesMut};
 use cfgstore_store::codec;
 
 use super::{
-    BLOCK_ALARMS, BLOCK_BYTES, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_RECORDS,
-    BLOCK_RULES, FORMAT_VERSION, HEADER_BYTES, MAGIC,
+    BASE_VERSION, BLOCK_ALARMS, BLOCK_BYTES, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES,
+    BLOCK_RECORDS, BLOCK_RULES, HEADER_BYTES, MAGIC,
 };
 use crate::disk::{Disk, DiskFile};
 use crate::position::{Position, put_membership};
@@ -53,7 +53,7 @@ fn header(group_id: u64, position: &Position) -> BytesMut {
     put_membership(&position.membership, &mut membership);
     let mut out = BytesMut::with_capacity(HEADER_BYTES + membership.len());
     out.put_slice(&MAGIC);
-    out.put_u32_le(FORMAT_VERSION);
+    out.put_u32_le(BASE_VERSION + state.feature_level() as u32);
     out.put_u32_le(0); // checksum, set below
     out.put_u64_le((HEADER_BYTES + membership.len()) as u64);
     out.put_u64_le(group_id);
