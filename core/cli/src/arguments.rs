@@ -139,7 +139,7 @@ pub enum Command {
     /// Copy keys and leases from an etcd, or from a snapshot file, to the server
     ///
     /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
-    /// differ.
+    /// differ. Users and roles are not copied; `snapshot restore` preserves them.
     Migrate(Migrate),
     /// Work with this host's shared-memory copy of the store
     #[command(subcommand)]

@@ -161,7 +161,7 @@ fn report(
             text += &format!("; {count} {what}");
         }
     }
-    text += "; revisions, versions and history are not kept";
+    text += "; revisions, versions and history are not kept; users and roles are not copied";
     let json = json!({
         "dry_run": migrate.dry_run,
         "copied": copied,
