@@ -105,8 +105,8 @@ pub(crate) fn decode_role(name: &[u8], bytes: &[u8]) -> Option<AuthItem> {
             Field::Bytes(3, found) => range_end = found.to_vec(),
             _ => {}
         })?;
-        // etcd stores permissions of unknown kinds, and older versions store empty keys. Neither grants
-        // anything there, so neither may grant anything here.
+        // etcd stores permissions of unknown kinds, which grant nothing, and older versions store empty keys,
+        // which newer ones reject. Dropping both never widens a role.
         let kind = PermissionKind::ALL
             .into_iter()
             .find(|&kind| kind as i64 == number);

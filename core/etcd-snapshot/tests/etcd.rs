@@ -10,7 +10,9 @@ use std::time::Duration;
 use cfgstore_client::{Address, Client, DeleteOptions, Options, Range, Txn};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::codec::LeaseView;
-use cfgstore_store::{CommandError, State, Store};
+use cfgstore_store::{
+    AuthCommand, Caller, Command, CommandError, FeatureLevel, KeyRange, Secret, State, Store,
+};
 use etcd::Etcd;
 use support::*;
 
@@ -187,4 +189,71 @@ fn a_compacted_delete_is_read() {
 
     let empty = Etcd::start();
     assert_eq!(load(&empty.save(directory.path())).state().revision(), 1);
+}
+
+#[test]
+fn users_and_roles_survive_the_way_from_etcd_and_back() {
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    let directory = tempfile::tempdir().unwrap();
+    let etcd = Etcd::start();
+    assert_eq!(
+        load(&etcd.save(directory.path())).state().feature_level(),
+        FeatureLevel::Keys
+    );
+    for line in [
+        "user add root:pw",
+        "user grant-role root root",
+        "user add certified --no-password",
+        "user add alice:pw",
+        "role add shop",
+        "role grant-permission shop readwrite shop/ --prefix",
+        "role grant-permission shop read motd",
+        "user grant-role alice shop",
+        "auth enable",
+    ] {
+        etcd.ctl(&words(line));
+    }
+    let theirs = directory.path().join("theirs.db");
+    etcd.ctl(&["--user=root:pw", "snapshot", "save", theirs.to_str().unwrap()]);
+
+    let mut store = load(&theirs);
+    assert_eq!(store.state().feature_level(), FeatureLevel::Users);
+    let auth = store.state().auth().clone();
+    assert_eq!((auth.is_enabled(), auth.revision()), (true, 9));
+    assert_eq!(auth.user("certified").unwrap().password_hash, None);
+    let alice = Caller {
+        user: Some("alice".into()),
+        ..Caller::default()
+    };
+    let (access, motd) = (auth.access(&alice).unwrap(), KeyRange::Single(b"motd"));
+    assert!(access.may_read(motd) && access.check_write(motd).is_err());
+
+    let key = b"the key that signs tokens";
+    let init = Command::Auth(AuthCommand::InitTokenSecret {
+        secret: Secret::new(key),
+    });
+    store.apply(0, &Caller::internal(), &init).unwrap();
+    let ours = directory.path().join("ours.db");
+    save(&store.state(), &ours);
+    assert!(
+        !std::fs::read(&ours)
+            .unwrap()
+            .windows(key.len())
+            .any(|bytes| bytes == key)
+    );
+    let again = load(&ours).state().auth().clone();
+    assert_eq!((again.is_enabled(), again.revision()), (true, 9));
+    assert!(again.users().eq(auth.users()) && again.roles().eq(auth.roles()));
+
+    let etcd = Etcd::restored(&ours);
+    for (line, is_allowed) in [
+        ("--user=alice:pw put shop/a 1", true),
+        ("--user=alice:pw get motd", true),
+        ("--user=alice:pw put motd 1", false),
+        ("--user=alice:wrong get motd", false),
+        ("get motd", false),
+        ("--user=root:pw user get certified", true),
+    ] {
+        assert_eq!(etcd.try_ctl(&words(line)).0, is_allowed, "{line}");
+    }
 }

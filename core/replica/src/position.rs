@@ -66,7 +66,7 @@ pub(crate) fn take_membership(bytes: &mut Bytes) -> Option<StoredMembership> {
     Some(StoredMembership::new(log_id, decode_membership(bytes).ok()?))
 }
 
-/// Encodes the leases, alarms and records of a state, so that tests can compare states.
+/// Encodes the leases, alarms, users, roles and records of a state, so that tests can compare states.
 #[cfg(test)]
 pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>) {
     use cfgstore_store::{StateHeader, codec};
@@ -80,6 +80,13 @@ pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>
         items.push(Vec::new());
         codec::encode_alarm(alarm, items.last_mut().unwrap());
     }
+    codec::encode_rules(state, |item| {
+        if let codec::RuleItem::Auth(_) = codec::decode_rule(item)? {
+            items.push(item.to_vec());
+        }
+        Ok::<(), codec::DecodeError>(())
+    })
+    .unwrap();
     for record in state.records_in_seq_order() {
         items.push(Vec::new());
         codec::encode_record(&record, items.last_mut().unwrap());

@@ -301,16 +301,24 @@ fn a_decoded_command_shares_its_input() {
 
 fn caller() -> impl Strategy<Value = Caller> {
     let name = || proptest::option::of(".{0,8}");
-    (name(), name(), name(), name()).prop_map(|(user, client, address, comment)| Caller {
-        user,
-        client,
-        address,
-        comment,
-        ..Caller::default()
+    let roles = proptest::option::of(proptest::collection::vec(".{0,8}", 0..3));
+    let texts = [name(), name(), name(), name(), name()];
+    (texts, 0..3u64, roles, any::<bool>()).prop_map(|(texts, auth_revision, roles, internal)| {
+        let [user, client, address, comment, local_user] = texts;
+        Caller {
+            user,
+            client,
+            address,
+            comment,
+            auth_revision,
+            roles,
+            local_user,
+            internal,
+        }
     })
 }
 
-/// Generates the commands that etcd does not have.
+/// Generates the commands that `generate::command` leaves out.
 fn rule_command() -> impl Strategy<Value = Command> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..9).prop_map(Bytes::from);
     let option = || proptest::option::of(bytes());
@@ -331,6 +339,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     );
     let letters = proptest::collection::vec(letter, 0..3);
     prop_oneof![
+        generate::auth_command().prop_map(Command::Auth),
         validated.prop_map(|(schema_revision, violations, command)| {
             let violation = |(put, report)| PutViolation { put, report };
             Command::Validated(Validated {

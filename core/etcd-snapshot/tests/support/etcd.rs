@@ -84,14 +84,16 @@ impl Etcd {
             _directory: directory,
         };
         let deadline = Instant::now() + START_TIMEOUT;
-        while !etcd.try_ctl(&["endpoint", "health"]).0 {
+        // etcd serves clients only after its election. This call also works with authentication enabled.
+        while !etcd.try_ctl(&["endpoint", "status"]).0 {
             assert!(Instant::now() < deadline, "etcd does not serve");
             std::thread::sleep(Duration::from_millis(20));
         }
         etcd
     }
 
-    fn try_ctl(&self, arguments: &[&str]) -> (bool, String) {
+    /// Runs etcdctl, and returns whether it succeeded and its output.
+    pub fn try_ctl(&self, arguments: &[&str]) -> (bool, String) {
         let output = Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
             .args(["--endpoints", &self.endpoint])

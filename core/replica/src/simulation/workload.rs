@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_store::{
-    Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant, LeaseRevoke,
-    Outcome, Put, Txn, TxnOp,
+    AuthCommand, Caller, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
+    LeaseRevoke, Outcome, Permission, PermissionKind, Put, ROOT, Txn, TxnOp,
 };
 
 use super::world::random;
@@ -22,6 +22,8 @@ const LOCKS: u64 = 3;
 const LEASES: u64 = 5;
 /// Revisions that are kept when a client compacts.
 const HISTORY: i64 = 200;
+/// The name of a user and its role, whose rights keep changing. Other clients act as root.
+const GUEST: &str = "guest";
 
 /// A deliberate client bug that the checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +73,7 @@ pub(super) fn start(member: &Member) {
     }
     tokio::spawn(lock(member.clone()));
     tokio::spawn(lease(member.clone()));
+    tokio::spawn(administer(member.clone()));
     tokio::spawn(watch(member.clone()));
 }
 
@@ -99,7 +102,19 @@ async fn read_and_write(member: Member) {
 }
 
 async fn propose(member: &Member, command: Command) -> Result<(Outcome, i64), Option<ProposeError>> {
-    match member.propose(Caller::default(), command).await {
+    propose_as(member, ROOT, command).await
+}
+
+async fn propose_as(
+    member: &Member,
+    user: &str,
+    command: Command,
+) -> Result<(Outcome, i64), Option<ProposeError>> {
+    let caller = Caller {
+        user: Some(user.to_owned()),
+        ..Caller::default()
+    };
+    match member.propose(caller, command).await {
         Ok(applied) => applied
             .result
             .map(|outcome| (outcome, applied.revision))
@@ -116,7 +131,7 @@ fn failed(error: Option<ProposeError>, value: Bytes) {
 }
 
 /// Writes a key and returns whether that succeeded.
-async fn put(member: &Member, key: Bytes) -> bool {
+async fn put(member: &Member, user: &str, key: Bytes) -> bool {
     let len = if random(0, 20) == 0 { 2_000 } else { 40 };
     let value = checks::new_value(len);
     let command = Command::Put(Put {
@@ -125,11 +140,11 @@ async fn put(member: &Member, key: Bytes) -> bool {
         ..Put::default()
     });
     let min_revision = checks::min_revision();
-    let mut outcome = propose(member, command.clone()).await;
+    let mut outcome = propose_as(member, user, command.clone()).await;
     if is_injected(ClientBug::RepeatedWrites)
         && let Err(Some(ProposeError::Timeout { .. } | ProposeError::Unavailable { .. })) = &outcome
     {
-        outcome = propose(member, command).await;
+        outcome = propose_as(member, user, command).await;
     }
     match outcome {
         Ok((_, revision)) => {
@@ -144,12 +159,13 @@ async fn put(member: &Member, key: Bytes) -> bool {
 }
 
 async fn write(member: &Member, key: Bytes) {
-    put(member, key).await;
+    let user = if random(0, 8) == 0 { GUEST } else { ROOT };
+    put(member, user, key).await;
 }
 
 /// Returns whether one write and one read succeed on a member.
 pub(super) async fn try_once(member: &Member) -> bool {
-    put(member, "key/0".into()).await && member.read_barrier().await.is_ok()
+    put(member, ROOT, "key/0".into()).await && member.read_barrier().await.is_ok()
 }
 
 async fn read(member: &Member) {
@@ -200,6 +216,36 @@ async fn compact(member: &Member) {
     let revision = member.state().revision() - HISTORY;
     if revision > 0 {
         let _ = propose(member, Command::Compact(Compact { revision })).await;
+    }
+}
+
+/// Changes users and roles while writes are in flight. All members must refuse the same writes.
+async fn administer(member: Member) {
+    loop {
+        pause(1_000, 8_000).await;
+        let name = if random(0, 2) == 0 { GUEST } else { ROOT }.to_owned();
+        let role = name.clone();
+        let command = match random(0, 16) {
+            0..2 => AuthCommand::UserAdd {
+                name,
+                password_hash: None,
+            },
+            2..4 => AuthCommand::RoleAdd { role },
+            4..7 => AuthCommand::UserGrantRole { name, role },
+            7..10 => AuthCommand::Enable,
+            10 => AuthCommand::Disable,
+            11 => AuthCommand::UserDelete { name },
+            12 => AuthCommand::RoleDelete { role },
+            _ => {
+                let permission = Permission {
+                    kind: PermissionKind::Write,
+                    key: key(),
+                    range_end: "key0".into(),
+                };
+                AuthCommand::RoleGrantPermission { role, permission }
+            }
+        };
+        let _ = propose(&member, Command::Auth(command)).await;
     }
 }
 

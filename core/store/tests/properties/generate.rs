@@ -6,8 +6,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-const KEYS: [&[u8]; 8] = [b"\0", b"a", b"a\0", b"ab", b"b", b"b\xff", b"c", b"\xff"];
-const ENDS: [&[u8]; 9] = [b"", b"", b"\0", b"a", b"a\0", b"b", b"c", b"\xff", b"\xff\xff"];
+/// The names of users and of roles.
+pub const NAMES: [&str; 3] = ["alice", "bob", ROOT];
+pub const KEYS: [&[u8]; 8] = [b"\0", b"a", b"a\0", b"ab", b"b", b"b\xff", b"c", b"\xff"];
+pub const ENDS: [&[u8]; 9] = [b"", b"", b"\0", b"a", b"a\0", b"b", b"c", b"\xff", b"\xff\xff"];
 const VALUES: [&[u8]; 4] = [b"", b"x", b"y", b"longer"];
 
 /// Maps a generated revision (any `u16`) into `0..=current + 1`.
@@ -176,6 +178,39 @@ pub fn command() -> impl Strategy<Value = Command> {
         3 => (0..4i64).prop_map(|id| Command::LeaseRevoke(LeaseRevoke { id })),
         3 => alarm(),
     ]
+}
+
+/// Grants more often than it revokes, so that rights accumulate.
+pub fn auth_command() -> impl Strategy<Value = AuthCommand> {
+    let name = || select(&NAMES[..]).prop_map(str::to_owned);
+    let kind = select(PermissionKind::ALL.to_vec());
+    let fields = (0..32u8, name(), name(), value(), kind, key(), range_end());
+    fields.prop_map(|(choice, name, role, value, kind, key, range_end)| {
+        let secret = Secret::new(&value);
+        match choice {
+            0..3 => AuthCommand::Enable,
+            3 => AuthCommand::Disable,
+            4 => AuthCommand::InitTokenSecret { secret },
+            5 | 6 => AuthCommand::UserAdd {
+                name,
+                password_hash: (choice == 5).then_some(secret),
+            },
+            7 => AuthCommand::UserDelete { name },
+            8 => AuthCommand::UserChangePassword {
+                name,
+                password_hash: secret,
+            },
+            9..12 => AuthCommand::UserGrantRole { name, role },
+            12 => AuthCommand::UserRevokeRole { name, role },
+            13 | 14 => AuthCommand::RoleAdd { role },
+            15 => AuthCommand::RoleDelete { role },
+            16..19 => AuthCommand::RoleRevokePermission { role, key, range_end },
+            _ => AuthCommand::RoleGrantPermission {
+                role,
+                permission: Permission { kind, key, range_end },
+            },
+        }
+    })
 }
 
 /// Lowers alarms more often than it raises them, because an active alarm blocks most commands.

@@ -1,6 +1,7 @@
 //! Runs random histories on the store and on a naive model, and compares them after every command.
 //! `PROPTEST_CASES` sets the number of histories.
 
+mod auth;
 mod change_log;
 mod generate;
 mod model;

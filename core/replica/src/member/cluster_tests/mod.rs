@@ -14,6 +14,7 @@ mod refusal;
 mod restored;
 mod support;
 mod traffic;
+mod users;
 
 use support::{Cluster, read, wait_for, write};
 

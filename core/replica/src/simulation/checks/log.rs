@@ -140,6 +140,10 @@ fn fingerprint(position: &Position) -> u64 {
         state.compact_revision(),
         state.next_seq(),
         state.size_bytes(),
+        state.feature_level() as u8,
+        state.auth().is_enabled(),
+        state.auth().revision(),
+        state.auth().size_bytes(),
     );
     // The counters reveal most differences, so the full contents are hashed only at every 16th entry.
     if !position.index().is_multiple_of(16) {

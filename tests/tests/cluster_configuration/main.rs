@@ -1,5 +1,7 @@
 //! Schemas and the steps of `examples/php/config-manager` keep working when members are killed.
 
+mod users;
+
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::blocking::Client;

@@ -1,0 +1,297 @@
+//! The cases that the model in `tests/properties/auth.rs` does not describe.
+
+use super::*;
+use crate::*;
+
+const DENIED: Result<(), AuthError> = Err(AuthError::PermissionDenied);
+
+fn run(store: &mut Store, caller: &Caller, command: Command) -> Result<(), AuthError> {
+    match store.apply(0, caller, &command) {
+        Ok(_) => Ok(()),
+        Err(CommandError::Auth(error)) => Err(error),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+fn administer(store: &mut Store, command: AuthCommand) -> Result<(), AuthError> {
+    run(store, &Caller::internal(), Command::Auth(command))
+}
+
+fn add_user(name: &str) -> AuthCommand {
+    AuthCommand::UserAdd {
+        name: name.into(),
+        password_hash: Some(Secret::new(b"hash")),
+    }
+}
+
+fn add_role(role: &str) -> AuthCommand {
+    AuthCommand::RoleAdd { role: role.into() }
+}
+
+fn grant(name: &str, role: &str) -> AuthCommand {
+    AuthCommand::UserGrantRole {
+        name: name.into(),
+        role: role.into(),
+    }
+}
+
+fn on_prefix(kind: PermissionKind, prefix: &str) -> Permission {
+    Permission {
+        kind,
+        key: prefix.to_owned().into(),
+        range_end: prefix_range_end(prefix.as_bytes()),
+    }
+}
+
+fn permit(role: &str, kind: PermissionKind, prefix: &str) -> AuthCommand {
+    AuthCommand::RoleGrantPermission {
+        role: role.into(),
+        permission: on_prefix(kind, prefix),
+    }
+}
+
+fn put(key: &'static str, lease: i64) -> Command {
+    Command::Put(Put {
+        key: key.into(),
+        lease,
+        ..Put::default()
+    })
+}
+
+fn user(name: &str) -> Caller {
+    Caller {
+        user: Some(name.into()),
+        ..Caller::default()
+    }
+}
+
+/// Returns a process behind the agent `web`.
+fn pool(name: &str) -> Caller {
+    Caller {
+        roles: Some(vec![name.into()]),
+        local_user: Some(name.into()),
+        ..user("web")
+    }
+}
+
+/// Returns a store in which the user `web` has the roles `shop` and `blog`, each with its own prefix.
+fn hosting() -> Store {
+    let mut commands = vec![
+        add_user(ROOT),
+        grant(ROOT, ROOT),
+        add_user("web"),
+        AuthCommand::Enable,
+    ];
+    for role in ["shop", "blog"] {
+        let permit = permit(role, PermissionKind::ReadWrite, &format!("{role}/"));
+        commands.extend([add_role(role), permit, grant("web", role)]);
+    }
+    let mut store = Store::new();
+    for command in commands {
+        administer(&mut store, command).unwrap();
+    }
+    store
+}
+
+#[test]
+fn errors_and_revisions_are_those_of_etcd() {
+    let mut store = Store::new();
+    for (command, expected) in [
+        (AuthCommand::Disable, Ok(1)),
+        (AuthCommand::Enable, Err(AuthError::RootUserMissing)),
+        (add_user(""), Err(AuthError::UserEmpty)),
+        (grant(ROOT, "missing"), Err(AuthError::UserNotFound)),
+        (add_user(ROOT), Ok(2)),
+        (add_user(ROOT), Err(AuthError::UserExists)),
+        (AuthCommand::Enable, Err(AuthError::RootRoleMissing)),
+        (grant(ROOT, "missing"), Err(AuthError::RoleNotFound)),
+        (grant(ROOT, ROOT), Ok(3)),
+        (grant(ROOT, ROOT), Ok(3)),
+        (AuthCommand::Enable, Ok(3)),
+        (AuthCommand::Enable, Ok(3)),
+        (
+            AuthCommand::RoleDelete { role: ROOT.into() },
+            Err(AuthError::RootRequired),
+        ),
+        (add_role(""), Err(AuthError::RoleEmpty)),
+        (
+            permit("missing", PermissionKind::Read, ""),
+            Err(AuthError::InvalidRange),
+        ),
+        (AuthCommand::Disable, Ok(4)),
+    ] {
+        let revision = administer(&mut store, command.clone()).map(|()| store.state().auth().revision());
+        assert_eq!(revision, expected, "{command:?}");
+    }
+    assert_eq!(store.state().revision(), 1);
+}
+
+#[test]
+fn a_login_ends_with_its_password_or_its_user() {
+    let change = AuthCommand::UserChangePassword {
+        name: "web".into(),
+        password_hash: Secret::new(b"new"),
+    };
+    let recreate = vec![
+        AuthCommand::UserDelete { name: "web".into() },
+        add_user("web"),
+        grant("web", "shop"),
+    ];
+    for (commands, expected) in [
+        (vec![add_user("unrelated")], Ok(())),
+        (vec![change], Err(AuthError::OldRevision)),
+        (recreate, Err(AuthError::OldRevision)),
+    ] {
+        let mut store = hosting();
+        let caller = Caller {
+            auth_revision: store.state().auth().revision(),
+            ..user("web")
+        };
+        for command in commands {
+            administer(&mut store, command).unwrap();
+        }
+        assert_eq!(run(&mut store, &caller, put("shop/a", 0)), expected);
+    }
+}
+
+#[test]
+fn the_first_token_secret_lasts_until_authentication_is_disabled() {
+    let mut store = hosting();
+    for secret in [b"1", b"2"] {
+        let secret = Secret::new(secret);
+        assert_eq!(format!("{secret:?}"), "Secret(..)");
+        administer(&mut store, AuthCommand::InitTokenSecret { secret }).unwrap();
+    }
+    assert_eq!(store.state().auth().token_secret().unwrap().expose(), b"1");
+    administer(&mut store, AuthCommand::Disable).unwrap();
+    assert_eq!(store.state().auth().token_secret(), None);
+}
+
+#[test]
+fn rules_rollbacks_and_wrapped_commands_are_checked() {
+    let mut store = hosting();
+    administer(&mut store, permit("shop", PermissionKind::Read, "read/")).unwrap();
+    administer(&mut store, permit("shop", PermissionKind::Write, "write/")).unwrap();
+    let rollback = |key: &'static str| {
+        Command::Rollback(Rollback {
+            key: key.into(),
+            ..Rollback::default()
+        })
+    };
+    let validated = |command| {
+        Command::Validated(Validated {
+            schema_revision: 0,
+            violations: Vec::new(),
+            command: Box::new(command),
+        })
+    };
+    let state = store.state();
+    assert_eq!(
+        state.authorize(&user("web"), &validated(rollback("shop/a"))),
+        Ok(())
+    );
+    for command in [
+        rollback("read/a"),
+        rollback("write/a"),
+        validated(put("read/a", 0)),
+        Command::SetSchema(SetSchema::default()),
+        Command::SetRetention(SetRetention::default()),
+        Command::SetNotification(SetNotification::default()),
+        Command::NotificationProgress(NotificationProgress::default()),
+        Command::Auth(grant("web", ROOT)),
+    ] {
+        assert_eq!(state.authorize(&user("web"), &command), DENIED, "{command:?}");
+        assert_eq!(
+            state.authorize(&Caller::default(), &command),
+            Err(AuthError::UserEmpty)
+        );
+        assert_eq!(state.authorize(&user(ROOT), &command), Ok(()));
+    }
+}
+
+#[test]
+fn one_pool_cannot_harm_the_locks_of_another() {
+    let store = &mut hosting();
+    let revoke = || Command::LeaseRevoke(LeaseRevoke { id: 1 });
+    run(
+        store,
+        &pool("shop"),
+        Command::LeaseGrant(LeaseGrant { id: 1, ttl_secs: 9 }),
+    )
+    .unwrap();
+    assert_eq!(run(store, &pool("blog"), revoke()), DENIED);
+    assert_eq!(run(store, &user("stranger"), revoke()), DENIED);
+    assert_eq!(run(store, &pool("blog"), put("blog/a", 1)), DENIED);
+    assert_eq!(
+        run(store, &pool("blog"), put("/_cfgstore/lock/shop/job/2", 0)),
+        DENIED
+    );
+    run(store, &pool("shop"), put("/_cfgstore/lock/shop/job/1", 1)).unwrap();
+    run(store, &user("web"), revoke()).unwrap();
+}
+
+#[test]
+fn a_lease_needs_rights_on_keys_between_the_permitted_ranges() {
+    let store = &mut hosting();
+    run(
+        store,
+        &user("web"),
+        Command::LeaseGrant(LeaseGrant { id: 1, ttl_secs: 9 }),
+    )
+    .unwrap();
+    for key in ["blog/a", "blog/b", "shop/a", "shop/b"] {
+        run(store, &user("web"), put(key, 1)).unwrap();
+    }
+    run(store, &user(ROOT), put("blog0", 1)).unwrap();
+    assert_eq!(run(store, &user("web"), put("shop/c", 1)), DENIED);
+}
+
+#[test]
+fn a_local_process_is_the_author_but_cannot_pose_as_a_user() {
+    let store = &mut hosting();
+    run(store, &pool("shop"), put("shop/a", 0)).unwrap();
+    let state = store.state();
+    assert_eq!(
+        *state.all_logged_changes().next().unwrap().commit.caller,
+        user("web/shop")
+    );
+    administer(store, add_user("web/shop")).unwrap();
+    assert_eq!(run(store, &pool("shop"), put("shop/a", 0)), DENIED);
+}
+
+#[test]
+fn counts_and_sizes_are_limited() {
+    let exceeded = |store: &mut Store, command| match administer(store, command) {
+        Err(AuthError::Limit { kind, .. }) => kind,
+        other => panic!("{other:?}"),
+    };
+    let store = &mut hosting();
+    let long = "n".repeat(MAX_NAME_BYTES + 1);
+    assert_eq!(exceeded(store, add_user(&long)), "bytes of a name");
+    assert_eq!(exceeded(store, add_role(&long)), "bytes of a name");
+    let huge = "k".repeat(MAX_AUTH_BYTES / 2);
+    assert_eq!(
+        exceeded(store, permit("shop", PermissionKind::Read, &huge)),
+        "bytes of users and roles"
+    );
+
+    for role in (2..MAX_USER_ROLES).map(|number| number.to_string()) {
+        administer(store, add_role(&role)).unwrap();
+        administer(store, grant("web", &role)).unwrap();
+    }
+    assert_eq!(exceeded(store, grant("web", ROOT)), "roles of a user");
+
+    let load_role = |store: &mut Store, permissions| {
+        Arc::make_mut(&mut store.state.auth).load(AuthItem::Role("shop".into(), permissions));
+    };
+    let many = (0..MAX_ROLE_PERMISSIONS).map(|number| on_prefix(PermissionKind::Read, &number.to_string()));
+    load_role(store, many.collect());
+    assert_eq!(
+        exceeded(store, permit("shop", PermissionKind::Read, "more")),
+        "permissions of a role"
+    );
+
+    // Rights can be withdrawn in a restored store that exceeds the limit.
+    load_role(store, vec![on_prefix(PermissionKind::Read, &huge)]);
+    administer(store, AuthCommand::UserDelete { name: "web".into() }).unwrap();
+}
