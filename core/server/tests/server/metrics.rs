@@ -113,6 +113,7 @@ const NAMES: &str = "
     etcd_network_snapshot_receive_inflights_total etcd_network_snapshot_receive_total_duration_seconds
     grpc_server_started_total grpc_server_handled_total grpc_server_msg_received_total
     grpc_server_msg_sent_total
+    etcd_debugging_auth_revision cfgstore_auth_enabled cfgstore_audit_events_total cfgstore_audit_omitted_total
     os_fd_used os_fd_limit process_cpu_seconds_total process_open_fds process_max_fds
     process_resident_memory_bytes process_virtual_memory_bytes process_start_time_seconds
     cfgstore_build_info cfgstore_checkpoint_duration_seconds cfgstore_disk_bytes cfgstore_mirror_generation cfgstore_mirror_revision cfgstore_mirror_publish_seconds
