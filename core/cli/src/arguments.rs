@@ -7,6 +7,9 @@ mod keyring;
 mod notify;
 mod operate;
 mod schema;
+mod security;
+mod tls;
+mod users;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -20,6 +23,9 @@ pub use keyring::KeyringCommand;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use schema::SchemaCommand;
+pub use security::{Security, SourceSecurity};
+pub use tls::{TlsCommand, TlsInit};
+pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,6 +40,7 @@ Examples:
   cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while holding a lock
   cfgctl notify set ops --webhook https://ops.example.com/hook --secret env:CFGSTORE_SECRET_OPS --prefix app/
   cfgctl --endpoints http://a:2379,http://b:2379 status
+  cfgctl --endpoints https://a:2379 --cacert ca.crt --user root user add shop
   cfgctl --keyring keys.json keys new --pattern '/shop/prod/secret/*'
   cfgctl --endpoints http://a:2379 snapshot save backup.db
   cfgctl --endpoints http://a:2379 mirror save seed.snap
@@ -43,8 +50,8 @@ Without --endpoints, cfgctl uses the embedded store of this host, and starts it 
 extension does.
 
 Exit codes:
-  0  success                               4  revision conflict
-  1  the key does not exist                5  permission denied
+  0  success                               4  revision conflict, or the name is in use
+  1  the key, user or role does not exist  5  permission, login or certificate refused
   2  invalid request                       6  the write may have happened: check before you retry
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
   10 any other error
@@ -70,7 +77,7 @@ pub struct Arguments {
 /// Connection options shared by all commands.
 #[derive(Clone, Debug, Args)]
 pub struct Connection {
-    /// Members or a socket: http://host:port[,…] or unix:///path [default: the embedded store of this host]
+    /// Members or a socket: http[s]://host:port[,…] or unix:///path [default: this host's embedded store]
     #[arg(
         long,
         visible_alias = "endpoint",
@@ -100,6 +107,8 @@ pub struct Connection {
     /// Timeout for each call, in seconds
     #[arg(long, global = true, default_value = "5", value_parser = positive_seconds, value_name = "SECONDS")]
     pub timeout: f64,
+    #[command(flatten)]
+    pub security: Security,
 }
 
 #[derive(Debug, Subcommand)]
@@ -111,17 +120,26 @@ pub enum Command {
     #[command(flatten)]
     History(HistoryCommand),
     /// Manage keyrings and sealed values
-    #[command(subcommand, name = "keys")]
-    Keyring(KeyringCommand),
+    #[command(name = "keys")]
+    Keyring {
+        /// Count, reseal and check only the values with this key prefix [default: all]
+        #[arg(long, global = true, default_value = "", hide_default_value = true)]
+        prefix: String,
+        #[command(subcommand)]
+        command: KeyringCommand,
+    },
     /// Print the server's status
     Status,
+    /// Create certificates
+    #[command(subcommand)]
+    Tls(TlsCommand),
     /// Back up the store to a file, or restore a new cluster from one
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
     /// Copy keys and leases from an etcd, or from a snapshot file, to the server
     ///
     /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
-    /// differ.
+    /// differ. Users and roles are not copied; `snapshot restore` preserves them.
     Migrate(Migrate),
     /// Work with this host's shared-memory copy of the store
     #[command(subcommand)]
@@ -132,6 +150,15 @@ pub enum Command {
     /// Validate values with JSON Schemas
     #[command(subcommand)]
     Schema(SchemaCommand),
+    /// Turn authentication on or off
+    #[command(subcommand)]
+    Auth(AuthCommand),
+    /// Manage users and their roles
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Manage roles and their permissions
+    #[command(subcommand)]
+    Role(RoleCommand),
     #[command(flatten)]
     Operate(OperateCommand),
 }
