@@ -29,6 +29,7 @@ use crate::login::{Token, has_token};
 use crate::options::Options;
 use crate::refusal::{Effect, Failure, NO_USER};
 use crate::tls::TlsSocket;
+use crate::trace;
 
 /// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]
@@ -247,15 +248,22 @@ impl Service<Request<Body>> for Connection {
         if let Some(metadata) = &self.metadata {
             headers.extend(HeaderMap::clone(metadata));
         }
+        let context = trace::current().inspect(|context| context.add_to(headers));
+        let traced_origin = context.map(|_| self.origin());
         let response = self.requests.try_send_request(request);
         Box::pin(async move {
-            response.await.map_err(|mut error| {
+            let mut response = response.await.map_err(|mut error| {
                 let sent = error.take_message().is_none() && !was_refused(error.error());
                 TransportError {
                     sent,
                     cause: crate::refusal::root_cause(error.error()),
                 }
-            })
+            })?;
+            if let Some(origin) = traced_origin {
+                // The span of an agent names the member that responded.
+                response.extensions_mut().insert(origin);
+            }
+            Ok(response)
         })
     }
 }

@@ -8,6 +8,7 @@
 //! - [`blocking::Client`] is the same for programs without a runtime: with no thread at all (PHP), or with
 //!   one background thread (C, Python).
 //! - [`host`] provides the paths of a host's files, and [`trust`] checks their ownership.
+//! - [`trace`] makes calls part of a distributed trace.
 //!
 //! Keys and values are bytes. [`Options::prefix`] is prepended to keys in requests and removed from keys in
 //! responses. Keys under [`RESERVED_PREFIX`] belong to cfgstore itself.
@@ -59,6 +60,7 @@ mod security;
 mod status;
 mod sys;
 mod tls;
+pub mod trace;
 pub mod trust;
 mod txn;
 pub mod upstream;

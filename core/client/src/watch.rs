@@ -25,6 +25,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::{Keyspace, Span, printable};
 use crate::refusal::{Effect, Failure};
 use crate::replaced::{self, StoreRevision};
+use crate::trace::{self, TraceContext};
 pub(crate) use events::{Backlog, Received};
 pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
 
@@ -40,6 +41,8 @@ pub struct Watch {
     span: Span,
     with_previous: bool,
     what: String,
+    /// The trace in which the watch was created. Only the first opening belongs to it.
+    trace: Option<TraceContext>,
     /// First revision not received yet, or 0 if unknown before the first response.
     next_revision: i64,
     /// Id of the watched cluster, or 0 if unknown before the first response.
@@ -106,6 +109,7 @@ impl Watch {
             span,
             with_previous: options.with_previous,
             what: format!("watch of {}", printable(&options.start)),
+            trace: trace::current(),
             next_revision: options.from_revision,
             cluster_id: options.cluster_id,
             // A caller that passes a cluster id has read that cluster up to the start revision.
@@ -358,6 +362,7 @@ impl Watch {
             ..Default::default()
         };
         let deadline = self.client.deadline();
+        let context = self.trace.clone().filter(|_| !self.has_been_open);
         Box::pin(async move {
             let (requests, outgoing) = mpsc::channel(1);
             // The channel is empty, so this cannot fail.
@@ -370,7 +375,7 @@ impl Watch {
                 .metadata_mut()
                 .insert("hasleader", MetadataValue::from_static("true"));
             let mut service = on!(WatchClient, connection.clone());
-            match timeout_at(deadline, service.watch(request)).await {
+            match timeout_at(deadline, trace::scope(context, service.watch(request))).await {
                 Ok(response) => Ok(OpenStream {
                     connection,
                     responses: response?.into_inner(),
