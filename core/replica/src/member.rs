@@ -1,9 +1,10 @@
 //! The public API of a member.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State};
@@ -42,6 +43,8 @@ pub struct Applied {
     pub revision: i64,
     /// Raft term of the entry that carried it.
     pub term: u64,
+    /// When this member began to apply the committed entry, and when it published the resulting state.
+    pub applying: Option<Range<Instant>>,
 }
 
 /// A running member. Clones are handles to the same member.

@@ -63,7 +63,7 @@ impl UpgradeCheck {
             for _ in 0..=node.peer_urls.len() {
                 match self.supported_by(member_id).await {
                     Ok(supported) => return Some(supported),
-                    Err(status) => tracing::debug!(%status, "cannot query member {member_id:016x}"),
+                    Err(status) => tracing::debug!(error = %status, "cannot query member {member_id:016x}"),
                 }
             }
             None

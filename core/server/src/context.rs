@@ -5,6 +5,7 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_replica::{Member, ProposeError};
@@ -27,6 +28,7 @@ use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor::{self, AutoCompaction};
 use crate::tasks::leader_loss::LeaderLoss;
 use crate::tasks::notify::Notifier;
+use crate::trace::{self, SpanKind, Tracer};
 use crate::watch::Hub;
 use crate::workers::Workers;
 
@@ -45,6 +47,7 @@ pub(crate) struct Context {
     pub auth: Authenticator,
     pub audit: AuditLog,
     pub hub: Hub,
+    pub tracer: Tracer,
     pub stop: Stop,
     pub metrics: Metrics,
     pub leader_loss: LeaderLoss,
@@ -85,6 +88,7 @@ impl Context {
             auth: Authenticator::new(&config, &member.state()),
             audit: AuditLog::default(),
             hub,
+            tracer: Tracer::start(&config.otlp, SpanKind::Server),
             stop: Stop::default(),
             metrics: Metrics::new(),
             leader_loss: LeaderLoss::default(),
@@ -233,11 +237,16 @@ impl Context {
         command: Command,
     ) -> Result<Result<Done, CommandError>, Status> {
         cfgstore_store::check(&command, &limits).map_err(errors::of_command)?;
+        trace::event("proposed", Instant::now);
         let applied = self
             .member
             .propose(caller, command)
             .await
             .map_err(|error| self.refusal(error))?;
+        if let Some(applying) = applied.applying {
+            trace::event("committed", || applying.start);
+            trace::event("applied", || applying.end);
+        }
         Ok(applied.result.map(|outcome| Done {
             outcome,
             header: self.header_of_term(applied.revision, applied.term),

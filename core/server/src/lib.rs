@@ -13,6 +13,7 @@
 //! - `auth`, `audit`: logins, the identity of callers, and the audit log.
 //! - `service`, `watch`: the gRPC services.
 //! - `http`, `metrics`: the JSON gateway, health checks and Prometheus metrics.
+//! - `trace`, `otlp`: the spans of calls, and the export to an OpenTelemetry collector.
 //! - `host`: the mirror, the data directory and lock streams.
 //! - `agent`: following remote members and forwarding calls to them.
 //! - `tasks`: compaction, alarms and notifications in the background.
@@ -41,6 +42,7 @@ mod start_error;
 mod stop;
 mod sys;
 mod tasks;
+mod trace;
 mod watch;
 mod workers;
 
@@ -56,3 +58,4 @@ pub use runtime::runtime;
 pub use server::Server;
 pub use start_error::StartError;
 pub use tasks::compactor::{AutoCompaction, BOUNDED_REVISIONS};
+pub use trace::WithTraceIds;

@@ -7,7 +7,7 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_server::{Agent, AgentConfig, Config, Flags, Hook, Hooks, Logging, Server};
+use cfgstore_server::{Agent, AgentConfig, Config, Flags, Hook, Hooks, Logging, Server, WithTraceIds};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
@@ -21,8 +21,13 @@ fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => error.exit(),
     };
+    let is_json = flags.logging().is_ok_and(|logging| logging.json);
     match run(flags) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if is_json && tracing::enabled!(tracing::Level::ERROR) => {
+            tracing::error!("{error}");
+            ExitCode::FAILURE
+        }
         Err(error) => {
             eprintln!("cfgstored: {error}");
             ExitCode::FAILURE
@@ -124,7 +129,11 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .with_ansi(is_terminal && !logging.json)
         .with_writer(output);
     let lines = match logging.json {
-        true => lines.json().flatten_event(true).boxed(),
+        true => lines
+            .json()
+            .flatten_event(true)
+            .map_event_format(WithTraceIds)
+            .boxed(),
         false => lines.boxed(),
     };
     tracing_subscriber::registry()

@@ -265,6 +265,7 @@ impl Running {
         if let Err(error) = ctx.member.shutdown().await {
             tracing::warn!(%error, "the member did not shut down cleanly");
         }
+        ctx.tracer.flush().await;
         // Remove the socket files last, just before the data directory is unlocked.
         drop(serving);
     }

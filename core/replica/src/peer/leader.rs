@@ -135,7 +135,7 @@ async fn run(
     let opened = call_on(&peers, leader, |peer| &peer.proposals, requests, open).await;
     let mut responses = match opened {
         Ok(responses) => responses,
-        Err(status) => return tracing::debug!(%status, leader, "cannot send proposals to the leader"),
+        Err(status) => return tracing::debug!(error = %status, leader, "cannot send proposals to the leader"),
     };
     if events.send(StreamEvent::Open).is_err() {
         return;
@@ -152,7 +152,7 @@ async fn run(
                 }
             }
             Ok(None) => return,
-            Err(status) => return tracing::debug!(%status, leader, "a stream of proposals ended"),
+            Err(status) => return tracing::debug!(error = %status, leader, "a stream of proposals ended"),
         }
     }
 }

@@ -153,7 +153,7 @@ impl raft_server::Raft for RaftService {
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), |message| {
             let request = message.and_then(convert::to_append);
             request
-                .inspect_err(|status| tracing::debug!(%status, "a stream of appends ended"))
+                .inspect_err(|status| tracing::debug!(error = %status, "a stream of appends ended"))
                 .ok()
         });
         let contact = self.0.contact.clone();

@@ -218,6 +218,7 @@ mod tests {
     fn reply() -> BatchReply {
         BatchReply {
             outcomes: vec![(Err(CommandError::EmptyKey), 5)],
+            applying: None,
         }
     }
 

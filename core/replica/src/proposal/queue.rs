@@ -92,12 +92,13 @@ impl Proposal {
     pub(crate) fn respond(self, result: Result<(BatchReply, u64), ProposeError>) {
         // Send errors are ignored, because callers may have cancelled.
         match result {
-            Ok((BatchReply { outcomes }, term)) => {
+            Ok((BatchReply { outcomes, applying }, term)) => {
                 for ((result, revision), reply) in outcomes.into_iter().zip(self.replies) {
                     let _ = reply.send(Ok(Applied {
                         result,
                         revision,
                         term,
+                        applying: applying.clone(),
                     }));
                 }
             }

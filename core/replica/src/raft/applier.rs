@@ -164,7 +164,8 @@ impl Applying {
             self.update_lessor(batch, reply);
         }
         self.observers.published.publish(self.position());
-        self.observers.counters.applied(started.elapsed());
+        let published = Instant::now();
+        self.observers.counters.applied(published - started);
         if let Some(replaced) = replaced {
             // After a compaction, this may be the last reference to millions of records.
             platform::free(replaced);
@@ -175,7 +176,8 @@ impl Applying {
         if batches.is_empty() {
             pending.applied(leader.term, None, BatchReply::default());
         }
-        for (Batch(batch), reply) in batches.iter().zip(replies) {
+        for (Batch(batch), mut reply) in batches.iter().zip(replies) {
+            reply.applying = Some(started..published);
             pending.applied(leader.term, Some(batch.origin), reply);
         }
     }
@@ -203,7 +205,10 @@ impl Applying {
             };
             outcomes.push((result, revision));
         }
-        BatchReply { outcomes }
+        BatchReply {
+            outcomes,
+            applying: None,
+        }
     }
 
     fn update_lessor(&self, batch: &Batch, reply: &BatchReply) {

@@ -2,7 +2,9 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use cfgstore_store::{Caller, Command, CommandError, Outcome};
@@ -192,6 +194,8 @@ impl fmt::Display for Batches {
 pub(crate) struct BatchReply {
     /// The result of each command and the revision after it.
     pub(crate) outcomes: Vec<(Result<Outcome, CommandError>, i64)>,
+    /// See [`Applied::applying`](crate::Applied::applying). It is set when the state has been published.
+    pub(crate) applying: Option<Range<Instant>>,
 }
 
 /// Hands the result of a proposed entry to a function, without a task in between.

@@ -42,6 +42,7 @@ use crate::net::open_files;
 use crate::net::slots::ConnectionSlots;
 use crate::start_error::StartError;
 use crate::stop::Stop;
+use crate::trace::{SpanKind, Tracer};
 use holds::Holds;
 use lock_keys::LockKeys;
 use proxy::{MAX_PENDING_BYTES, Proxy};
@@ -61,6 +62,7 @@ pub struct Agent {
 
 struct Running {
     stop: Arc<Stop>,
+    tracer: Tracer,
     mirror_thread: MirrorThread,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
     /// Dropping this removes the socket file.
@@ -110,7 +112,9 @@ impl Agent {
             let arrived = acceptor.accept(&slots).await;
             Some((Ok::<_, Infallible>(arrived), (acceptor, slots)))
         });
+        let tracer = Tracer::start(&config.otlp, SpanKind::Client);
         let serving = tonic::transport::Server::builder()
+            .layer(tracer.clone())
             .add_routes(routes)
             .serve_with_incoming_shutdown(arrivals, stop.stopped());
         Ok(Agent {
@@ -119,6 +123,7 @@ impl Agent {
             members: config.members.clone(),
             running: Some(Running {
                 stop,
+                tracer,
                 mirror_thread,
                 serving: tokio::spawn(serving),
                 socket,
@@ -199,6 +204,7 @@ impl Running {
     async fn end(self) {
         let Running {
             stop,
+            tracer,
             mirror_thread,
             mut serving,
             socket,
@@ -216,6 +222,7 @@ impl Running {
             }
         }
         mirror_thread.stop().await;
+        tracer.flush().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next
         // process.
         drop(socket);

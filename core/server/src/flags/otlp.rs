@@ -12,6 +12,7 @@ use clap::Args;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Uri};
 
+use super::values::Switch;
 use crate::otlp::{Collector, OtlpConfig, Protocol};
 use crate::start_error::StartError;
 
@@ -22,16 +23,7 @@ pub(super) struct OtlpFlags {
     #[arg(long, value_name = "URL", help_heading = "Monitoring")]
     otlp_endpoint: Option<String>,
     /// Send spans to --distributed-tracing-address by gRPC, as etcd does
-    #[arg(
-        long,
-        default_value_t = false,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        action = clap::ArgAction::Set,
-        value_name = "BOOL",
-        help_heading = "Monitoring"
-    )]
+    #[arg(long, switch = false, help_heading = "Monitoring")]
     enable_distributed_tracing: bool,
     /// Collector for --enable-distributed-tracing
     #[arg(
@@ -241,5 +233,74 @@ impl Environment<'_> {
             ..ClientSettings::default()
         };
         Connector::new(&settings).map_err(|error| invalid("--otlp-endpoint", &error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    fn read(argument: &str, variables: &[(&str, &str)]) -> Result<OtlpConfig, StartError> {
+        let flags = crate::Flags::parse_from(["cfgstored", argument]).otlp;
+        let find = |name: &str| Some(variables.iter().find(|pair| pair.0 == name)?.1.to_owned());
+        flags.read_in(
+            &Environment(&find),
+            Path::new("/data"),
+            &[("env".into(), "prod".into())],
+        )
+    }
+
+    #[test]
+    fn variables_apply_only_if_a_flag_asks_for_an_export() {
+        let variables = [
+            ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://[::1]:4318"),
+            ("OTEL_EXPORTER_OTLP_HEADERS", "key=secret"),
+            (
+                "OTEL_RESOURCE_ATTRIBUTES",
+                "env=test, team=a%2Cb,service.name=other",
+            ),
+            ("OTEL_SERVICE_NAME", "store"),
+            ("OTEL_TRACES_EXPORTER", "none"),
+        ];
+        assert!(read("--name=a", &variables).unwrap().metrics.is_none());
+        let config = read("--otlp-endpoint=env", &variables).unwrap();
+        assert!(config.traces.is_none() && !format!("{config:?}").contains("secret"));
+        let resource = config.metrics.unwrap().resource;
+        assert_eq!(
+            ["env", "team", "service.name"].map(|key| &resource[key]),
+            ["prod", "a,b", "store"]
+        );
+    }
+
+    #[test]
+    fn an_invalid_setting_is_named_without_its_value() {
+        for url in [
+            "secret:4318",
+            "ftp://secret",
+            "http://a:secret@b",
+            "http://a?secret",
+            "http://a:99999",
+        ] {
+            let error = read(&format!("--otlp-endpoint={url}"), &[])
+                .unwrap_err()
+                .to_string();
+            assert!(
+                error.contains("--otlp-endpoint") && !error.contains("secret"),
+                "{error}"
+            );
+        }
+        for variable in [
+            ("OTEL_EXPORTER_OTLP_HEADERS", "secret"),
+            ("OTEL_EXPORTER_OTLP_HEADERS", "a=secret%0A"),
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json"),
+            ("OTEL_BSP_SCHEDULE_DELAY", "0"),
+        ] {
+            let error = read("--otlp-endpoint=http://a", &[variable])
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(variable.0) && !error.contains("secret"), "{error}");
+        }
     }
 }

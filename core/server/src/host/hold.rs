@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
 use crate::errors;
+use crate::trace;
 
 pub(crate) type HoldResponses =
     Pin<Box<dyn Stream<Item = Result<pb::HoldResponse, Status>> + Send + 'static>>;
@@ -55,7 +56,7 @@ pub(crate) struct HoldStream {
 pub(crate) fn serve(requests: Streaming<pb::HoldRequest>, holder: impl Holder) -> Response<HoldResponses> {
     // At most three responses are sent, so the holder never waits for the channel.
     let (responses, stream) = mpsc::channel(4);
-    tokio::spawn(HoldStream { requests, responses }.run(holder));
+    tokio::spawn(trace::inherit(HoldStream { requests, responses }.run(holder)));
     Response::new(Box::pin(ReceiverStream::new(stream)))
 }
 

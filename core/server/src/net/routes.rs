@@ -130,7 +130,7 @@ impl Serving {
         let http = HttpService::new(
             ctx.clone(),
             request_budget,
-            count.layer(OversizeLayer.layer(routes.clone())),
+            count.layer(ctx.tracer.layer(OversizeLayer.layer(routes.clone()))),
         );
         let with_http = Routes::from(routes.into_axum_router().fallback_service(http.clone())).prepare();
         let (grpc, arrivals) = mpsc::channel(ARRIVALS);
@@ -139,6 +139,7 @@ impl Serving {
             .http2_keepalive_interval(ping_interval)
             .http2_keepalive_timeout(ping_interval.map(|_| ctx.config.grpc_keepalive_timeout))
             .layer(count)
+            .layer(ctx.tracer.clone())
             .layer(OversizeLayer)
             .layer(AdmissionLayer(ctx.clone()))
             .add_routes(with_http)

@@ -21,6 +21,7 @@ use crate::service::convert;
 use crate::service::lock_queue;
 use crate::service::mismatch;
 use crate::service::session;
+use crate::trace;
 
 pub(super) struct Elections(pub Arc<Context>);
 
@@ -95,7 +96,13 @@ impl election_server::Election for Elections {
         // Use a separate task: this future is dropped when the client disconnects, but the candidacy must
         // still be withdrawn.
         let (reply, waiting) = oneshot::channel();
-        tokio::spawn(campaign(self.0.clone(), caller, guard, request, reply));
+        tokio::spawn(trace::inherit(campaign(
+            self.0.clone(),
+            caller,
+            guard,
+            request,
+            reply,
+        )));
         waiting
             .await
             .unwrap_or_else(|_| Err(errors::stopped()))

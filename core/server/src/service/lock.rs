@@ -14,6 +14,7 @@ use crate::errors;
 use crate::net::caller;
 use crate::service::lock_queue;
 use crate::service::session;
+use crate::trace;
 
 pub(super) struct Locks(pub Arc<Context>);
 
@@ -31,7 +32,14 @@ impl lock_server::Lock for Locks {
         // Use a separate task: this future is dropped when the client disconnects, but the queue entry must
         // still be withdrawn.
         let (reply, waiting) = oneshot::channel();
-        tokio::spawn(lock(self.0.clone(), caller, guard, name, lease, reply));
+        tokio::spawn(trace::inherit(lock(
+            self.0.clone(),
+            caller,
+            guard,
+            name,
+            lease,
+            reply,
+        )));
         waiting
             .await
             .unwrap_or_else(|_| Err(errors::stopped()))

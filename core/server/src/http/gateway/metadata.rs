@@ -1,5 +1,6 @@
 //! Converts HTTP headers to gRPC metadata.
 
+use cfgstore_client::trace::{TRACEPARENT, TRACESTATE};
 use tonic::codegen::http::{HeaderMap, HeaderName, header};
 use tonic::metadata::MetadataMap;
 
@@ -24,7 +25,7 @@ pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
             metadata.insert(HeaderName::from_static(name), value.clone());
         }
     }
-    for name in [header::AUTHORIZATION, ROLES, LOCAL_USER] {
+    for name in [header::AUTHORIZATION, ROLES, LOCAL_USER, TRACEPARENT, TRACESTATE] {
         for value in headers.get_all(&name) {
             metadata.append(name.clone(), value.clone());
         }

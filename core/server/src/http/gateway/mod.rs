@@ -34,12 +34,13 @@ use crate::net::caller::Peer;
 use crate::net::oversize::Oversize;
 use crate::net::request_body::Counted;
 use crate::rpc;
+use crate::trace::Traced;
 use crate::workers::Workers;
 use codec::RawCodec;
 use error::{refusal, too_large};
 
 /// The gRPC services with all the layers that a client's call passes.
-pub(crate) type GrpcStack = CallMetrics<Oversize<Routes>>;
+pub(crate) type GrpcStack = CallMetrics<Traced<Oversize<Routes>>>;
 
 /// How long one message of a request may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
