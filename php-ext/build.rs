@@ -6,12 +6,13 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 6] = [
+const C_FILES: [&str; 7] = [
     "c/decode.c",
     "c/encode.c",
     "c/engine.c",
     "c/secrets.c",
     "c/stream.c",
+    "c/trace.c",
     "c/value.c",
 ];
 

@@ -53,7 +53,7 @@ fi
 
 # The runner writes files next to itself and the tests, so concurrent runs need separate copies.
 mkdir "$directory/copy"
-cp -r tests cfgstore.stub.php README.md "$directory/copy"
+cp -r tests tracing cfgstore.stub.php README.md "$directory/copy"
 # Under valgrind the runner kills a test after 300 s, regardless of --set-timeout, and a busy machine may need longer.
 sed 's/$timeout = $valgrind ? 300 :/$timeout = $valgrind ? 3000 :/' "$runner" >"$directory/copy/run-tests.php"
 cd "$directory/copy"

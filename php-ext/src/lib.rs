@@ -28,5 +28,6 @@ mod module;
 mod read;
 mod security;
 mod settings;
+mod trace;
 
 pub use module::get_module;

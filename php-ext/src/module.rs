@@ -14,6 +14,7 @@ use crate::failure::ignore_panic;
 use crate::interrupts::InterruptState;
 use crate::read::Registry;
 use crate::settings::{self, Settings};
+use crate::trace::TraceState;
 
 /// The state of one PHP thread.
 #[derive(Default)]
@@ -22,6 +23,7 @@ pub struct Globals {
     pub registry: Registry,
     pub locks: RequestLocks,
     pub interrupts: InterruptState,
+    pub trace: TraceState,
 }
 
 impl ModuleGlobal for Globals {
@@ -83,6 +85,8 @@ pub extern "C" fn get_module() -> *mut ModuleEntry {
 extern "C" fn startup(_type: i32, module: i32) -> i32 {
     startup_guard(|| {
         settings::register(module)?;
+        // SAFETY: only one thread runs at startup.
+        unsafe { sys::cfg_trace_startup() };
         api::register()
     })
 }

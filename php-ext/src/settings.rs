@@ -17,7 +17,7 @@ use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<22> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<23> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
     entry(c"cfgstore.data_dir", c"", PER_DIRECTORY),
@@ -32,6 +32,7 @@ static ENTRIES: IniEntryDefs<22> = IniEntryDefs::new([
     entry(c"cfgstore.consistency", c"auto", Permission::All),
     entry(c"cfgstore.stale_after", c"30", Permission::All),
     entry(c"cfgstore.on_stale", c"serve", Permission::All),
+    entry(c"cfgstore.trace", c"1", Permission::All),
     security_entry(c"cfgstore.user"),
     security_entry(c"cfgstore.password"),
     security_entry(c"cfgstore.password_file"),
@@ -61,6 +62,7 @@ pub struct Settings {
     /// Zero means that the mirror never counts as stale.
     pub stale_after: Cell<Duration>,
     pub throw_on_stale: Cell<bool>,
+    pub trace: Cell<bool>,
 }
 
 /// The error describes the expected value.
@@ -94,11 +96,8 @@ impl Settings {
             // An invalid keyring fails on use. Falling back to the default would store secrets in plaintext.
             b"cfgstore.keyring" => set_text(&self.keyring, value)?,
             b"cfgstore.client_name" => set_text(&self.client_name, value)?,
-            b"cfgstore.autostart" => self.autostart.set(match &value.to_ascii_lowercase()[..] {
-                b"1" | b"on" | b"yes" | b"true" => true,
-                b"" | b"0" | b"off" | b"no" | b"false" => false,
-                _ => return Err("on or off"),
-            }),
+            b"cfgstore.autostart" => self.autostart.set(parse_switch(value)?),
+            b"cfgstore.trace" => self.trace.set(parse_switch(value)?),
             b"cfgstore.timeout" => self.timeout.set(parse_seconds(value)?),
             b"cfgstore.value_mode" => self.immutable_values.set(match value {
                 b"auto" => variables_end_with_request(),
@@ -153,6 +152,14 @@ fn set_path(setting: &RefCell<Vec<u8>>, value: &[u8]) -> Parsed {
     match value {
         [] | [b'/', ..] => set_text(setting, value),
         _ => Err("an absolute path, or nothing"),
+    }
+}
+
+fn parse_switch(value: &[u8]) -> Parsed<bool> {
+    match &value.to_ascii_lowercase()[..] {
+        b"1" | b"on" | b"yes" | b"true" => Ok(true),
+        b"" | b"0" | b"off" | b"no" | b"false" => Ok(false),
+        _ => Err("on or off"),
     }
 }
 

@@ -42,6 +42,7 @@ cfgstore.value_mode => immutable => immutable
 cfgstore.consistency => auto => auto
 cfgstore.stale_after => 30 => 30
 cfgstore.on_stale => serve => serve
+cfgstore.trace => 1 => 1
 cfgstore.user => no value => no value
 cfgstore.password => no value => no value
 cfgstore.password_file => no value => no value

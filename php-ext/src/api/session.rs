@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
+use cfgstore_client::trace::within;
 use cfgstore_client::{DeleteOptions, PutOptions, Range, Result as ClientResult, checked_comment};
 
 use crate::failure::{Result, invalid};
 use crate::interrupts;
 use crate::read::Scope;
+use crate::trace;
 
 /// The scope and the timeout of a client. Calls, transactions, watches and locks keep their own copy, so
 /// they are not affected if the client is destroyed or constructed again.
@@ -20,10 +22,11 @@ pub struct Session {
 }
 
 impl Session {
-    /// Sends a request. Signal handlers may run while it waits.
+    /// Sends a request. A tracer may run before it, and signal handlers while it waits.
     pub fn call<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
+        let context = trace::context()?;
         let client = self.scope.store.source().client(self.timeout)?;
-        interrupts::allowing(|| request(&client))
+        interrupts::allowing(|| within(context, || request(&client)))
     }
 
     /// Sends a request that returns a revision, and ensures that later reads see that revision.

@@ -54,6 +54,10 @@ unsafe extern "C" {
     pub fn cfg_encode(value: *const Zval) -> *mut ZendStr;
     pub fn cfg_decode(value: *mut Zval, bytes: *const u8, length: usize, block: Option<&mut Block>) -> bool;
     pub fn cfg_stream_open(result: *mut Zval, descriptor: c_int) -> bool;
+    pub fn cfg_trace_startup();
+    pub safe fn cfg_may_have_root_span() -> bool;
+    pub fn cfg_tag_root_span(revision: i64);
+    pub fn cfg_trace_headers(found: &mut [Zval; 2]);
 }
 
 // The engine.

@@ -14,6 +14,7 @@ use super::now_ms;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
+use crate::trace;
 
 /// One store. All clients with the same settings share it, and therefore see the same revision.
 pub struct Store {
@@ -85,7 +86,7 @@ impl Store {
         self.view.get().cluster_id
     }
 
-    /// Moves to the newest snapshot unless the view is fixed. Signal handlers may run during this call.
+    /// Moves to the newest snapshot unless the view is fixed. Signal handlers and tracers may run.
     ///
     /// If the mirror has not changed, this costs one atomic load and one reading of the clock.
     #[inline(always)]
@@ -101,13 +102,31 @@ impl Store {
         if !unchanged || now_ms >= view.check_at_ms {
             self.advance(now_ms)?;
         }
-        self.request.has_read.set(true);
+        let is_first_read = !self.request.has_read.replace(true);
         let settings = &globals().settings;
         if settings.throw_on_stale.get() {
             self.check_staleness(settings.stale_after.get())?;
         }
         if settings.revision_per_request.get() || self.request.pinned.get() {
             self.request.fixed_view.set(self.view());
+        }
+        if is_first_read {
+            self.tag_trace()?;
+        }
+        Ok(())
+    }
+
+    /// Records the revision of the view in the request's trace.
+    #[inline(always)]
+    fn tag_trace(&self) -> Result {
+        #[cold]
+        #[inline(never)]
+        fn restore_view(store: &Store) -> Result {
+            store.ensure_view()
+        }
+        if trace::tag_root_span(self.revision())? {
+            // The tracer's code may have used this store.
+            restore_view(self)?;
         }
         Ok(())
     }
@@ -199,14 +218,17 @@ impl Store {
 
     pub fn refresh(&self) -> Result<i64> {
         self.request.fixed_view.set(0);
-        self.current_revision()
+        self.ensure_view()?;
+        self.tag_trace()?;
+        Ok(self.revision())
     }
 
     pub fn pin(&self) -> Result<i64> {
-        let revision = self.current_revision()?;
+        self.ensure_view()?;
         self.request.pinned.set(true);
         self.request.fixed_view.set(self.view());
-        Ok(revision)
+        self.tag_trace()?;
+        Ok(self.revision())
     }
 
     pub fn unpin(&self) {
