@@ -1,16 +1,19 @@
 """Types of the module cfgstore. See help(cfgstore) for the documentation."""
 
 import os
+from contextvars import ContextVar
 from types import TracebackType
-from typing import Any, Iterator, Optional, Type, TypeVar, Union, final, overload
+from typing import Any, Iterator, Mapping, Optional, Type, TypeVar, Union, final, overload
 
 __all__ = [
     "Canceled", "Change", "Client", "Compacted", "Conflict", "Corrupt", "Denied", "Entry", "Error", "Exhausted",
     "Internal", "InvalidArgument", "Lock", "LockLost", "MirrorStatus", "NotFound", "NotSynced", "SchemaViolation", "Sealed",
     "Status", "Timeout", "Tls", "TooLarge", "Transaction", "Unauthenticated", "Unavailable", "Unsupported", "Watch",
     "__version__", "open",
+    "trace_headers",
 ]
 __version__: str
+trace_headers: ContextVar[Optional[Mapping[str, str]]]
 
 _Key = Union[str, bytes]
 _Json = Any

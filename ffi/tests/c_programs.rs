@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cfgstore_server::{Config, ListenAddress, ServerThread};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
 /// A program that hangs fails after this time instead of blocking the suite.
 const TIME_LIMIT_SECS: &str = "60";
@@ -154,6 +156,22 @@ fn threads_share_a_store_and_a_forked_child_continues() {
 #[test]
 fn local_reads_are_consistent_across_threads_and_forks() {
     run_everywhere(C, "local_reads.c");
+}
+
+#[test]
+fn a_trace_context_applies_to_the_requests_of_its_thread() {
+    let (directory, log) = (TestDir::new(), tempfile::NamedTempFile::new().unwrap());
+    tracing_subscriber::registry()
+        .with(tracing_subscriber::fmt::layer().with_writer(log.reopen().unwrap()))
+        .with(Targets::new().with_target("cfgstore_server::trace", LevelFilter::DEBUG))
+        .init();
+    let program = compile(C, &test_program("trace.c"), Linking::Shared, directory.path());
+    run(&program, &server(directory.path()).urls()[0]);
+    let traced = std::fs::read_to_string(&log).unwrap();
+    assert!(
+        traced.lines().count() == 1 && traced.contains("first=1"),
+        "{traced}"
+    );
 }
 
 #[test]

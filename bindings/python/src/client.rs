@@ -17,7 +17,7 @@ use crate::lock::Lock;
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
-use crate::wait::waiting;
+use crate::wait::{waiting, waiting_untraced};
 use crate::watch::Watch;
 
 /// A client of one store, created by cfgstore.open(). Threads may share it, and a with statement closes it.
@@ -60,6 +60,21 @@ impl Client {
         waiting(py, move || call(&store))?.into_python(py)
     }
 
+    /// Like [`Client::call`], for a read, which is traced only if it goes to the server.
+    fn reading<T: Send>(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
+    ) -> PyResult<T> {
+        let store = self.store(py)?;
+        let wait = if store.reads_mirror() {
+            waiting_untraced
+        } else {
+            waiting
+        };
+        wait(py, move || call(&store))?.into_python(py)
+    }
+
     /// Passes the value of `key` to `convert`, with the id of its snapshot if the value may be cached. Values
     /// from the server and opened secrets are not cached. The GIL is released only if the read has to block.
     #[inline]
@@ -74,7 +89,7 @@ impl Client {
             Some(guard) => guard,
             None => {
                 drop(store);
-                let guard = self.call(py, Store::read)?;
+                let guard = self.reading(py, Store::read)?;
                 store = self.store.lock().ignore_poison();
                 guard
             }
@@ -86,7 +101,7 @@ impl Client {
                 .map(|entry| convert(entry.value, guard.snapshot_id()))
                 .transpose(),
             None => {
-                let copied = self.call(py, |store| store.get(&guard, key))?;
+                let copied = self.reading(py, |store| store.get(&guard, key))?;
                 copied.map(|kv| convert(&kv.value, None)).transpose()
             }
         }
@@ -134,7 +149,7 @@ impl Client {
 
     /// Returns an Entry with the key's value and revisions. Raises NotFound if the key does not exist.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        match self.call(py, |store| store.get(&store.read()?, &key.0))? {
+        match self.reading(py, |store| store.get(&store.read()?, &key.0))? {
             Some(kv) => Ok(Entry { kv }),
             None => Err(not_found(py, &key.0)?),
         }
@@ -157,7 +172,7 @@ impl Client {
     /// one revision. Raises Sealed if a value cannot be opened.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
-        let found = self.call(py, |store| store.range(&prefix.0, 0, 0))?;
+        let found = self.reading(py, |store| store.range(&prefix.0, 0, 0))?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
             if let Some(error) = &kv.unopened {
@@ -265,12 +280,12 @@ impl Client {
 
     /// Returns the revision that reads see.
     fn revision(&self, py: Python<'_>) -> PyResult<i64> {
-        self.call(py, Store::revision)
+        self.reading(py, Store::revision)
     }
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
     fn refresh(&self, py: Python<'_>) -> PyResult<i64> {
-        self.call(py, Store::refresh)
+        self.reading(py, Store::refresh)
     }
 
     /// Like refresh(), but later reads include every write that completed on any host before this call. It
@@ -284,7 +299,7 @@ impl Client {
     ///
     /// A write, a Conflict or a lock through this client moves the pin forward, as do refresh() and sync().
     fn pin(&self, py: Python<'_>) -> PyResult<i64> {
-        self.call(py, Store::pin)
+        self.reading(py, Store::pin)
     }
 
     /// Lets reads see the newest revision again.
@@ -296,13 +311,13 @@ impl Client {
     /// Returns a client that shares this client's connection and cache and has its own pin, at the newest
     /// revision. Use it in a with statement for the reads of one request or task.
     fn pinned(&self, py: Python<'_>) -> PyResult<Client> {
-        Ok(Client::new(self.call(py, Store::pinned)?, self.cache.clone()))
+        Ok(Client::new(self.reading(py, Store::pinned)?, self.cache.clone()))
     }
 
     /// Returns the state of this host's mirror. This starts nothing and contacts only the host's agent, for at
     /// most half a second.
     fn mirror_status(&self, py: Python<'_>) -> PyResult<MirrorStatus> {
-        self.call(py, |store| Ok(MirrorStatus::new(store.mirror_status())))
+        self.reading(py, |store| Ok(MirrorStatus::new(store.mirror_status())))
     }
 
     /// Requests the server's Status.

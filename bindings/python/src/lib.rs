@@ -11,6 +11,7 @@ mod errors;
 mod lock;
 mod status;
 mod template;
+mod trace;
 mod transaction;
 mod value;
 mod wait;
@@ -163,6 +164,9 @@ fn _end_members(py: Python<'_>) {
 ///
 /// Every failure raises a subclass of cfgstore.Error; see its attributes retryable and maybe_committed.
 ///
+/// A request joins the active trace of ddtrace or OpenTelemetry. To choose the trace yourself, set the context
+/// variable cfgstore.trace_headers to a mapping with "traceparent" and, optionally, "tracestate".
+///
 /// Threads may share all objects. After os.fork(), the child may continue to use them: a client reconnects,
 /// and a watch resumes at its position. A lock stays with the parent and raises LockLost in the child. A
 /// member inside the parent ("embedded:") is reachable while the parent lives.
@@ -171,6 +175,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
     module.add("__version__", cfgstore_client::VERSION)?;
     module.add_function(wrap_pyfunction!(open, module)?)?;
+    module.add("trace_headers", trace::headers_variable(py)?)?;
     errors::add_to(module)?;
     value::initialize(py)?;
     module.add_class::<Client>()?;

@@ -3,7 +3,10 @@
 use std::cell::RefCell;
 
 use cfgstore_client::blocking::interruptible;
+use cfgstore_client::trace::within;
 use pyo3::prelude::*;
+
+use crate::trace;
 
 thread_local! {
     /// The exception that a signal handler raised while this thread was blocked in a call.
@@ -11,8 +14,17 @@ thread_local! {
 }
 
 /// Runs a call without the GIL. Signal handlers still run, and an exception from one (Ctrl-C) cancels the
-/// call.
+/// call. The call's requests join the caller's distributed trace.
 pub(crate) fn waiting<T: Send>(
+    py: Python<'_>,
+    call: impl FnOnce() -> cfgstore_client::Result<T> + Send,
+) -> PyResult<cfgstore_client::Result<T>> {
+    let context = trace::context(py)?;
+    waiting_untraced(py, || within(context, call))
+}
+
+/// Like [`waiting`], without the cost of asking a tracer.
+pub(crate) fn waiting_untraced<T: Send>(
     py: Python<'_>,
     call: impl FnOnce() -> cfgstore_client::Result<T> + Send,
 ) -> PyResult<cfgstore_client::Result<T>> {

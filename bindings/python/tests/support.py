@@ -54,15 +54,16 @@ class StoreTest(unittest.TestCase):
 class ServerProcess:
     """A cfgstored with a port and a data directory."""
 
-    def __init__(self, test):
+    def __init__(self, test, *flags, log=subprocess.DEVNULL):
         self.process = subprocess.Popen(
             [
                 os.environ["CFGSTORE_CFGSTORED"],
                 "--data-dir=" + new_directory(test),
                 "--listen-client-urls=http://127.0.0.1:0",
+                *flags,
             ],
             stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
+            stderr=log,
             text=True,
         )
         test.addCleanup(self.stop)

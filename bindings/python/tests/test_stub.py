@@ -83,6 +83,6 @@ class Stub(unittest.TestCase):
                         self.assertTrue(found.__doc__, "no docstring")
 
     def test_everything_is_documented(self):
-        for name in self.stub:
-            if not name.startswith("__"):
+        for name, node in self.stub.items():
+            if not isinstance(node, ast.AnnAssign):
                 self.assertTrue(inspect.getdoc(getattr(cfgstore, name)), name)

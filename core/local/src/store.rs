@@ -86,6 +86,12 @@ impl Store {
         &self.shared.client
     }
 
+    /// Returns whether reads use the host's mirror, as opposed to sending requests.
+    pub fn reads_mirror(&self) -> bool {
+        let state = self.shared.state.load();
+        state.source.is_some() && state.fallback_reason.is_none()
+    }
+
     /// Begins a read if that needs no system call. Otherwise the caller must use [`Store::read`].
     #[inline]
     pub fn try_read(&self) -> Option<ReadGuard> {
