@@ -169,7 +169,7 @@ pub enum MirrorCommand {
     ///
     /// A host started with the file (`cfgstored --endpoints … --seed FILE`, or $CFGSTORE_SEED) serves it
     /// until it first reaches a member. To reach members, this command starts an agent on this host and
-    /// leaves it running. The file contains every key and has mode 0640. An older seed is replaced
+    /// leaves it running. The file contains every readable key and has mode 0600. An older seed is replaced
     /// atomically, but other files are not overwritten.
     Save {
         /// The file

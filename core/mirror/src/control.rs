@@ -212,6 +212,13 @@ impl Control {
         sys::futex_wake_all(self.mapping.generation());
     }
 
+    /// Marks all generations before `generation` as withdrawn.
+    pub(crate) fn withdraw_before(&self, generation: u64) {
+        self.mapping
+            .withdrawn_before()
+            .store(generation, Ordering::Release);
+    }
+
     /// Marks the mirror as permanently retired. Only the publisher may call this.
     pub(crate) fn retire(&self) {
         self.mapping.generation().fetch_or(RETIRED_BIT, Ordering::Release);

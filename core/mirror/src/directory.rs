@@ -9,7 +9,7 @@ use crate::control::{CONTROL_NAME, Control, FileId, Fixed};
 use crate::recent::is_arena_name;
 use crate::sys::{self, LockedFile};
 use crate::trust::{self, Directory};
-use crate::{Location, PublishError, PublisherOptions, ReadError};
+use crate::{Location, PublishError, PublisherOptions, ReadError, acl};
 
 pub(crate) const LOCK_NAME: &str = "lock";
 /// Temporary name of a generation file while it is written.
@@ -163,7 +163,12 @@ fn claim_dir(
     }
     check_contents(&path)?;
     let lock = lock_dir(&path)?;
-    set_permissions(&directory, &path, options.dir_mode, options.gid)?;
+    match options.reader {
+        // Setting the mode first would exclude the reader for a moment at every restart.
+        Some(reader) => acl::set(&path, options.dir_mode, reader, acl::READ | acl::SEARCH)
+            .map_err(|error| PublishError::io(&path, "set the access control list of", error))?,
+        None => set_permissions(&directory, &path, options.dir_mode, options.gid)?,
+    }
     // Remove temporary files of a crashed publisher.
     remove_if_exists(&path.join(NEXT_NAME))?;
     remove_if_exists(&path.join(CONTROL_NEW_NAME))?;
@@ -359,8 +364,8 @@ fn new_control(
     Ok(control)
 }
 
-/// Removes the arenas of earlier publishers, which are never reused. A failure only wastes memory.
-fn remove_arenas(dir: &Path) {
+/// Removes all arenas, which are never reused. A failure only wastes memory.
+pub(crate) fn remove_arenas(dir: &Path) {
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         if entry.file_name().to_str().is_some_and(is_arena_name) {
             let _ = std::fs::remove_file(entry.path());

@@ -67,7 +67,10 @@ pub enum ReadError {
         what: &'static str,
     },
     /// This process has no permission to read the path.
-    #[error("no permission to read {path}: run as a member of the mirror's group", path = .path.display())]
+    #[error(
+        "no permission to read {path}: give cfgstored a --local-access rule for this user",
+        path = .path.display()
+    )]
     Denied {
         /// The path.
         path: PathBuf,

@@ -4,10 +4,12 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::ReadError;
-use crate::format::{HEADER_BYTES, Header, ORDER_BYTES, POSITION_UNIT, RECORD_BYTES, Record, SLOT_BYTES};
+use crate::format::{
+    FLAG_PARTIAL, HEADER_BYTES, Header, ORDER_BYTES, POSITION_UNIT, RECORD_BYTES, Record, SLOT_BYTES,
+};
 use crate::sys::Content;
 use crate::trust;
+use crate::{KeyRanges, ReadError};
 
 /// A base or delta file, mapped or copied. Offsets are bounds-checked even though the tables passed their
 /// checksum.
@@ -16,6 +18,8 @@ pub(crate) struct SnapshotFile {
     path: PathBuf,
     content: Content,
     header: Header,
+    /// The ranges of a partial base.
+    ranges: Option<KeyRanges>,
     /// One bit per entry, set once the value's checksum was verified. This is private memory of each reader.
     verified: Box<[AtomicU64]>,
 }
@@ -56,12 +60,30 @@ impl SnapshotFile {
         let verified = (0..header.entry_count.div_ceil(64))
             .map(|_| AtomicU64::new(0))
             .collect();
-        Ok(SnapshotFile {
+        let mut file = SnapshotFile {
             path: path.to_path_buf(),
             content,
             header,
+            ranges: None,
             verified,
-        })
+        };
+        if header.flags & FLAG_PARTIAL != 0 {
+            let (record, key) = file.record(0)?;
+            let ranges = KeyRanges::decode(file.value(&record)?).filter(|_| key.is_empty());
+            file.ranges = Some(ranges.ok_or_else(|| file.damaged(record.value_offset, "key ranges"))?);
+        }
+        Ok(file)
+    }
+
+    #[inline]
+    pub(crate) fn ranges(&self) -> Option<&KeyRanges> {
+        self.ranges.as_ref()
+    }
+
+    /// Returns the number of entries before the first key.
+    #[inline]
+    pub(crate) fn hidden_entries(&self) -> u32 {
+        self.ranges.is_some().into()
     }
 
     pub(crate) fn header(&self) -> &Header {

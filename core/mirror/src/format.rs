@@ -21,6 +21,8 @@ pub(crate) const MIN_SLOTS: u32 = 8;
 
 pub(crate) const FLAG_DELTA: u32 = 1;
 pub(crate) const FLAG_RESTORED: u32 = 2;
+/// The base covers only some key ranges. They are the value of its first entry, whose key is empty.
+pub(crate) const FLAG_PARTIAL: u32 = 4;
 pub(crate) const RECORD_FLAG_TOMBSTONE: u32 = 1;
 
 /// Offset of the file size in the header.
@@ -188,7 +190,7 @@ impl Header {
         if u32_at(bytes, 12) != HEADER_BYTES as u32 {
             return Err(damaged(12, "header size"));
         }
-        if header.flags & !(FLAG_DELTA | FLAG_RESTORED) != 0 {
+        if header.flags & !(FLAG_DELTA | FLAG_RESTORED | FLAG_PARTIAL) != 0 {
             return Err(damaged(16, "unknown flags"));
         }
         if header.entry_count > MAX_ENTRIES || header.slot_count != slots_for(header.entry_count) {
@@ -330,7 +332,7 @@ mod tests {
     fn invalid_fields_are_rejected_despite_a_valid_checksum() {
         type Corrupt = fn(&mut Header);
         let cases: [(&str, Corrupt); 10] = [
-            ("unknown flag", |h| h.flags = 4),
+            ("unknown flag", |h| h.flags = 8),
             ("more entries", |h| h.entry_count = 4),
             ("huge count", |h| h.entry_count = u32::MAX),
             ("fewer slots", |h| h.slot_count = 4),

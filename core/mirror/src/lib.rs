@@ -10,10 +10,12 @@
 //! append-only, reads need neither a seqlock nor a checksum on every access.
 //!
 //! The mirror is a complete copy that the agent keeps up to date, not a cache. Entries do not expire, and a
-//! miss means that the key does not exist at that revision.
+//! miss means that the key does not exist at that revision. A mirror may be limited to the [`KeyRanges`] that
+//! its readers may read; it then says nothing about other keys.
 //!
 //! This crate does not depend on networking, Raft or gRPC, and starts no threads.
 
+pub mod acl;
 mod control;
 mod directory;
 mod encode;
@@ -23,6 +25,7 @@ mod format;
 mod hash;
 mod options;
 mod publisher;
+mod ranges;
 mod reader;
 mod recent;
 mod snapshot;
@@ -34,6 +37,7 @@ pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};
 pub use options::{Change, FileKind, Location, Origin, Published, PublisherOptions, RewritePolicy};
 pub use publisher::Publisher;
+pub use ranges::KeyRanges;
 pub use reader::Reader;
 pub use snapshot::{Entries, Entry, Snapshot};
 pub use sys::boot_ms;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::Entry;
+use crate::acl::Grantee;
 
 /// The location of a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +59,8 @@ pub struct PublisherOptions {
     pub dir_mode: u32,
     /// Group of the directory and its files, for example the web server's. By default, the system chooses it.
     pub gid: Option<u32>,
+    /// A user or group that may use the directory regardless of `dir_mode`. `file_mode` must let it read.
+    pub reader: Option<Grantee>,
     /// When to write a base.
     pub rewrite: RewritePolicy,
     /// Largest file, in bytes. Default 1 GiB. While a base is replaced, the old and the new one exist
@@ -85,6 +88,7 @@ impl PublisherOptions {
             file_mode: 0o640,
             dir_mode: 0o750,
             gid: None,
+            reader: None,
             rewrite: RewritePolicy::default(),
             max_bytes: 1 << 30,
         }

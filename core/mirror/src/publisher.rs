@@ -1,5 +1,7 @@
 //! The writing side of a mirror.
 
+mod withdraw;
+
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -11,11 +13,12 @@ use crate::control::FLAG_CLOSED;
 use crate::directory::{self, Claimed, NEXT_NAME};
 use crate::encode::{Identity, Image, Item, file_size, items_of, overlay, sort};
 use crate::file::SnapshotFile;
-use crate::format::{FLAG_DELTA, FLAG_RESTORED};
+use crate::format::{FLAG_DELTA, FLAG_PARTIAL, FLAG_RESTORED};
 use crate::recent::CopyWriter;
 use crate::snapshot::generation_path;
 use crate::{
-    Change, Entry, FileKind, Location, Origin, PublishError, Published, PublisherOptions, ReadError, Snapshot,
+    Change, Entry, FileKind, KeyRanges, Location, Origin, PublishError, Published, PublisherOptions,
+    ReadError, Snapshot,
 };
 
 /// The single writer of a mirror. It holds the directory's lock until it is dropped.
@@ -117,8 +120,58 @@ impl Publisher {
         origin: Origin,
         entries: impl IntoIterator<Item = Entry<'a>>,
     ) -> Result<Published, PublishError> {
-        let items = sort(entries.into_iter().map(Item::put).collect());
-        let flags = if origin.restored { FLAG_RESTORED } else { 0 };
+        self.publish_ranges(origin, &KeyRanges::all(), entries)
+    }
+
+    /// Like [`Publisher::publish_full`], for a mirror that covers only `ranges`. Other keys are left out, both
+    /// here and in later changes.
+    pub fn publish_ranges<'a>(
+        &mut self,
+        origin: Origin,
+        ranges: &KeyRanges,
+        entries: impl IntoIterator<Item = Entry<'a>>,
+    ) -> Result<Published, PublishError> {
+        let covered = entries.into_iter().filter(|entry| ranges.contains(entry.key));
+        self.publish_covered(origin, ranges, sort(covered.map(Item::put).collect()))
+    }
+
+    /// Like [`Publisher::publish_ranges`], for the part of `snapshot` that lies in `ranges`.
+    pub fn publish_part_of(
+        &mut self,
+        snapshot: &Snapshot,
+        ranges: &KeyRanges,
+    ) -> Result<Published, PublishError> {
+        let origin = Origin {
+            cluster_id: snapshot.cluster_id(),
+            revision: snapshot.revision(),
+            restored: snapshot.is_restored(),
+        };
+        let mut items = snapshot.items()?;
+        items.retain(|item| ranges.contains(item.key));
+        self.publish_covered(origin, &snapshot.ranges().intersection(ranges), items)
+    }
+
+    fn publish_covered(
+        &mut self,
+        origin: Origin,
+        ranges: &KeyRanges,
+        items: Vec<Item<'_>>,
+    ) -> Result<Published, PublishError> {
+        let encoded = ranges.encode();
+        let mut items = items;
+        let mut flags = if origin.restored { FLAG_RESTORED } else { 0 };
+        if !ranges.is_all() {
+            flags |= FLAG_PARTIAL;
+            let entry = Entry {
+                key: b"",
+                value: &encoded,
+                create_revision: 0,
+                mod_revision: 0,
+                version: 0,
+            };
+            items.retain(|item| !item.key.is_empty());
+            items.insert(0, Item::put(entry));
+        }
         self.publish_base(origin.cluster_id, origin.revision, flags, &items)
     }
 
@@ -144,7 +197,11 @@ impl Publisher {
                 published: current.revision(),
             });
         }
-        let changes = sort(changes.into_iter().map(Item::change).collect());
+        let covered = changes.into_iter().filter(|change| {
+            let (Change::Put(Entry { key, .. }) | Change::Delete { key, .. }) = change;
+            current.covers(key)
+        });
+        let changes = sort(covered.map(Item::change).collect());
         let live_count = live_count_after(&current, &changes)?;
         let delta_items = delta_items(&current, &changes)?;
         let delta_size = file_size(&delta_items, u64::MAX)?;
@@ -152,7 +209,8 @@ impl Publisher {
             return self.publish_delta(&current, revision, live_count, &delta_items);
         }
         let base_items = base_items(&current, &delta_items)?;
-        match self.publish_base(current.cluster_id(), revision, 0, &base_items) {
+        let flags = current.base().header().flags & FLAG_PARTIAL;
+        match self.publish_base(current.cluster_id(), revision, flags, &base_items) {
             Err(PublishError::NoSpace { .. }) if delta_size < current.base().header().file_size => {
                 let delta = self.publish_delta(&current, revision, live_count, &delta_items)?;
                 Ok(Published {
@@ -407,7 +465,7 @@ fn now_unix_ms() -> u64 {
 
 /// Returns the number of live keys after applying `changes`, whose keys must be distinct.
 fn live_count_after(current: &Snapshot, changes: &[Item<'_>]) -> Result<u32, ReadError> {
-    let mut count = current.len();
+    let mut count = current.newest().header().live_count;
     for change in changes {
         match (current.contains(change.key)?, change.is_tombstone) {
             (false, false) => count = count.saturating_add(1),
@@ -416,7 +474,7 @@ fn live_count_after(current: &Snapshot, changes: &[Item<'_>]) -> Result<u32, Rea
         }
     }
     // `Image::new` rejects counts that exceed the format's limit.
-    Ok(u32::try_from(count).unwrap_or(u32::MAX))
+    Ok(count)
 }
 
 /// Merges the changes into the current delta, dropping tombstones for keys that are not in the base.

@@ -111,7 +111,8 @@ impl Reader {
                 copy,
                 self.held.as_deref(),
             ) {
-                Ok(snapshot) => {
+                Ok(mut snapshot) => {
+                    snapshot.control = Some(self.control.clone());
                     let snapshot = Arc::new(snapshot);
                     self.held = Some(snapshot.clone());
                     return Ok(snapshot);

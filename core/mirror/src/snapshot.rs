@@ -6,15 +6,18 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Acquire;
 
+use crate::control::Control;
 use crate::directory::remove_if_exists;
 use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::SnapshotFile;
-use crate::format::{FLAG_RESTORED, Header, Record};
+use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Header, Record};
 use crate::hash::hash;
 use crate::sys::Content;
 use crate::trust::Directory;
-use crate::{PublishError, ReadError};
+use crate::{KeyRanges, PublishError, ReadError};
 
 /// One key and its value, borrowed from a snapshot's mapping, or from the caller's memory when it is to be
 /// published.
@@ -41,6 +44,8 @@ pub struct Entry<'a> {
 pub struct Snapshot {
     base: Arc<SnapshotFile>,
     delta: Option<Arc<SnapshotFile>>,
+    /// The control page of the mirror, if a reader opened this snapshot.
+    pub(crate) control: Option<Arc<Control>>,
 }
 
 pub(crate) fn generation_path(dir: &Path, generation: u64) -> PathBuf {
@@ -121,6 +126,7 @@ impl Snapshot {
             return Ok(Snapshot {
                 base: Arc::new(file),
                 delta: None,
+                control: None,
             });
         }
         let held = held.map(|snapshot| &snapshot.base).filter(|base| {
@@ -140,6 +146,7 @@ impl Snapshot {
         Ok(Snapshot {
             base,
             delta: Some(Arc::new(file)),
+            control: None,
         })
     }
 
@@ -159,6 +166,7 @@ impl Snapshot {
         Ok(Snapshot {
             base: Arc::new(file),
             delta: None,
+            control: None,
         })
     }
 
@@ -211,9 +219,47 @@ impl Snapshot {
         self.newest().header().flags & FLAG_RESTORED != 0
     }
 
+    /// Returns the key ranges that this snapshot covers.
+    pub fn ranges(&self) -> KeyRanges {
+        self.base.ranges().cloned().unwrap_or_else(KeyRanges::all)
+    }
+
+    /// Returns whether the snapshot has `key` if it exists in the store.
+    #[inline]
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.base
+            .ranges()
+            .is_none_or(|ranges| !key.is_empty() && ranges.contains(key))
+    }
+
+    /// Returns whether the snapshot [covers](Snapshot::covers) every key that starts with `prefix`.
+    pub fn covers_prefix(&self, prefix: &[u8]) -> bool {
+        self.base
+            .ranges()
+            .is_none_or(|ranges| ranges.contains_prefix(prefix))
+    }
+
+    /// Returns whether readers have lost a permission since this generation, and must no longer use it.
+    #[inline]
+    pub fn is_withdrawn(&self) -> bool {
+        self.generation() < self.withdrawn_before().load(Acquire)
+    }
+
+    /// Returns the shared word that [`Snapshot::is_withdrawn`] compares with the generation. It is read-only.
+    #[inline]
+    pub fn withdrawn_before(&self) -> &AtomicU64 {
+        static NEVER: AtomicU64 = AtomicU64::new(0);
+        self.control
+            .as_ref()
+            .map_or(&NEVER, |control| control.mapping.withdrawn_before())
+    }
+
     /// Returns the number of keys.
     pub fn len(&self) -> usize {
-        self.newest().header().live_count as usize
+        self.newest()
+            .header()
+            .live_count
+            .saturating_sub(self.base.hidden_entries()) as usize
     }
 
     /// Returns whether there are no keys.
@@ -240,6 +286,7 @@ impl Snapshot {
         Ok(self
             .base
             .find(hash, key)?
+            .filter(|_| !key.is_empty() || self.base.hidden_entries() == 0)
             .map(|(record, key)| (&*self.base, record, key)))
     }
 
@@ -285,7 +332,7 @@ impl Snapshot {
         Ok(items)
     }
 
-    /// Verifies every value and saves this generation as one self-contained file with mode 0640. The write is
+    /// Verifies every value and saves this generation as one self-contained file with mode 0600. The write is
     /// atomic and durable (temporary file, fsync, rename, directory fsync), so an existing file is never left
     /// partly written.
     ///
@@ -297,7 +344,7 @@ impl Snapshot {
         let items = self.items()?;
         let newest = self.newest().header();
         let identity = Identity {
-            flags: newest.flags & FLAG_RESTORED,
+            flags: (newest.flags & FLAG_RESTORED) | (self.base.header().flags & FLAG_PARTIAL),
             live_count: newest.live_count,
             mirror_id: newest.mirror_id,
             cluster_id: newest.cluster_id,
@@ -334,7 +381,7 @@ fn write_durably(
     let created = OpenOptions::new()
         .write(true)
         .create_new(true)
-        .mode(0o640)
+        .mode(0o600)
         .open(temporary);
     let mut file = created.map_err(|error| PublishError::io(temporary, "create", error))?;
     image.write_to(&mut file, parent)?;
@@ -369,7 +416,7 @@ impl<'a> Cursor<'a> {
         match file.lower_bound(prefix) {
             Ok(next) => Cursor {
                 file,
-                next,
+                next: next.max(file.hidden_entries()),
                 failed: None,
             },
             Err(error) => Cursor {

@@ -171,6 +171,8 @@ struct Words {
     publisher_pid: AtomicU32,
     flags: AtomicU32,
     alive_boot_ms: AtomicU64,
+    _pad_heartbeat: [u8; 40],
+    withdrawn_before: AtomicU64,
 }
 
 const _: () = assert!(std::mem::offset_of!(Words, generation) == 64);
@@ -179,6 +181,7 @@ const _: () = assert!(std::mem::offset_of!(Words, heartbeat_boot_ms) == 128);
 const _: () = assert!(std::mem::offset_of!(Words, publisher_pid) == 136);
 const _: () = assert!(std::mem::offset_of!(Words, flags) == 140);
 const _: () = assert!(std::mem::offset_of!(Words, alive_boot_ms) == 144);
+const _: () = assert!(std::mem::offset_of!(Words, withdrawn_before) == 192);
 const _: () = assert!(std::mem::size_of::<Words>() <= CONTROL_BYTES);
 
 /// A shared mapping of a control page. A read-only mapping allows only loads.
@@ -202,6 +205,11 @@ impl ControlMapping {
     #[inline]
     pub(crate) fn generation(&self) -> &AtomicU64 {
         &self.words().generation
+    }
+
+    #[inline]
+    pub(crate) fn withdrawn_before(&self) -> &AtomicU64 {
+        &self.words().withdrawn_before
     }
 
     pub(crate) fn copy_place(&self) -> &AtomicU64 {

@@ -6,7 +6,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
-use cfgstore_mirror::{PublishError, Publisher, ReadError, Reader, Snapshot};
+use cfgstore_mirror::{KeyRanges, PublishError, Publisher, ReadError, Reader, Snapshot};
 use support::*;
 
 fn mode(path: &Path) -> u32 {
@@ -153,4 +153,60 @@ fn only_regular_files_are_opened() {
     assert_eq!(fs::read(&elsewhere).unwrap(), before);
     assert!(fs::symlink_metadata(control).unwrap().is_file());
     drop(publisher);
+}
+
+#[test]
+fn a_partial_mirror_keeps_its_ranges_in_deltas_bases_and_saved_copies() {
+    for rewrite in [prefer_deltas(), Default::default()] {
+        let dir = shm_dir();
+        let mut options = options(dir.path());
+        options.rewrite = rewrite;
+        let mut publisher = Publisher::open(options).unwrap();
+        let ranges = KeyRanges::from_pairs([("a", "b")]);
+        publisher
+            .publish_ranges(origin(1), &ranges, [entry(b"a", b"1", 1), entry(b"b", b"1", 1)])
+            .unwrap();
+        publisher
+            .publish_changes(2, [put("", "2", 2), put("aa", "2", 2), put("c", "2", 2)])
+            .unwrap();
+        publisher.save_last_copy(&dir.path().join("copy")).unwrap();
+        let saved = Snapshot::open_file(&dir.path().join("copy")).unwrap();
+        for snapshot in [&saved, publisher.current().unwrap()] {
+            let keys: Vec<_> = snapshot.iter().map(|entry| entry.unwrap().key).collect();
+            assert_eq!(keys, [&b"a"[..], b"aa"]);
+            assert_eq!(
+                (snapshot.len(), &snapshot.ranges(), value_of(snapshot, "")),
+                (2, &ranges, None)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_withdrawal_leaves_no_old_file_even_if_publishing_fails() {
+    for max_bytes in [1 << 20, 400] {
+        let dir = shm_dir();
+        let mut options = options(dir.path());
+        options.max_bytes = max_bytes;
+        let mut publisher = Publisher::open(options).unwrap();
+        for revision in 1..5 {
+            publisher
+                .publish_full(origin(revision), [entry(b"a", b"secret", 1)])
+                .unwrap();
+        }
+        let mut reader = Reader::open(publisher.dir()).unwrap();
+        let old = reader.snapshot().unwrap();
+        assert!(!old.is_withdrawn());
+
+        let published = publisher.withdraw(&KeyRanges::from_pairs([(&"b".repeat(400)[..], "")]));
+        assert_eq!(published.is_ok(), max_bytes > 400);
+        assert!(old.is_withdrawn());
+        assert_eq!(reader.snapshot().is_ok(), published.is_ok());
+        for name in files(publisher.dir()) {
+            let bytes = fs::read(publisher.dir().join(&name)).unwrap();
+            assert!(!bytes.windows(6).any(|part| part == b"secret"), "{name}");
+        }
+        publisher.publish_full(origin(5), []).unwrap();
+        assert!(!reader.snapshot().unwrap().is_withdrawn());
+    }
 }
