@@ -19,6 +19,9 @@ pub enum Address {
     /// Members reached through an agent on this host, which is started on demand and has its socket in
     /// [`agent_dir`](crate::host::agent_dir). The list is never empty.
     Agent(Vec<MemberAddress>),
+    /// The server behind this unix socket, reached through an agent that is started on demand. It gives a
+    /// client with a password a mirror of that user's keys.
+    SocketAgent(PathBuf),
 }
 
 /// Host and port of one member.
@@ -65,6 +68,19 @@ impl Address {
             return Ok(Address::Agent(Address::members(members, tls)?));
         }
         Ok(Address::Members(Address::members(text, tls)?))
+    }
+
+    /// Returns the URLs of the servers that the address names. The embedded store has no URL.
+    pub fn urls(&self) -> Vec<String> {
+        match self {
+            Address::Embedded => Vec::new(),
+            Address::Unix(socket) | Address::SocketAgent(socket) => {
+                vec![format!("unix://{}", socket.display())]
+            }
+            Address::Members(members) | Address::Agent(members) => {
+                members.iter().map(MemberAddress::url).collect()
+            }
+        }
     }
 
     fn members(text: &str, tls: &TlsOptions) -> Result<Vec<MemberAddress>> {

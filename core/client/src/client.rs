@@ -8,6 +8,7 @@ use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::codegen::http::HeaderMap;
 
@@ -23,7 +24,7 @@ use crate::lock::{Lock, LockOptions};
 use crate::options::Options;
 use crate::pin::ClusterPin;
 use crate::txn::{Txn, TxnOutcome};
-use crate::watch::{Watch, WatchOptions};
+use crate::watch::{Ranges, Watch, WatchOptions};
 
 /// An asynchronous client. Cheap to clone; clones share one connection. Nothing is connected before the first
 /// call. Every call ends within [`Options::call_timeout`].
@@ -71,6 +72,9 @@ impl Client {
 
     fn with_connections(options: Options, connections: Connections, always_driven: bool) -> Result<Client> {
         let keyspace = Keyspace::new(options.prefix.clone())?.with_keyring(options.keyring.clone());
+        if options.has_private_agent() {
+            crate::trust::check_private(options.host_paths().data_dir())?;
+        }
         if connections.endpoints().is_empty() {
             return Err(Error::invalid("the address names no member"));
         }
@@ -342,6 +346,15 @@ impl Client {
     /// Watches keys. Connects at the first [`Watch::next`].
     pub fn watch(&self, options: WatchOptions) -> Result<Watch> {
         Watch::new(self.clone(), options)
+    }
+
+    /// Watches several disjoint ranges, given in etcd's notation and without the client's prefix. It delivers
+    /// whole revisions in order, at the cost of one more round trip for each change.
+    ///
+    /// Revisions that changed only other keys arrive as empty batches: twice a second, and without delay
+    /// after `catch_up` is notified.
+    pub fn watch_ranges(&self, pairs: Vec<(Bytes, Bytes)>, catch_up: Arc<Notify>) -> Result<Watch> {
+        Watch::of_ranges(self.clone(), Ranges { pairs, catch_up })
     }
 
     /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`].

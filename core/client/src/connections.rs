@@ -10,7 +10,7 @@ use cfgstore_tls::{HandshakeError, SettingsError};
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::address::{Address, MemberAddress};
+use crate::address::Address;
 use crate::autostart::Autostart;
 use crate::connection::{Connection, Setup, Windows, jittered};
 use crate::endpoint::Endpoint;
@@ -57,8 +57,8 @@ impl Connections {
                 .map(|credentials| Arc::new(Login::new(credentials, may_spawn))),
             autostart: Autostart::of(options),
             program: match &options.address {
-                Address::Agent(members) => {
-                    let urls: Vec<String> = members.iter().map(MemberAddress::url).collect();
+                Address::Agent(_) | Address::SocketAgent(_) => {
+                    let urls = options.address.urls();
                     let dir = options.host_paths();
                     let dir = dir.data_dir().display();
                     format!("cfgstored --endpoints {} --data-dir {dir}", urls.join(","))

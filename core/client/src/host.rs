@@ -1,8 +1,17 @@
 //! Paths of cfgstore's files on a host.
 
+mod process;
+
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+pub use process::{Process, Subject};
+
 use crate::address::MemberAddress;
+use crate::{Options, TlsOptions};
+
+const RULE_LINK_PREFIX: &str = "mirror-for-";
 
 /// Returns the default data directory.
 ///
@@ -45,7 +54,14 @@ fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool
 pub fn agent_dir(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
     let mut names: Vec<String> = members
         .iter()
-        .map(|member| member.authority().to_ascii_lowercase())
+        .map(|member| {
+            if member.tls {
+                member.url()
+            } else {
+                member.authority()
+            }
+            .to_ascii_lowercase()
+        })
         .collect();
     names.sort_unstable();
     names.dedup();
@@ -54,7 +70,39 @@ pub fn agent_dir(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
     data_dir.join("agents").join(format!("{hash:016x}"))
 }
 
-/// Paths within a data directory. The methods do not access the disk.
+/// Returns the data directory of the agent that a client with these options uses. Clients share an agent only
+/// if they have the same TLS settings and user. The password is left out, because the name is public.
+pub(crate) fn agent_dir_for(data_dir: &Path, options: &Options) -> PathBuf {
+    let TlsOptions {
+        ca_file,
+        cert_file,
+        key_file,
+        server_name,
+        skip_verify,
+    } = &options.tls;
+    let mut urls = options.address.urls();
+    urls.sort_unstable();
+    let user = options
+        .credentials
+        .as_ref()
+        .map_or("", |credentials| &credentials.user);
+    let server_name = server_name.as_deref().unwrap_or_default();
+    let mut identity = format!("{}\0{user}\0{server_name}\0{skip_verify}", urls.join(",")).into_bytes();
+    for file in [ca_file, cert_file, key_file] {
+        let file = file.as_ref().and_then(|file| std::path::absolute(file).ok());
+        identity.push(0);
+        identity.extend(file.unwrap_or_default().as_os_str().as_bytes());
+    }
+    let parent = match options.has_private_agent() {
+        true => format!("agents-{}", crate::sys::effective_user_id()),
+        false => "agents".to_owned(),
+    };
+    data_dir
+        .join(parent)
+        .join(format!("{:016x}", cfgstore_common::fnv1a(&identity)))
+}
+
+/// Paths within a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPaths {
     data_dir: PathBuf,
@@ -91,6 +139,50 @@ impl HostPaths {
     /// Symbolic link to the directory of the shared-memory mirror.
     pub fn mirror_link(&self) -> PathBuf {
         self.data_dir.join("mirror")
+    }
+
+    /// Symbolic link to the mirror of the access rule for `subject`.
+    pub fn rule_link(&self, subject: &Subject) -> PathBuf {
+        self.data_dir.join(match subject {
+            Subject::Pool { name, uid } => format!("{RULE_LINK_PREFIX}pool-{name}-{uid}"),
+            Subject::User(uid) => format!("{RULE_LINK_PREFIX}user-{uid}"),
+            Subject::Group(gid) => format!("{RULE_LINK_PREFIX}group-{gid}"),
+        })
+    }
+
+    /// Lists the links of all access rules, if this process may list the directory.
+    pub fn rule_links(&self) -> Vec<PathBuf> {
+        let entries = self.data_dir.read_dir().into_iter().flatten().flatten();
+        entries
+            .filter(|entry| {
+                entry
+                    .file_name()
+                    .as_bytes()
+                    .starts_with(RULE_LINK_PREFIX.as_bytes())
+            })
+            .map(|entry| entry.path())
+            .filter(|link| link.is_symlink())
+            .collect()
+    }
+
+    /// Searches for the link of the access rule that applies to this process.
+    pub fn own_rule_link(&self) -> Option<PathBuf> {
+        let server_uid = self.lock().metadata().ok()?.uid();
+        let subjects = Process::current().subjects(server_uid);
+        subjects
+            .iter()
+            .map(|subject| self.rule_link(subject))
+            .find(|link| link.is_symlink())
+    }
+
+    /// Optional file with access rules, one on each line.
+    pub fn rules(&self) -> PathBuf {
+        self.data_dir.join("local-access")
+    }
+
+    /// The permissions that an agent last received from the members.
+    pub fn last_rights(&self) -> PathBuf {
+        self.data_dir.join("last.rights")
     }
 
     /// Log file that receives the stderr of an autostarted `cfgstored`.

@@ -75,11 +75,23 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Returns whether the address selects an agent that acts with this client's password or certificate.
+    /// Such an agent serves one unix user and ignores [`Options::mirror_dir`].
+    pub fn has_private_agent(&self) -> bool {
+        matches!(self.address, Address::Agent(_) | Address::SocketAgent(_))
+            && (self.credentials.is_some() || self.tls.cert_file.is_some())
+    }
+
     /// Returns the paths of the embedded store, or of the agent if the address selects one.
     pub fn host_paths(&self) -> HostPaths {
         let data_dir = self.data_dir.clone().unwrap_or_else(host::default_data_dir);
         match &self.address {
-            Address::Agent(members) => HostPaths::new(host::agent_dir(&data_dir, members)),
+            Address::Agent(members) if self.credentials.is_none() && self.tls == TlsOptions::default() => {
+                HostPaths::new(host::agent_dir(&data_dir, members))
+            }
+            Address::Agent(_) | Address::SocketAgent(_) => {
+                HostPaths::new(host::agent_dir_for(&data_dir, self))
+            }
             Address::Embedded | Address::Unix(_) | Address::Members(_) => HostPaths::new(data_dir),
         }
     }

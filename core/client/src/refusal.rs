@@ -139,7 +139,7 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
 ];
 
 /// Prefix of an agent's error for a request that reached no member and therefore had no effect.
-pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
+pub const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 
 /// Prefix of an agent's error when its TLS handshake failed with every member.
 pub(crate) const TLS_FAILED: &str = "cfgstore agent: TLS: ";

@@ -58,6 +58,27 @@ pub fn check(path: &Path) -> Result<(), UntrustedPath> {
     Walk::new(path).run()
 }
 
+/// Checks that no other user owns `dir` or a directory above it. That user could replace the agent in it, and
+/// would receive the client's credentials.
+pub(crate) fn check_private(dir: &Path) -> crate::Result<()> {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
+    for path in dir.ancestors() {
+        if let Ok(found) = path.metadata()
+            && ![0, sys::effective_user_id()].contains(&found.uid())
+        {
+            let message = format!(
+                "a client with a password or certificate needs an agent of its own, but {} belongs to user {}: \
+                 choose a data directory that belongs to user {}",
+                path.display(),
+                found.uid(),
+                sys::effective_user_id()
+            );
+            return Err(crate::Error::new(crate::ErrorKind::Denied, message));
+        }
+    }
+    Ok(())
+}
+
 /// Connects to a unix socket and checks that both the path and the listening process are trusted.
 pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(path).await?;

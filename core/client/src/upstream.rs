@@ -24,13 +24,15 @@ use crate::error::{Error, ErrorKind};
 use crate::login::has_token;
 use crate::options::Options;
 use crate::pin::ClusterPin;
-use crate::refusal::{Effect, Failure, NOTHING_SENT, TLS_FAILED};
+pub use crate::refusal::NOTHING_SENT;
+use crate::refusal::{Effect, Failure, TLS_FAILED};
 
 /// If a caller cancels after waiting this long, the member may be stuck, so the next call goes to another
 /// member.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
-const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+/// The path of the login call, which never carries the forwarder's token.
+pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// Forwards gRPC calls of any service to the members, without decoding them.
 ///

@@ -1,6 +1,7 @@
 //! Watches: every change in order, across reconnects, without a gap or a duplicate.
 
 mod events;
+mod merge;
 mod types;
 
 use std::pin::Pin;
@@ -11,12 +12,12 @@ use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_client::WatchClient;
 use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
-use futures_util::Stream as _;
+use futures_util::{Stream as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 use crate::call::{Call, on};
 use crate::client::Client;
@@ -26,6 +27,7 @@ use crate::keyspace::{Keyspace, Span, printable};
 use crate::refusal::{Effect, Failure};
 use crate::replaced::{self, StoreRevision};
 pub(crate) use events::{Backlog, Received};
+pub(crate) use merge::Ranges;
 pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
@@ -38,6 +40,8 @@ const BACKOFF_LAST: Duration = Duration::from_secs(1);
 pub struct Watch {
     client: Client,
     span: Span,
+    /// If set, these ranges are watched instead of `span`.
+    ranges: Option<Ranges>,
     with_previous: bool,
     what: String,
     /// First revision not received yet, or 0 if unknown before the first response.
@@ -75,7 +79,7 @@ type Comparing = Pin<Box<dyn Future<Output = std::result::Result<StoreRevision, 
 
 struct OpenStream {
     connection: Connection,
-    responses: Streaming<pb::WatchResponse>,
+    responses: merge::Responses,
     /// Dropping it would end the stream.
     _requests: mpsc::Sender<pb::WatchRequest>,
 }
@@ -104,6 +108,7 @@ impl Watch {
         Ok(Watch {
             client,
             span,
+            ranges: None,
             with_previous: options.with_previous,
             what: format!("watch of {}", printable(&options.start)),
             next_revision: options.from_revision,
@@ -122,6 +127,18 @@ impl Watch {
             failed: None,
             failure_reported: false,
         })
+    }
+
+    pub(crate) fn of_ranges(client: Client, ranges: Ranges) -> Result<Watch> {
+        let (first_key, _) = ranges
+            .pairs
+            .first()
+            .ok_or_else(|| Error::invalid("the watch has no range"))?;
+        let mut watch = Watch::new(client, WatchOptions::prefix("").with_reserved())?;
+        // The check for a replaced store reads this key.
+        watch.span.key = first_key.clone();
+        watch.ranges = Some(ranges);
+        Ok(watch)
     }
 
     /// Returns the changes of the next revision. This method is cancel-safe.
@@ -357,13 +374,19 @@ impl Watch {
             prev_kv: self.with_previous,
             ..Default::default()
         };
+        let (ranges, start) = (self.ranges.clone(), self.next_revision);
+        let creates = ranges
+            .as_ref()
+            .map_or(vec![create], |ranges| ranges.requests(start));
         let deadline = self.client.deadline();
         Box::pin(async move {
-            let (requests, outgoing) = mpsc::channel(1);
-            // The channel is empty, so this cannot fail.
-            let _ = requests.try_send(pb::WatchRequest {
-                request_union: Some(RequestUnion::CreateRequest(create)),
-            });
+            let (requests, outgoing) = mpsc::channel(creates.len());
+            for create in creates {
+                // The channel has room for all of them, so this cannot fail.
+                let _ = requests.try_send(pb::WatchRequest {
+                    request_union: Some(RequestUnion::CreateRequest(create)),
+                });
+            }
             let mut request = Request::new(ReceiverStream::new(outgoing));
             // With this header, a member that has no leader cancels the watch instead of stalling it.
             request
@@ -373,7 +396,10 @@ impl Watch {
             match timeout_at(deadline, service.watch(request)).await {
                 Ok(response) => Ok(OpenStream {
                     connection,
-                    responses: response?.into_inner(),
+                    responses: match (ranges, response?.into_inner().boxed()) {
+                        (Some(ranges), responses) => ranges.merge(start, requests.clone(), responses),
+                        (None, responses) => responses,
+                    },
                     _requests: requests,
                 }),
                 Err(_) => Err(Status::unavailable("no response to the request for a watch")),
@@ -407,6 +433,9 @@ impl Watch {
             }
         } else if response.events.is_empty() {
             // A progress report: everything up to its revision has been delivered.
+            if self.ranges.is_some() && current >= self.next_revision {
+                self.queue.add_empty(current);
+            }
             self.next_revision = self.next_revision.max(current + 1);
         } else {
             self.handle_events(response.events);

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{Client, Mode};
+use cfgstore_client::host::HostPaths;
 use cfgstore_client::{
     Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, SecuritySettings, trust,
 };
@@ -55,8 +56,10 @@ pub struct Source {
     /// One client for each call timeout. The most recently used one is last.
     clients: Vec<Client>,
     options: Options,
+    /// The options for the agent that publishes the mirror, if that is not the server of `options`.
+    private_agent: Option<Options>,
     mode: Mode,
-    /// The mirror's directory, or a link to it.
+    /// The directory of the mirror that was last located, or a link to it.
     mirror_path: PathBuf,
     reader: Option<Reader>,
     snapshot: Option<Arc<Snapshot>>,
@@ -140,13 +143,15 @@ impl Source {
     pub(crate) fn with_options(options: Options, mode: Mode) -> Result<Source, Error> {
         let socket = match &options.address {
             Address::Unix(socket) => socket.clone(),
-            Address::Embedded | Address::Agent(_) | Address::Members(_) => options.host_paths().socket(),
+            _ => options.host_paths().socket(),
         };
-        // An agent's socket and the link to its mirror are in the same directory.
-        let mirror_path = options
-            .mirror_dir
-            .clone()
-            .unwrap_or_else(|| socket.with_file_name("mirror"));
+        // The mirrors of a shared server are those of unix users, not those of the store's users.
+        let needs_agent =
+            options.credentials.is_some() && matches!(options.address, Address::Embedded | Address::Unix(_));
+        let private_agent = needs_agent.then(|| Options {
+            address: Address::SocketAgent(std::path::absolute(&socket).unwrap_or_else(|_| socket.clone())),
+            ..options.clone()
+        });
         // Report invalid options now, not on first use.
         Client::new(options.clone(), mode)?;
         Ok(Source {
@@ -155,7 +160,8 @@ impl Source {
             clients: Vec::new(),
             options,
             mode,
-            mirror_path,
+            private_agent,
+            mirror_path: PathBuf::new(),
             reader: None,
             snapshot: None,
             skips_older_copies: false,
@@ -191,6 +197,54 @@ impl Source {
         Ok(client)
     }
 
+    /// Returns a client of the server that publishes the mirror.
+    fn publisher(&mut self, timeout: Duration) -> Result<Client, Error> {
+        match &self.private_agent {
+            Some(agent) => Client::new(
+                Options {
+                    call_timeout: timeout,
+                    autostart: self.options.autostart,
+                    ..agent.clone()
+                },
+                self.mode,
+            ),
+            None => self.client(timeout),
+        }
+    }
+
+    /// Sets `mirror_path` to the mirror that is meant for this process.
+    fn locate(&mut self) {
+        self.mirror_path = match self.private_agent.as_ref().unwrap_or(&self.options) {
+            agent if agent.has_private_agent() => agent.host_paths().mirror_link(),
+            _ => {
+                // An agent's socket and the links to its mirrors are in the same directory.
+                let paths = HostPaths::new(self.socket.with_file_name(""));
+                paths
+                    .own_rule_link()
+                    .or_else(|| self.options.mirror_dir.clone())
+                    .unwrap_or_else(|| paths.mirror_link())
+            }
+        };
+    }
+
+    /// Returns whether the server has access rules. Only root and the server's user can find that out.
+    pub fn has_rules(&self) -> bool {
+        let dir = match &self.options.address {
+            // The socket may be outside the data directory.
+            Address::Unix(_) => self
+                .without_autostart()
+                .client(STATUS_TIMEOUT)
+                .and_then(|client| client.agent_status())
+                .ok()
+                .flatten()
+                .map(|agent| agent.data_dir),
+            _ => None,
+        };
+        !HostPaths::new(dir.unwrap_or_else(|| self.socket.with_file_name("")))
+            .rule_links()
+            .is_empty()
+    }
+
     /// Returns the snapshot that reads see, or `None` before the first [`Source::advance`].
     pub fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.snapshot.as_ref()
@@ -214,7 +268,9 @@ impl Source {
     /// Opens the mirror if it exists and is readable. This never starts an agent or waits, so the interrupt
     /// check does not run.
     pub fn peek(&mut self) {
-        if self.reader.is_none() {
+        // The first read of a client with a password checks it, which may wait.
+        if self.reader.is_none() && self.options.credentials.is_none() {
+            self.locate();
             match open(&self.mirror_path) {
                 Ok(reader) => self.reader = Some(reader),
                 Err(error) => self.last_error = Some(error.message),
@@ -260,7 +316,7 @@ impl Source {
             return;
         }
         let agent = self
-            .client(STATUS_TIMEOUT)
+            .publisher(STATUS_TIMEOUT)
             .and_then(|client| client.agent_status());
         if let Ok(Some(agent)) = agent {
             self.record_agent_error(agent);

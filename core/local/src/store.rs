@@ -91,7 +91,7 @@ impl Store {
     pub fn try_read(&self) -> Option<ReadGuard> {
         if self.is_pinned() {
             let state = self.pin.state.load();
-            state.pinned_at.is_some().then_some(ReadGuard(state))
+            state.is_valid_pin().then_some(ReadGuard(state))
         } else {
             let state = self.shared.state.load();
             state.is_newest().then_some(ReadGuard(state))
@@ -111,7 +111,7 @@ impl Store {
     fn advance(&self) -> Result<Arc<State>> {
         // Load before checking the flag, so that a concurrent `unpin` always discards the state installed here.
         while let (old, true) = (self.pin.state.load_full(), self.is_pinned()) {
-            if old.pinned_at.is_some() {
+            if old.is_valid_pin() {
                 return Ok(old);
             }
             let newest = self.shared.newest()?;
@@ -143,7 +143,8 @@ impl Store {
 
     /// Keeps reads at the revision that they see now, and returns it.
     ///
-    /// A write, a conflict, a lock, [`Store::refresh`] and [`Store::sync`] move the pin forward.
+    /// A write, a conflict, a lock, [`Store::refresh`] and [`Store::sync`] move the pin forward. So does the
+    /// withdrawal of a permission.
     pub fn pin(&self) -> Result<i64> {
         let old = self.pin.state.load_full();
         if self.is_pinned() {

@@ -90,10 +90,20 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
         agent = Agent::start(config) => agent?,
         name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
-    let members: Vec<String> = agent.members().iter().map(|member| member.url()).collect();
     let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir())?;
-    announce(agent.data_dir(), agent.socket(), ("endpoints", &members));
-    let name = signals.next().await;
+    let serving = async {
+        announce(agent.data_dir(), agent.socket(), ("endpoints", agent.endpoints()));
+        signals.next().await
+    };
+    let name = tokio::select! {
+        // An agent that has already been refused must not report that it is ready.
+        biased;
+        reason = agent.refused() => {
+            agent.shutdown().await;
+            return Err(format!("{}: {reason}", cfgstore_client::autostart::LOGIN_REFUSED).into());
+        }
+        name = serving => name,
+    };
     tracing::info!(signal = name, "shutting down");
     tokio::select! {
         () = agent.shutdown() => Ok(()),

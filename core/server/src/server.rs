@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::member_source;
 use crate::host::mirror::MirrorThread;
+use crate::host::rules::Rules;
 use crate::net::port::Port;
 use crate::net::routes::{Listeners, Serving};
 use crate::start_error::StartError;
@@ -97,9 +98,11 @@ impl Server {
             tracing::warn!("{warning}");
         }
         // The host's socket is added afterwards, because it must not be advertised.
-        listeners
-            .clients
-            .extend(Port::bind_all(&[ListenAddress::Unix(config.socket_path())]).await?);
+        let rules = Rules::load(&config.local_access, &config.paths())?;
+        for mut port in Port::bind_all(&[ListenAddress::Unix(config.socket_path())]).await? {
+            port.listener.admit(&rules, &config.data_dir)?;
+            listeners.clients.push(port);
+        }
 
         let mut member_config = config.member_config();
         member_config.peer_tls = config.start_peer_tls()?;
@@ -124,7 +127,7 @@ impl Server {
         let ctx = Arc::new(Context::new(member.clone(), config, hashes));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
-        match Server::serve(&ctx, listeners).await {
+        match Server::serve(&ctx, &rules, listeners).await {
             Ok((mirror, serving, tasks)) => Ok(Server {
                 data_dir: ctx.config.data_dir.clone(),
                 socket: ctx.config.socket_path(),
@@ -151,9 +154,10 @@ impl Server {
     /// Starts the mirror, the services and the background tasks.
     async fn serve(
         ctx: &Arc<Context>,
+        rules: &Rules,
         mut listeners: Listeners,
     ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
-        let mirror = member_source::start(ctx.member.clone(), &ctx.config).await?;
+        let mirror = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
         // This is the only call of `set`, so it cannot fail.
         let _ = ctx.metrics.mirror.set(mirror.mirror().progress().clone());
         let mut published = Ok(());

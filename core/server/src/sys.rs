@@ -1,9 +1,9 @@
 //! System calls that the standard library does not wrap. This is the only unsafe code in the crate.
 
-use std::ffi::OsStr;
+use std::ffi::{CString, OsStr, c_char, c_int};
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -95,6 +95,62 @@ pub(crate) fn bound_path(socket: RawFd) -> Option<PathBuf> {
         .take_while(|&byte| byte != 0)
         .collect();
     (!path.is_empty()).then(|| OsStr::from_bytes(&path).into())
+}
+
+/// Returns the supplementary groups that the peer of a unix socket had when it connected.
+pub(crate) fn peer_groups(socket: BorrowedFd<'_>) -> io::Result<Vec<u32>> {
+    let mut groups = vec![0_u32; 32];
+    loop {
+        let mut bytes = size_of_val(&groups[..]) as libc::socklen_t;
+        // SAFETY: `groups` is writable for `bytes` bytes.
+        let result = unsafe {
+            libc::getsockopt(
+                socket.as_raw_fd(),
+                libc::SOL_SOCKET,
+                libc::SO_PEERGROUPS,
+                groups.as_mut_ptr().cast(),
+                &raw mut bytes,
+            )
+        };
+        let error = (result != 0).then(io::Error::last_os_error);
+        // If the buffer was too small, the kernel has stored the size that it needs.
+        groups.resize(bytes as usize / size_of::<u32>(), 0);
+        match error {
+            None => return Ok(groups),
+            Some(error) if error.raw_os_error() == Some(libc::ERANGE) => {}
+            Some(error) => return Err(error),
+        }
+    }
+}
+
+/// Returns the id of a unix user.
+pub(crate) fn user_id(name: &str) -> Option<u32> {
+    look_up(name, libc::getpwnam_r, |user| user.pw_uid)
+}
+
+/// Returns the id of a unix group.
+pub(crate) fn group_id(name: &str) -> Option<u32> {
+    look_up(name, libc::getgrnam_r, |group| group.gr_gid)
+}
+
+type LookUp<T> = unsafe extern "C" fn(*const c_char, *mut T, *mut c_char, usize, *mut *mut T) -> c_int;
+
+fn look_up<T>(name: &str, function: LookUp<T>, id: impl FnOnce(&T) -> u32) -> Option<u32> {
+    let name = CString::new(name).ok()?;
+    // The entry of a group lists all its members.
+    let mut strings: Vec<c_char> = vec![0; 4 << 20];
+    let (mut entry, mut found) = (std::mem::MaybeUninit::uninit(), std::ptr::null_mut());
+    // SAFETY: all pointers are valid for their sizes. Afterwards `found` is null or points to the filled entry.
+    unsafe {
+        function(
+            name.as_ptr(),
+            entry.as_mut_ptr(),
+            strings.as_mut_ptr(),
+            strings.len(),
+            &raw mut found,
+        );
+        found.as_ref().map(id)
+    }
 }
 
 /// Returns the soft limit on open files.

@@ -35,6 +35,16 @@ pub struct ClientSettings {
     pub skip_verify: bool,
 }
 
+impl ClientSettings {
+    /// Reads the common name of the client's certificate, which servers take as its user.
+    pub fn common_name(&self) -> Option<String> {
+        let chain = crate::files::certificates(self.cert_file.as_deref()?).ok()?;
+        crate::certificate::Certificate::parse(chain.first()?)
+            .ok()?
+            .common_name()
+    }
+}
+
 /// Starts TLS on a client's connections. Clones share the loaded files and can be used from any thread.
 #[derive(Clone, Debug)]
 pub struct Connector(Arc<Shared>);

@@ -3,13 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cfgstore_client::SecuritySettings;
+use cfgstore_client::{ErrorKind, SecuritySettings};
 use cfgstore_local::path_setting;
 
 use super::value::RetiredBlocks;
 use super::{Scope, Store};
 use crate::engine::{sapi_name, sys};
-use crate::failure::{Result, invalid};
+use crate::failure::{Failure, Result, invalid};
 use crate::keyring;
 use crate::module::globals;
 
@@ -103,6 +103,11 @@ impl Registry {
             },
             autostart: settings.autostart.get() && !self.is_preloading_as_root(),
         })?);
+        if self.preloading.get() && store.source().has_rules() {
+            let message = "a preload script must not use the store as root or as its owner on a host with \
+                --local-access rules, because all pools inherit what it reads; read in requests instead";
+            return Err(Failure::new(ErrorKind::Denied, message.to_owned()));
+        }
         self.stores
             .borrow_mut()
             .push(((key.map(<[u8]>::to_vec), security), store.clone()));

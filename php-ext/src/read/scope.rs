@@ -63,7 +63,10 @@ impl Scope {
         self.store.ensure_view()?;
         let slot = match self.current(|slots| slots.get_string(name)) {
             Some(slot) => slot,
-            None => self.load(zval::bytes(name))?,
+            None => match self.load(zval::bytes(name))? {
+                Some(slot) => slot,
+                None => return self.read_path(zval::bytes(name), false),
+            },
         };
         match Ref::filter_map(slot, Slot::value) {
             Ok(value) => {
@@ -80,11 +83,12 @@ impl Scope {
             }
             Err(_) => {}
         }
-        self.read_path(zval::bytes(name))
+        self.read_path(zval::bytes(name), true)
     }
 
-    /// Reads a name that is not a key. The longest existing key at its start is the document.
-    fn read_path(&self, name: &[u8]) -> Result<Found<'_>> {
+    /// Reads a name that is not a key. The longest existing key at its start is the document. The read is
+    /// refused if neither the name (`is_readable`) nor any possible document may be read.
+    fn read_path(&self, name: &[u8], mut is_readable: bool) -> Result<Found<'_>> {
         let mut key = name;
         for _ in 0..path::MAX_CANDIDATES {
             let Some(parent) = path::parent(key) else { break };
@@ -92,8 +96,12 @@ impl Scope {
             let hash = zval::hash(key);
             let slot = match self.current(|slots| slots.get(key, hash)) {
                 Some(slot) => slot,
-                None => self.load(key)?,
+                None => match self.load(key)? {
+                    Some(slot) => slot,
+                    None => continue,
+                },
             };
+            is_readable = true;
             if let Ok(document) = Ref::filter_map(slot, Slot::value) {
                 let value =
                     Ref::filter_map(document, |document| path::walk(document, &name[key.len() + 1..]));
@@ -102,6 +110,9 @@ impl Scope {
                     key_length: key.len(),
                 });
             }
+        }
+        if !is_readable {
+            return Err(self.denied("key", name));
         }
         Ok(Found {
             value: None,
@@ -115,21 +126,33 @@ impl Scope {
         Ref::filter_map(self.slots.borrow(), |slots| find(slots).filter(is_current)).ok()
     }
 
+    /// Returns `None` if the key may not be read. That is not cached, so the fast path needs no case for it.
     #[cold]
-    fn load(&self, key: &[u8]) -> Result<Ref<'_, Slot>> {
-        self.with_entry(key, |entry| self.update_slot(key, entry))
+    fn load(&self, key: &[u8]) -> Result<Option<Ref<'_, Slot>>> {
+        self.if_readable(key, |entry| self.update_slot(key, entry))
     }
 
     /// Looks up a key in the current view.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
+        self.if_readable(key, body)?
+            .ok_or_else(|| self.denied("key", key))
+    }
+
+    fn if_readable<T>(
+        &self,
+        key: &[u8],
+        body: impl FnOnce(Option<&Entry>) -> Result<T>,
+    ) -> Result<Option<T>> {
         check_key(key)?;
         let snapshot = self.store.snapshot();
         let mut full_key = self.key_buffer.take();
         full_key.clone_from(&self.prefix);
         full_key.extend_from_slice(key);
-        let entry = snapshot.get(&full_key);
+        let entry = snapshot.covers(&full_key).then(|| snapshot.get(&full_key));
         self.key_buffer.set(full_key);
-        body(entry.map_err(|error| from_mirror(&error))?.as_ref())
+        entry
+            .map(|entry| body(entry.map_err(|error| from_mirror(&error))?.as_ref()))
+            .transpose()
     }
 
     /// Makes the slot of a key current. The value is decoded only if it has changed.
@@ -184,6 +207,9 @@ impl Scope {
         self.store.ensure_view()?;
         let prefix = self.prefixed(prefix);
         let snapshot = self.store.snapshot();
+        if !snapshot.covers_prefix(&prefix) {
+            return Err(self.denied("all keys that start with", &prefix[self.prefix.len()..]));
+        }
         let mut values = Vec::with_capacity(32);
         for entry in snapshot.iter_prefix(&prefix) {
             let entry = entry.map_err(|error| from_mirror(&error))?;
@@ -214,6 +240,17 @@ impl Scope {
             [] => String::new(),
             prefix => format!(" below \"{}\"", String::from_utf8_lossy(prefix)),
         }
+    }
+
+    #[cold]
+    fn denied(&self, what: &str, name: &[u8]) -> Failure {
+        let message = format!(
+            "this process has no permission to read {what} \"{}\"{}; grant it to one of its roles, or see \
+             status()->lastError if it can read nothing",
+            String::from_utf8_lossy(name),
+            self.describe_prefix(),
+        );
+        Failure::new(ErrorKind::Denied, message)
     }
 
     /// Returns the failure for a missing name. See [`Found`] for `key_length`.

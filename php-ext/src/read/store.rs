@@ -20,6 +20,9 @@ pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
     source: RefCell<Source>,
     view: Cell<View>,
+    /// The shared word and the generation with which a fixed view notices that it was withdrawn. The source's
+    /// snapshot keeps the word mapped.
+    validity: Cell<(*const AtomicU64, u64)>,
     request: RequestState,
 }
 
@@ -52,6 +55,7 @@ impl Store {
             keyring: settings.keyring.clone(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
+            validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
         })
     }
@@ -69,7 +73,11 @@ impl Store {
     /// Returns the number of the view if reads need not check for a newer one.
     #[inline(always)]
     pub fn fixed_view(&self) -> Option<u64> {
-        Some(self.request.fixed_view.get()).filter(|&view| view != 0)
+        let (withdrawn_before, generation) = self.validity.get();
+        // SAFETY: a view is fixed only after `advance` has set the pointer, and is released before the source
+        // replaces its snapshot.
+        let is_valid = || unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation;
+        Some(self.request.fixed_view.get()).filter(|&view| view != 0 && is_valid())
     }
 
     #[inline(always)]
@@ -149,6 +157,9 @@ impl Store {
         if newest.number != self.view() {
             globals().registry.retired.count_view();
         }
+        let snapshot = self.snapshot();
+        self.validity
+            .set((ptr::from_ref(snapshot.withdrawn_before()), snapshot.generation()));
         self.view.set(View {
             word: newest.word.cast(),
             seen: newest.seen,

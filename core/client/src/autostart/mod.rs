@@ -8,6 +8,9 @@
 //! A client running as root starts the server as the owner of the data directory, so that the application
 //! keeps access to the store. The server inherits none of root's secrets, groups or resource limits.
 //!
+//! An agent receives the client's password through a pipe, because other processes can see its arguments and
+//! its environment. Such an agent always runs as the client's user.
+//!
 //! The server stays in the client's control group. If the client is a systemd service, stopping it also stops
 //! the server until the next client starts it. A separate unit (see `deploy/`) avoids this.
 
@@ -26,13 +29,16 @@ use tokio::time::{Instant, sleep};
 
 pub use binary::find_binary;
 
-use crate::address::{Address, MemberAddress};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::HostPaths;
 use crate::options::Options;
 use crate::sys::{self, FileLock};
 use crate::trust;
+use crate::{Address, Credentials, TlsOptions};
 use spawn::Started;
+
+/// The start of the message with which an agent exits when the members refuse its password.
+pub const LOGIN_REFUSED: &str = "the login of the agent was refused";
 
 const POLL: Duration = Duration::from_millis(10);
 
@@ -62,6 +68,10 @@ pub(crate) struct Autostart {
     mirror_dir: Option<PathBuf>,
     /// Member URLs for an agent. Empty for the embedded store.
     members: Vec<String>,
+    tls: TlsOptions,
+    credentials: Option<Credentials>,
+    /// Whether the server acts with the identity of this client.
+    is_private: bool,
     binary: Option<PathBuf>,
     seed: Option<PathBuf>,
     timeout: Duration,
@@ -71,18 +81,27 @@ pub(crate) struct Autostart {
 impl Autostart {
     /// Returns `None` if autostart is off or does not apply to the address.
     pub fn of(options: &Options) -> Option<Autostart> {
-        let startable = matches!(options.address, Address::Embedded | Address::Agent(_));
+        let startable = matches!(
+            options.address,
+            Address::Embedded | Address::Agent(_) | Address::SocketAgent(_)
+        );
         (options.autostart && startable).then(|| Autostart::new(options))
     }
 
     fn new(options: &Options) -> Autostart {
         Autostart {
             paths: options.host_paths(),
-            mirror_dir: options.mirror_dir.clone(),
+            mirror_dir: options
+                .mirror_dir
+                .clone()
+                .filter(|_| !options.has_private_agent()),
             members: match &options.address {
-                Address::Agent(members) => members.iter().map(MemberAddress::url).collect(),
+                Address::Agent(_) | Address::SocketAgent(_) => options.address.urls(),
                 Address::Embedded | Address::Unix(_) | Address::Members(_) => Vec::new(),
             },
+            tls: options.tls.clone(),
+            credentials: options.credentials.clone(),
+            is_private: options.has_private_agent(),
             binary: options.cfgstored.clone(),
             seed: options.seed.clone(),
             timeout: options.start_timeout,
@@ -147,6 +166,8 @@ impl Autostart {
                 paths: &self.paths,
                 mirror_dir: self.mirror_dir.as_deref(),
                 members: &self.members,
+                tls: &self.tls,
+                credentials: self.credentials.as_ref(),
                 seed: self.seed.as_deref(),
                 owner,
             };
@@ -197,7 +218,7 @@ impl Autostart {
         let dir = self.paths.data_dir();
         DirBuilder::new()
             .recursive(true)
-            .mode(0o750)
+            .mode(0o700)
             .create(dir)
             .map_err(|error| self.io_error("create the data directory", dir, &error))?;
         trust::check(dir).map_err(|untrusted| {
@@ -206,12 +227,15 @@ impl Autostart {
                 format!("cannot start cfgstored in {}: {untrusted}", dir.display()),
             )
         })?;
+        if self.is_private {
+            trust::check_private(dir)?;
+        }
         let path = self.paths.autostart_lock();
         OpenOptions::new()
             .create(true)
             .truncate(false)
             .write(true)
-            .mode(0o660)
+            .mode(0o600)
             .open(&path)
             .map_err(|error| self.io_error("write", &path, &error))
     }

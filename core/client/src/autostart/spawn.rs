@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
@@ -12,10 +12,10 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, timeout_at};
 
-use super::kind_of;
+use super::{LOGIN_REFUSED, kind_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::HostPaths;
-use crate::sys;
+use crate::{Credentials, TlsOptions, sys};
 
 /// Maximum length of the readiness line on stdout.
 const LINE_MAX_BYTES: usize = 4096;
@@ -46,7 +46,9 @@ impl EarlyExit {
     pub fn into_error(self, paths: &HostPaths) -> Error {
         let full = self.log.contains("No space left on device")
             || sys::free_bytes(paths.data_dir()).is_ok_and(|free| free < FULL_BELOW_BYTES);
-        let (kind, advice) = if full {
+        let (kind, advice) = if self.log.contains(LOGIN_REFUSED) {
+            (ErrorKind::Unauthenticated, String::new())
+        } else if full {
             (
                 ErrorKind::Exhausted,
                 format!(
@@ -77,6 +79,9 @@ pub(super) struct Settings<'a> {
     pub mirror_dir: Option<&'a Path>,
     /// Member URLs for an agent. Empty for the embedded store.
     pub members: &'a [String],
+    /// The identity of an agent. The embedded store ignores both fields.
+    pub tls: &'a TlsOptions,
+    pub credentials: Option<&'a Credentials>,
     /// Seed file that an agent serves until it reaches a member.
     pub seed: Option<&'a Path>,
     /// User to run the server as. `None` keeps the current user.
@@ -89,6 +94,8 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         paths,
         mirror_dir,
         members,
+        tls,
+        credentials,
         seed,
         owner,
     } = settings;
@@ -108,23 +115,36 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
     let data_dir = std::path::absolute(paths.data_dir()).map_err(|error| fault("data directory", error))?;
 
     let mut command = Command::new(binary);
-    command.arg("--data-dir").arg(data_dir);
+    command.arg("--data-dir").arg(data_dir).stdin(Stdio::null());
     if let Some(dir) = mirror_dir {
         let dir = std::path::absolute(dir).map_err(|error| fault("mirror directory", error))?;
         command.arg("--mirror-dir").arg(dir);
     }
     if !members.is_empty() {
         command.arg("--endpoints").arg(members.join(","));
-        if let Some(seed) = seed {
-            let seed = std::path::absolute(seed).map_err(|error| fault("seed", error))?;
-            command.arg("--seed").arg(seed);
+        for (flag, file) in [
+            ("--seed", seed),
+            ("--cacert", tls.ca_file.as_deref()),
+            ("--cert", tls.cert_file.as_deref()),
+            ("--key", tls.key_file.as_deref()),
+        ] {
+            if let Some(file) = file {
+                command
+                    .arg(flag)
+                    .arg(std::path::absolute(file).map_err(|error| fault(flag, error))?);
+            }
+        }
+        command.args(tls.server_name.iter().map(|name| format!("--server-name={name}")));
+        command.args(tls.skip_verify.then_some("--insecure-skip-tls-verify"));
+        if let Some(Credentials { user, password }) = credentials {
+            let stdin = pipe_with(password.read()?.expose()).map_err(|error| fault("password", error))?;
+            command
+                .arg(format!("--user={user}"))
+                .arg("--password-file=-")
+                .stdin(stdin);
         }
     }
-    command
-        .current_dir("/")
-        .stdin(Stdio::null())
-        .stdout(writer)
-        .stderr(written_to);
+    command.current_dir("/").stdout(writer).stderr(written_to);
     command
         .env_clear()
         .envs(environment(std::env::vars_os(), owner.is_some()));
@@ -161,6 +181,17 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         stdout: String::from_utf8_lossy(&line).into_owned(),
         log: tail(&log, log_start),
     }))
+}
+
+/// Returns a pipe from which `line` can be read.
+fn pipe_with(line: &str) -> io::Result<io::PipeReader> {
+    // A longer write could block, because nothing reads yet.
+    if line.len() >= libc::PIPE_BUF || line.contains(['\r', '\n']) {
+        return Err(io::Error::other("it must be one line of less than 4,096 bytes"));
+    }
+    let (reader, mut writer) = io::pipe()?;
+    writeln!(writer, "{line}")?;
+    Ok(reader)
 }
 
 /// Environment variables that the server inherits: those it reads, and `PATH` for wrapper scripts. Others are
@@ -203,7 +234,7 @@ fn open_log(path: &Path) -> io::Result<File> {
         .create(true)
         .read(true)
         .append(true)
-        .mode(0o640)
+        .mode(0o600)
         .open(path)
 }
 

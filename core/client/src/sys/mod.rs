@@ -24,6 +24,17 @@ pub(crate) fn effective_user_id() -> u32 {
     unsafe { libc::geteuid() }
 }
 
+/// Returns the effective group id, followed by the supplementary ones.
+pub(crate) fn group_ids() -> Vec<u32> {
+    // SAFETY: the first call only counts, and the second one writes at most `count` ids.
+    unsafe {
+        let count = libc::getgroups(0, std::ptr::null_mut()).max(0);
+        let mut groups = vec![libc::getegid(); count as usize + 1];
+        libc::getgroups(count, groups[1..].as_mut_ptr());
+        groups
+    }
+}
+
 /// Closes a raw descriptor, which the caller must own.
 pub(crate) fn close(fd: RawFd) {
     // SAFETY: closing is memory-safe for any number; callers own what they close.

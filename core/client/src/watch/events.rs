@@ -60,6 +60,15 @@ impl Backlog {
         self.size_bytes += size_bytes;
     }
 
+    /// Adds a revision without events.
+    pub fn add_empty(&mut self, revision: i64) {
+        self.push(Received {
+            revision,
+            events: Vec::new(),
+            size_bytes: 0,
+        });
+    }
+
     pub fn push(&mut self, received: Received) {
         self.size_bytes += received.size_bytes;
         self.received.push_back(received);

@@ -98,7 +98,8 @@ pub struct Change {
     pub lease: i64,
 }
 
-/// Every change of one revision, in the order in which they were made. Never empty.
+/// Every change of one revision, in the order in which they were made. Only
+/// [`Client::watch_ranges`](crate::Client::watch_ranges) delivers empty batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeBatch {
     /// The revision.

@@ -55,7 +55,12 @@ impl Store {
         }
         let guard = self.read()?;
         let start = [self.prefix(), prefix].concat();
-        let Some(snapshot) = guard.0.snapshot.as_ref().filter(|_| is_mirrored(&start)) else {
+        let Some(snapshot) = guard
+            .0
+            .snapshot
+            .as_ref()
+            .filter(|snapshot| is_mirrored(&start) && snapshot.covers_prefix(&start))
+        else {
             return self.read_from_server(&guard, range);
         };
         let mut entries = snapshot.iter_prefix(&start);
@@ -82,7 +87,7 @@ impl Store {
     }
 
     /// Returns `None` if the read is left to the client core, which also reports invalid keys. A damaged entry
-    /// is read from the server too.
+    /// is read from the server too, and so is a key that the mirror does not cover.
     #[inline(always)]
     fn find<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         let snapshot = guard.0.snapshot.as_ref()?;
@@ -103,7 +108,10 @@ impl Store {
         if key.is_empty() || !is_mirrored(full_key) {
             return None;
         }
-        snapshot.get(full_key).ok()
+        snapshot
+            .get(full_key)
+            .ok()
+            .filter(|found| found.is_some() || snapshot.covers(full_key))
     }
 
     /// Returns whether the keyring has to open the value, or might reject it for being in plaintext.

@@ -82,6 +82,15 @@ impl State {
     }
 
     #[inline]
+    pub fn is_valid_pin(&self) -> bool {
+        self.pinned_at.is_some()
+            && self
+                .snapshot
+                .as_ref()
+                .is_none_or(|snapshot| !snapshot.is_withdrawn())
+    }
+
+    #[inline]
     pub fn is_newest(&self) -> bool {
         self.source.as_ref().is_none_or(|source| {
             coarse_now_ms() < self.check_at_ms
@@ -193,7 +202,9 @@ impl Shared {
                 new.snapshot = source.snapshot().cloned();
                 new.keyring = self.client.keyring()?.and_then(|keyring| keyring.for_reading());
             }
-            Err(error) if error.kind == ErrorKind::Canceled => return Err(error),
+            Err(error) if matches!(error.kind, ErrorKind::Canceled | ErrorKind::Unauthenticated) => {
+                return Err(error);
+            }
             Err(error) if source.snapshot().is_none() && began.elapsed() >= call_timeout => {
                 return Err(error);
             }

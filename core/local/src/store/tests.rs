@@ -2,7 +2,7 @@
 
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::{Address, ErrorKind, Options};
-use cfgstore_mirror::{Entry, Origin, Publisher, PublisherOptions, boot_ms};
+use cfgstore_mirror::{Entry, KeyRanges, Origin, Publisher, PublisherOptions, boot_ms};
 use tempfile::TempDir;
 
 use super::state::Position;
@@ -193,4 +193,22 @@ fn reads_use_the_server_if_the_next_mirror_is_unreadable() {
     let _ = std::fs::remove_file(&control);
     std::fs::write(control, "another format").unwrap();
     assert_eq!(store.read().unwrap().snapshot_id(), None);
+}
+
+#[test]
+fn a_withdrawal_ends_pinned_reads() {
+    let (_dir, mut publisher, store) = open(ReadOptions::default());
+    store.pin().unwrap();
+    publish(&mut publisher, 1, 11);
+    assert_eq!(value(&store), Ok(10));
+    publisher
+        .withdraw(&KeyRanges::from_pairs([("/app/k", "")]))
+        .unwrap();
+    assert_eq!(value(&store), Ok(11));
+    publisher.withdraw(&KeyRanges::default()).unwrap();
+    assert_eq!(
+        store.try_get(&store.read().unwrap(), b"k"),
+        None,
+        "only the server can decide"
+    );
 }

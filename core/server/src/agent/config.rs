@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, Client, ClusterPin, MemberAddress, Options};
+use cfgstore_client::{Address, Client, ClusterPin, Credentials, MemberAddress, Options, TlsOptions};
 
 use crate::start_error::{StartError, check_socket_path};
 
@@ -14,9 +14,15 @@ const MEMBER_FILES: [&str; 2] = ["identity", "wal"];
 /// Settings of a host's agent for one cluster. Start with [`AgentConfig::new`] and override fields as needed.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    /// The cfgstore or etcd members to follow and to forward calls to. Must not be empty.
-    pub members: Vec<MemberAddress>,
-    /// The data directory. It is created with mode 0750 if missing. Only one process may use it at a time,
+    /// The cfgstore or etcd members to follow and to forward calls to, or the socket of a server on this host.
+    pub upstream: Address,
+    /// Settings for `https://` members.
+    pub tls: TlsOptions,
+    /// The user as which the agent logs in.
+    pub credentials: Option<Credentials>,
+    /// Rules that give roles to local processes, in the syntax of `--local-access`.
+    pub local_access: Vec<String>,
+    /// The data directory. It is created with mode 0700 if missing. Only one process may use it at a time,
     /// and it must not contain a member's data.
     pub data_dir: PathBuf,
     /// The host's unix socket; `<data_dir>/cfgstore.sock` when `None`.
@@ -42,7 +48,10 @@ impl AgentConfig {
     /// Returns the default settings for an agent with the given data directory.
     pub fn new(data_dir: impl Into<PathBuf>, members: Vec<MemberAddress>) -> AgentConfig {
         AgentConfig {
-            members,
+            upstream: Address::Members(members),
+            tls: TlsOptions::default(),
+            credentials: None,
+            local_access: Vec::new(),
             data_dir: data_dir.into(),
             socket: None,
             mirror_dir: None,
@@ -56,11 +65,19 @@ impl AgentConfig {
 
     /// Parses the value of `--endpoints`.
     pub fn parse_members(endpoints: &str) -> Result<Vec<MemberAddress>, StartError> {
+        AgentConfig::parse_members_with(endpoints, &TlsOptions::default())
+    }
+
+    /// See [`Address::parse_with`].
+    pub(crate) fn parse_members_with(
+        endpoints: &str,
+        tls: &TlsOptions,
+    ) -> Result<Vec<MemberAddress>, StartError> {
         let refuse = |reason| StartError::Config {
             setting: "--endpoints",
             reason,
         };
-        match Address::parse(endpoints) {
+        match Address::parse_with(endpoints, tls) {
             Ok(Address::Members(members)) => Ok(members),
             Ok(_) => Err(refuse(format!(
                 "{endpoints:?} names no members: use http://host:port[,http://host:port…]"
@@ -70,11 +87,17 @@ impl AgentConfig {
     }
 
     pub(super) fn validate(&self) -> Result<(), StartError> {
-        if self.members.is_empty() {
+        if self.upstream.urls().is_empty() {
             return Err(StartError::Config {
                 setting: "--endpoints",
                 reason: "names no member".to_owned(),
             });
+        }
+        if self.tls != TlsOptions::default() {
+            cfgstore_tls::Connector::new(&self.tls).map_err(|error| StartError::Config {
+                setting: "--cacert, --cert or --key",
+                reason: error.to_string(),
+            })?;
         }
         check_socket_path(self.socket_path())
     }
@@ -114,7 +137,9 @@ impl AgentConfig {
     /// Returns the options for connecting to the members.
     pub(super) fn options(&self) -> Options {
         Options {
-            address: Address::Members(self.members.clone()),
+            address: self.upstream.clone(),
+            tls: self.tls.clone(),
+            credentials: self.credentials.clone(),
             autostart: false,
             connect_timeout: self.connect_timeout,
             ..Options::default()

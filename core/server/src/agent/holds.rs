@@ -5,40 +5,51 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_client::{Client, Error, ErrorKind, Lock, LockOptions, Range};
+use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, Lock, LockOptions, Range, WatchOptions};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::agent_server;
-use tokio::sync::watch;
+use futures_util::future::Either;
+use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::lock_keys::LockKeys;
-use super::remote_source::SyncState;
+use super::callers::{Admission, Callers, TOKEN_HEADERS};
+use super::remote_source::{Shared, SyncState};
+use super::rights::Standing;
 use crate::errors;
 use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
+use crate::host::rules::LocalAccess;
+use crate::net::caller;
 use crate::service::session;
 use crate::stop::Stop;
 
 #[derive(Clone)]
 pub(super) struct Holds {
     pub client: Client,
-    pub keys: Arc<LockKeys>,
+    pub callers: Callers,
     pub stop: Arc<Stop>,
     pub data_dir: PathBuf,
     pub mirror: Mirror,
-    pub sync_state: watch::Receiver<SyncState>,
+    pub shared: Shared,
 }
 
 #[tonic::async_trait]
 impl agent_server::Agent for Holds {
-    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        let mut status = self.mirror.status(&self.data_dir);
-        match &*self.sync_state.borrow() {
+    async fn status(
+        &self,
+        request: Request<pb::StatusRequest>,
+    ) -> Result<Response<pb::StatusResponse>, Status> {
+        // A reader asks for the status when it has waited for a revision.
+        self.shared.catch_up.notify_one();
+        let access = caller::peer_of(&request).local.unwrap_or(LocalAccess::Refused);
+        let mut status = self.mirror.status(&self.data_dir, &access);
+        match &*self.shared.sync_state.borrow() {
+            _ if access == LocalAccess::Refused => {}
             SyncState::Following => {}
             SyncState::Starting => {
                 status.last_error = "the first copy of the members' store is being made".to_owned()
             }
-            SyncState::Failed(reason) => status.last_error = reason.clone(),
+            SyncState::Failed(reason) | SyncState::Refused(reason) => status.last_error = reason.clone(),
         }
         Ok(Response::new(status))
     }
@@ -49,8 +60,22 @@ impl agent_server::Agent for Holds {
         &self,
         request: Request<Streaming<pb::HoldRequest>>,
     ) -> Result<Response<Self::HoldStream>, Status> {
+        let sent: &HeaderMap = request.metadata().as_ref();
+        let tokens = sent
+            .iter()
+            .filter(|(name, _)| TOKEN_HEADERS.contains(&name.as_str()));
+        let mut identity = tokens
+            .map(|(name, token)| (name.clone(), token.clone()))
+            .collect();
+        let admission = self
+            .callers
+            .admit("/cfgstore.v1.Agent/Hold", request.extensions(), &mut identity)?;
         let holder = RemoteHolder {
-            holds: self.clone(),
+            holds: Holds {
+                client: self.client.with_metadata(identity),
+                ..self.clone()
+            },
+            admission,
             lock: None,
         };
         Ok(hold::serve(request.into_inner(), holder))
@@ -60,6 +85,7 @@ impl agent_server::Agent for Holds {
 /// Holds a lock at the remote members.
 struct RemoteHolder {
     holds: Holds,
+    admission: Admission,
     lock: Option<Lock>,
 }
 
@@ -72,6 +98,8 @@ impl Holder for RemoteHolder {
         let Holds { client, stop, .. } = &self.holds;
         // Cancelling the lock future withdraws its queue entry.
         let taken = tokio::select! {
+            biased;
+            status = self.holds.callers.expiry(self.admission) => return HoldEnd::Failed(status),
             taken = client.lock_as_is(acquire.name, &options) => taken,
             end = stream.released_or_closed() => return end,
             () = stop.stopped() => return HoldEnd::Failed(errors::stopped()),
@@ -102,17 +130,45 @@ impl Holder for RemoteHolder {
         // The lease is no longer renewed, but a leader change would reset its TTL, so keep trying to revoke
         // it.
         session::retry_until_stopped(stop, || async {
-            let revoked = client.lease_revoke(lease).await;
-            revoked.map_err(|error| Status::unavailable(error.message))
+            match client.lease_revoke(lease).await {
+                // Another attempt would be refused too. The lease expires by itself.
+                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Unauthenticated) => Ok(()),
+                revoked => revoked.map_err(|error| Status::unavailable(error.message)),
+            }
         })
         .await
     }
 }
 
 impl Holds {
+    /// Waits for the deletion of a key that the mirror's watch does not cover.
+    async fn watch_deletion(&self, lock: &Lock) {
+        if let Ok(mut watch) = self
+            .client
+            .watch(WatchOptions::key(lock.key()).from_revision(lock.token()))
+        {
+            while let Ok(batch) = watch.next().await {
+                if batch
+                    .changes
+                    .iter()
+                    .any(|change| change.kind == ChangeKind::Delete)
+                {
+                    return;
+                }
+            }
+        }
+        // Without a watch, the lock still ends with its lease.
+        std::future::pending().await
+    }
+
     async fn keep(&self, lock: &Lock, stream: &mut HoldStream) -> HoldEnd {
         let key = bytes::Bytes::copy_from_slice(lock.key());
-        let deleted = self.keys.deletion(key.clone(), lock.token());
+        let deleted = match &*self.shared.standing.borrow() {
+            Standing::Admitted(rights) if rights.readable.contains(&key) => {
+                Either::Left(self.shared.keys.deletion(key.clone(), lock.token()))
+            }
+            _ => Either::Right(self.watch_deletion(lock)),
+        };
         // The key may have been deleted before the subscription.
         match self.client.range(&Range::key(&key).keys_only()).await {
             Ok(found) if found.kvs.is_empty() => return HoldEnd::deleted(),
@@ -142,6 +198,7 @@ fn refused(error: &Error) -> HoldEnd {
         ErrorKind::InvalidArgument => HoldEnd::Failed(Status::invalid_argument(text)),
         ErrorKind::TooLarge => HoldEnd::Failed(errors::too_large()),
         ErrorKind::Denied => HoldEnd::Failed(Status::permission_denied(text)),
+        ErrorKind::Unauthenticated => HoldEnd::Failed(Status::unauthenticated(text)),
         ErrorKind::Exhausted => HoldEnd::Failed(Status::resource_exhausted(text)),
         _ => HoldEnd::Failed(Status::unavailable(text)),
     }

@@ -1,15 +1,18 @@
-//! Loads a consistent copy of the whole store by reading pages while a watch reports concurrent changes.
+//! Loads a consistent copy of the readable keys by reading pages while a watch reports concurrent changes.
 //!
 //! Every page is read at the latest revision, so loading completes no matter how quickly the members compact
 //! their history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeBatch, ChangeKind, Client, Error, ErrorKind, Result, Watch, WatchOptions};
+use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::mvccpb::KeyValue;
+use tokio::sync::Notify;
 
 use crate::host::mirror_writer::is_public;
 
@@ -18,11 +21,12 @@ const PAGE_BYTES: usize = 2 << 20;
 const FIRST_PAGE_KEYS: i64 = 256;
 const MAX_PAGE_KEYS: i64 = 10_000;
 
-/// Every key as of one revision.
+/// Every key of `ranges` as of one revision.
 pub(super) struct Loaded {
     /// The cluster id from the response headers.
     pub cluster_id: u64,
     pub revision: i64,
+    pub ranges: KeyRanges,
     kvs: BTreeMap<Bytes, KeyValue>,
 }
 
@@ -38,21 +42,29 @@ impl Loaded {
     }
 }
 
-/// Reads every key. The returned watch continues after the revision of the copy.
+/// Reads every key of `ranges`. The returned watch continues after the revision of the copy. For `catch_up`,
+/// see [`Client::watch_ranges`].
 ///
 /// # Errors
 /// Returns [`ErrorKind::Compacted`] if the watch was interrupted and missed changes, or if the store was
 /// replaced.
-pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
-    let mut watch = client.watch(WatchOptions::prefix("").with_reserved())?;
+pub(super) async fn load(
+    client: &Client,
+    ranges: KeyRanges,
+    catch_up: Arc<Notify>,
+) -> Result<(Loaded, Watch)> {
+    let mut pages = Pages::new(&ranges);
+    let mut watch = match ranges.is_all() {
+        true => client.watch(WatchOptions::prefix("").with_reserved())?,
+        false => client.watch_ranges(pages.unread.clone().into(), catch_up.clone())?,
+    };
     // Open the watch before requesting the first page, so that no change is missed.
     watch.opened().await?;
-    let mut pages = Pages::default();
     let mut limit = FIRST_PAGE_KEYS;
-    while let Some(from) = pages.next_key() {
+    while let Some((key, range_end)) = pages.next_range() {
         let request = pb::RangeRequest {
-            key: from,
-            range_end: Bytes::from_static(b"\0"),
+            key,
+            range_end,
             limit,
             ..Default::default()
         };
@@ -76,12 +88,14 @@ pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
         pages.add(page)?;
         meanwhile.into_iter().for_each(|changes| pages.change(changes));
     }
+    catch_up.notify_one();
     while watch.position() <= pages.newest {
         pages.change(watch.next().await?);
     }
     let loaded = Loaded {
         cluster_id: watch.cluster_id(),
         revision: watch.position() - 1,
+        ranges,
         kvs: pages.kvs,
     };
     Ok((loaded, watch))
@@ -95,21 +109,24 @@ pub(super) async fn load(client: &Client) -> Result<(Loaded, Watch)> {
 #[derive(Default)]
 struct Pages {
     kvs: BTreeMap<Bytes, KeyValue>,
-    /// The last key of the last page.
-    last: Option<Bytes>,
-    is_complete: bool,
+    /// The ranges that remain to be read, in ascending order.
+    unread: VecDeque<(Bytes, Bytes)>,
     /// The revision of the last page, which is the highest.
     newest: i64,
 }
 
 impl Pages {
-    /// Returns the first key of the next page, or `None` after the last page.
-    fn next_key(&self) -> Option<Bytes> {
-        if self.is_complete {
-            return None;
+    fn new(ranges: &KeyRanges) -> Pages {
+        let owned = |(key, end)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(end));
+        Pages {
+            unread: ranges.pairs().map(owned).collect(),
+            ..Pages::default()
         }
-        let after = |last: &Bytes| [&last[..], b"\0"].concat().into();
-        Some(self.last.as_ref().map_or(Bytes::from_static(b"\0"), after))
+    }
+
+    /// Returns the range of the next page, or `None` after the last page.
+    fn next_range(&self) -> Option<(Bytes, Bytes)> {
+        self.unread.front().cloned()
     }
 
     fn add(&mut self, page: pb::RangeResponse) -> Result<()> {
@@ -120,15 +137,17 @@ impl Pages {
             ));
         }
         self.newest = page.header.unwrap_or_default().revision;
-        self.is_complete = !page.more;
-        self.last = page.kvs.last().map(|kv| Bytes::copy_from_slice(&kv.key));
+        if let (Some((_, end)), Some(last), true) = (self.unread.pop_front(), page.kvs.last(), page.more) {
+            self.unread
+                .push_front(([&last.key[..], b"\0"].concat().into(), end));
+        }
         page.kvs.into_iter().for_each(|kv| self.put(kv));
         Ok(())
     }
 
     fn change(&mut self, batch: ChangeBatch) {
         for change in batch.changes {
-            let is_read = self.is_complete || self.last.as_ref().is_some_and(|last| change.key <= last);
+            let is_read = self.unread.front().is_none_or(|(next, _)| change.key < next);
             match change.kind {
                 // A later page will include this change.
                 _ if !is_read => {}
@@ -274,8 +293,8 @@ mod tests {
                 (0..rng.random_range(0..10)).for_each(|_| store.write(rng));
             };
             write(&mut store, rng);
-            let (mut pages, mut seen) = (Pages::default(), store.changes.len());
-            while let Some(from) = pages.next_key() {
+            let (mut pages, mut seen) = (Pages::new(&KeyRanges::all()), store.changes.len());
+            while let Some((from, _)) = pages.next_range() {
                 write(&mut store, rng);
                 let page = store.page(&from, 4);
                 write(&mut store, rng);

@@ -2,6 +2,7 @@
 //!
 //! - [`remote_source`] keeps the mirror up to date with one watch, regardless of the number of local
 //!   processes.
+//! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
 //!
@@ -10,12 +11,15 @@
 //! ancestors can replace it, and the agent then reloads the whole store. A seed does not bind the agent to
 //! any cluster.
 
+mod backlog;
+mod callers;
 mod config;
 mod holds;
 mod load;
 mod lock_keys;
 mod proxy;
 mod remote_source;
+mod rights;
 mod stored_copy;
 
 use std::convert::Infallible;
@@ -23,10 +27,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_client::{ClusterPin, MemberAddress};
+use cfgstore_client::{Credentials, Password};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
@@ -36,16 +40,20 @@ pub use config::AgentConfig;
 use crate::config::ListenAddress;
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::mirror::{Mirror, MirrorThread};
+use crate::host::rules::Rules;
 use crate::net::budget::MemoryBudget;
 use crate::net::listen::{Listener, UnixSocket};
 use crate::net::open_files;
 use crate::net::slots::ConnectionSlots;
 use crate::start_error::StartError;
 use crate::stop::Stop;
+use callers::Callers;
 use holds::Holds;
-use lock_keys::LockKeys;
 use proxy::{MAX_PENDING_BYTES, Proxy};
-use remote_source::SyncState;
+use remote_source::{Shared, SyncState};
+
+/// Maximum number of new connections whose process is being identified.
+const MAX_UNIDENTIFIED: usize = 64;
 
 /// A running agent. It runs on the tokio runtime that started it.
 ///
@@ -56,7 +64,9 @@ pub struct Agent {
     running: Option<Running>,
     data_dir: PathBuf,
     socket: PathBuf,
-    members: Vec<MemberAddress>,
+    endpoints: Vec<String>,
+    /// `None` if the agent can recover from refused credentials.
+    sync_state: Option<watch::Receiver<SyncState>>,
 }
 
 struct Running {
@@ -88,14 +98,16 @@ impl Agent {
         let lock = data_dir::open(&config.paths())?;
         config.check_data_dir()?;
         let mut listener = Listener::bind(&ListenAddress::Unix(config.socket_path())).await?;
-        let (cluster, keys) = (ClusterPin::default(), Arc::new(LockKeys::default()));
-        let (sync_sender, mut sync_state) = watch::channel(SyncState::Starting);
-        let mirror_thread = remote_source::start(&config, cluster.clone(), keys.clone(), sync_sender).await?;
+        let rules = Rules::load(&config.local_access, &config.paths())?;
+        listener.admit(&rules, &config.data_dir)?;
+        let shared = Shared::default();
+        let mut sync_state = shared.sync_state.subscribe();
+        let mirror_thread = remote_source::start(&config, &rules, shared.clone()).await?;
         let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
         // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
 
-        let started = Agent::services(&config, &cluster, mirror_thread.mirror(), sync_state, keys)
+        let started = Agent::services(&config, mirror_thread.mirror(), shared)
             .and_then(|services| listener.publish().map(|()| services));
         let (stop, routes) = match started {
             Ok(started) => started,
@@ -108,15 +120,26 @@ impl Agent {
         let slots = ConnectionSlots::without_reserve(open_files::max_connections(config.max_connections));
         let arrivals = stream::unfold((acceptor, slots), |(acceptor, slots)| async {
             let arrived = acceptor.accept(&slots).await;
-            Some((Ok::<_, Infallible>(arrived), (acceptor, slots)))
+            Some((arrived, (acceptor, slots)))
         });
+        let arrivals = arrivals
+            .map(move |arrived| arrived.identified(rules.clone()).map(Ok::<_, Infallible>))
+            .buffer_unordered(MAX_UNIDENTIFIED);
+        let has_fixed_password = matches!(
+            config.credentials,
+            Some(Credentials {
+                password: Password::Text(_),
+                ..
+            })
+        );
         let serving = tonic::transport::Server::builder()
             .add_routes(routes)
             .serve_with_incoming_shutdown(arrivals, stop.stopped());
         Ok(Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
-            members: config.members.clone(),
+            endpoints: config.upstream.urls(),
+            sync_state: has_fixed_password.then_some(sync_state),
             running: Some(Running {
                 stop,
                 mirror_thread,
@@ -130,23 +153,27 @@ impl Agent {
 
     fn services(
         config: &AgentConfig,
-        cluster: &ClusterPin,
         mirror: &Mirror,
-        sync_state: watch::Receiver<SyncState>,
-        keys: Arc<LockKeys>,
+        shared: Shared,
     ) -> Result<(Arc<Stop>, Routes), StartError> {
         let stop = Arc::new(Stop::default());
-        let client = config.client(cluster)?;
+        let client = config.client(&shared.cluster)?;
+        let callers = Callers {
+            standing: shared.standing.subscribe(),
+            audit: Arc::default(),
+        };
         let holds = Holds {
             client,
-            keys,
+            callers: callers.clone(),
             stop: stop.clone(),
             data_dir: config.data_dir.clone(),
             mirror: mirror.clone(),
-            sync_state,
+            shared: shared.clone(),
         };
         let proxy = Proxy {
-            forwarder: Forwarder::new(&config.options(), cluster),
+            forwarder: Forwarder::new(&config.options(), &shared.cluster),
+            callers,
+            catch_up: shared.catch_up,
             mirror: mirror.progress().clone(),
             stop: stop.clone(),
             request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
@@ -172,9 +199,23 @@ impl Agent {
         self.running.as_ref()?.mirror_thread.mirror().dir()
     }
 
-    /// The members that the agent follows.
-    pub fn members(&self) -> &[MemberAddress] {
-        &self.members
+    /// The URLs of the servers that the agent follows.
+    pub fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
+    /// Waits until the members refuse a password that the agent cannot read again, and returns the reason.
+    /// The caller should then shut down, so that a client with the new password can start another agent.
+    pub async fn refused(&self) -> String {
+        if let Some(mut state) = self.sync_state.clone()
+            && let Ok(SyncState::Refused(reason)) = state
+                .wait_for(|state| matches!(state, SyncState::Refused(_)))
+                .await
+                .as_deref()
+        {
+            return reason.clone();
+        }
+        std::future::pending().await
     }
 
     /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with

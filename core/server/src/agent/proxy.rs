@@ -11,7 +11,7 @@ use cfgstore_proto::etcdserverpb::ResponseHeader;
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -19,6 +19,7 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::codegen::{Body as HttpBody, StdError};
 use tower::Service;
 
+use super::callers::Callers;
 use crate::errors;
 use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
 use crate::net::budget::MemoryBudget;
@@ -38,6 +39,8 @@ pub(super) const MAX_PENDING_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 #[derive(Clone)]
 pub(super) struct Proxy {
     pub forwarder: Forwarder,
+    pub callers: Callers,
+    pub catch_up: Arc<Notify>,
     pub mirror: watch::Receiver<MirrorProgress>,
     pub stop: Arc<Stop>,
     /// Memory budget shared by the requests of all processes.
@@ -69,7 +72,7 @@ impl Proxy {
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<StdError>,
     {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         let path = match head.uri.path_and_query() {
             Some(path) if rpc::is_forwarded(path.path()) => path,
             _ => {
@@ -81,12 +84,28 @@ impl Proxy {
                 return Status::unimplemented(text).into_http();
             }
         };
+        let admission = match self
+            .callers
+            .admit(path.path(), &head.extensions, &mut head.headers)
+        {
+            Ok(admission) => admission,
+            Err(status) => return status.into_http(),
+        };
         if rpc::properties(path.path()).long_running {
-            let stopped = self.stop.stopped();
-            return tokio::select! {
-                response = self.forwarder.stream((path, &head.headers), body) => until_stopped(response, self.stop.stopped()),
-                () = stopped => errors::stopped().into_http(),
+            let (stopped, expiry) = (self.stop.stopped(), self.callers.expiry(admission));
+            // Open watches must not delay the shutdown.
+            let mut interrupt = async {
+                tokio::select! {
+                    () = stopped => errors::stopped(),
+                    status = expiry => status,
+                }
+            }
+            .boxed();
+            let response = tokio::select! {
+                response = self.forwarder.stream((path, &head.headers), body) => response,
+                status = &mut interrupt => return status.into_http(),
             };
+            return response.map(|body| Body::new(Interruptible::new(body, Some(interrupt))));
         }
         let response = self.unary(path, &head.headers, Body::new(body));
         match tokio::time::timeout(CALL_TIMEOUT, response).await {
@@ -111,6 +130,7 @@ impl Proxy {
         };
         let rpc = rpc::properties(path.path());
         let response = self.forwarder.call(path, headers, message, rpc.retryable).await;
+        self.catch_up.notify_one();
         if rpc.waits_for_mirror {
             once_mirrored(response, &self.mirror).await
         } else {
@@ -155,15 +175,6 @@ async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<Mirror
 fn written_header(response: &[u8]) -> Option<ResponseHeader> {
     let message = response.strip_prefix(&[0])?.get(4..)?;
     Written::decode(message).ok()?.header
-}
-
-/// Ends a response stream when the agent stops, so that open watches do not delay the shutdown.
-fn until_stopped(
-    response: Response<Body>,
-    stopped: impl Future<Output = ()> + Send + 'static,
-) -> Response<Body> {
-    let interrupt = stopped.map(|()| errors::stopped()).boxed();
-    response.map(|body| Body::new(Interruptible::new(body, Some(interrupt))))
 }
 
 #[cfg(test)]

@@ -1,31 +1,38 @@
 //! Supplies the host's mirror with the data of remote members, using a single watch.
 //!
-//! The source loads the whole store at one revision and then publishes every later change. While the members
+//! The source loads the readable keys at one revision and then publishes every change. While the members
 //! are unreachable, the data stays published but is no longer marked as current, so readers can determine its
 //! age. The store is loaded again if the watch misses history or the store is restored from a backup. If no
 //! member responds at startup, a [stored copy](super::stored_copy) is served.
+//!
+//! Nothing is received while the agent's [`rights`] are unconfirmed, so that new values are not
+//! published under old permissions.
 
 use std::collections::HashSet;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch};
-use cfgstore_mirror::{Change, Entry, Origin, Snapshot};
+use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::AgentConfig;
+use super::backlog::{Backlog, publish_changes, publish_copy};
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
+use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
 use crate::host::mirror::{MirrorThread, Source};
-use crate::host::mirror_writer::{self, MirrorWriter, is_public};
+use crate::host::mirror_writer::MirrorWriter;
+use crate::host::mirrors::{Layout, Mirrors, Rights};
+use crate::host::rules::Rules;
 use crate::start_error::StartError;
 
 /// Bounds of the exponential backoff between loads.
@@ -36,9 +43,6 @@ const STORED_COPY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of already received revisions that are combined into one generation.
 const MAX_PUBLISHED_REVISIONS: usize = 1024;
 
-/// Maximum size of the keys and values that are buffered while publishing fails.
-const MAX_BACKLOG_BYTES: usize = 64 << 20;
-
 /// Whether the mirror follows the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SyncState {
@@ -47,41 +51,79 @@ pub(super) enum SyncState {
     Following,
     /// The mirror is not being updated, for the given reason.
     Failed(String),
+    /// The members refuse the agent's credentials, and the mirrors have been emptied.
+    Refused(String),
+}
+
+/// What the source shares with the services of the agent.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub cluster: ClusterPin,
+    pub keys: Arc<LockKeys>,
+    pub sync_state: watch::Sender<SyncState>,
+    pub standing: watch::Sender<Standing>,
+    /// Signals that a process may wait for a revision that changed no readable key.
+    pub catch_up: Arc<Notify>,
+}
+
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared {
+            cluster: ClusterPin::default(),
+            keys: Arc::default(),
+            sync_state: watch::Sender::new(SyncState::Starting),
+            standing: watch::Sender::new(Standing::Unknown),
+            catch_up: Arc::default(),
+        }
+    }
 }
 
 /// Starts the mirror thread of an agent. Does not wait for the members.
 pub(super) async fn start(
     config: &AgentConfig,
-    cluster: ClusterPin,
-    keys: Arc<LockKeys>,
-    sync_state: watch::Sender<SyncState>,
+    rules: &Rules,
+    shared: Shared,
 ) -> Result<MirrorThread, StartError> {
-    let options = mirror_writer::publisher_options(&config.paths(), config.mirror_dir.as_deref());
+    let layout = Layout::new(
+        config.paths(),
+        &config.socket_path(),
+        config.mirror_dir.as_deref(),
+        rules,
+    );
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
-    let client = config.client(&cluster)?;
-    let new_source = move |writer: &mut MirrorWriter| {
-        if let Some(id) = known_cluster(writer, stored.last_copy.path()) {
-            cluster.learn(id);
+    let (roles, rights_path) = (rules.roles(), config.paths().last_rights());
+    let client = config.client(&shared.cluster)?;
+    let new_source = move |mirrors: &mut Mirrors| {
+        if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
+            shared.cluster.learn(id);
         }
-        writer.progress().send_modify(|progress| {
+        let rights = Arc::new(rights::load(&rights_path));
+        mirrors.set_rights(&rights, true);
+        mirrors.main.progress().send_modify(|progress| {
             progress.failing = true;
-            if let Some(published) = writer.current() {
+            if let Some(published) = mirrors.main.current() {
                 progress.generation = published.generation();
                 progress.revision = published.revision();
                 progress.cluster_id = published.cluster_id();
             }
         });
+        let standing = shared.standing.subscribe();
+        tokio::spawn(rights::follow(client.clone(), roles, shared.standing.clone()));
         RemoteSource {
-            phase: Phase::loading(client.clone(), &keys),
+            phase: Phase::due(),
+            fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
             backlog: Backlog::default(),
             backoff: MIN_BACKOFF,
+            standing,
+            rights,
+            rights_path,
+            is_paused: true,
             client,
-            keys,
             stored,
-            sync_state,
+            shared,
         }
     };
-    MirrorThread::start(options, false, new_source).await
+    MirrorThread::start(layout, false, new_source).await
 }
 
 /// Returns the id of the cluster that this host has reached before. A seed does not count.
@@ -100,30 +142,38 @@ struct RemoteSource {
     backlog: Backlog,
     /// Delay before the next reload.
     backoff: Duration,
+    /// When to fall back to a stored copy. `None` once that has been tried.
+    fallback_at: Option<Instant>,
+    standing: watch::Receiver<Standing>,
+    /// The rights that the mirrors reflect.
+    rights: Arc<Rights>,
+    rights_path: PathBuf,
+    /// Set while the rights are unconfirmed or empty. The phase then makes no progress.
+    is_paused: bool,
     client: Client,
-    keys: Arc<LockKeys>,
     stored: StoredCopies,
-    sync_state: watch::Sender<SyncState>,
+    shared: Shared,
 }
 
 /// The source cycles through these phases. A failed load skips `Following`.
 enum Phase {
-    Loading {
-        load: LocalBoxFuture<'static, Event>,
-        /// When to fall back to a stored copy. `None` once that has been tried.
-        fallback_at: Option<Instant>,
-    },
+    Loading(LocalBoxFuture<'static, Event>),
     Following(Box<Watch>),
-    BackingOff {
-        until: Instant,
-    },
+    BackingOff { until: Instant },
 }
 
 impl Phase {
-    fn loading(client: Client, keys: &LockKeys) -> Phase {
-        let held_before = keys.held();
+    /// Returns a phase that starts to load without a delay.
+    fn due() -> Phase {
+        Phase::BackingOff {
+            until: Instant::now(),
+        }
+    }
+
+    fn loading(client: Client, ranges: KeyRanges, shared: &Shared) -> Phase {
+        let (held_before, catch_up) = (shared.keys.held(), shared.catch_up.clone());
         let load = async move {
-            match load(&client).await {
+            match load(&client, ranges, catch_up).await {
                 Ok((copy, watch)) => Event::Loaded {
                     copy,
                     watch: Box::new(watch),
@@ -132,14 +182,29 @@ impl Phase {
                 Err(error) => Event::Failed(error),
             }
         };
-        Phase::Loading {
-            load: load.boxed_local(),
-            fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
+        Phase::Loading(load.boxed_local())
+    }
+
+    async fn next_event(&mut self) -> Event {
+        match self {
+            Phase::Loading(load) => load.await,
+            Phase::Following(watch) => match watch.next().await {
+                Ok(first) => {
+                    let (batches, error) = drain_ready(watch, first);
+                    Event::Changes(batches, error)
+                }
+                Err(error) => Event::Failed(error),
+            },
+            Phase::BackingOff { until } => {
+                sleep_until(*until).await;
+                Event::BackoffElapsed
+            }
         }
     }
 }
 
 enum Event {
+    Standing(Standing),
     LoadIsSlow,
     Loaded {
         copy: Loaded,
@@ -161,70 +226,74 @@ impl Source for RemoteSource {
     }
 
     async fn next_event(&mut self) -> Option<Event> {
-        Some(match &mut self.phase {
-            Phase::Loading { load, fallback_at } => tokio::select! {
-                biased;
-                event = load => event,
-                Some(()) = OptionFuture::from(fallback_at.map(sleep_until)) => {
-                    *fallback_at = None;
-                    Event::LoadIsSlow
-                }
-            },
-            Phase::Following(watch) => match watch.next().await {
-                Ok(first) => {
-                    let (batches, error) = drain_ready(watch, first);
-                    Event::Changes(batches, error)
-                }
-                Err(error) => Event::Failed(error),
-            },
-            Phase::BackingOff { until } => {
-                sleep_until(*until).await;
-                Event::BackoffElapsed
-            }
+        Some(tokio::select! {
+            biased;
+            Ok(()) = self.standing.changed() => Event::Standing(self.standing.borrow_and_update().clone()),
+            event = self.phase.next_event(), if !self.is_paused => event,
+            Some(()) = OptionFuture::from(self.fallback_at.map(sleep_until)) => Event::LoadIsSlow,
         })
     }
 
-    fn handle(&mut self, event: Event, writer: &mut MirrorWriter) {
-        if let Err(reason) = self.try_handle(event, writer) {
-            self.schedule_reload(reason, writer);
+    fn handle(&mut self, event: Event, mirrors: &mut Mirrors) {
+        if let Err(reason) = self.try_handle(event, mirrors) {
+            self.schedule_reload(reason, mirrors);
         }
     }
 
     fn is_current(&self) -> bool {
-        matches!(&self.phase, Phase::Following(watch) if watch.is_open()) && self.backlog.is_empty()
+        matches!(&self.phase, Phase::Following(watch) if watch.is_open())
+            && self.backlog.is_empty()
+            && !self.is_paused
     }
 
-    fn after_heartbeat(&mut self, was_removed: bool, writer: &mut MirrorWriter) {
-        self.stored.last_copy.save_if_due(writer.current());
+    fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
+        self.stored.last_copy.save_if_due(mirrors.main.current());
+        // A backlog was received under confirmed rights, so it is published even during a pause.
+        if self.is_paused && self.backlog.is_empty() {
+            if mirrors.main.current().is_none() && mirrors.main.may_try() {
+                self.reload();
+                let standing = self.standing.borrow_and_update().clone();
+                self.handle_standing(standing, mirrors);
+            }
+            return;
+        }
         let Phase::Following(watch) = &self.phase else {
             return;
         };
-        if was_removed {
-            self.schedule_reload("the mirror directory was removed".to_owned(), writer);
+        if was_removed || (mirrors.main.current().is_none() && self.backlog.is_empty()) {
+            self.schedule_reload("the mirror directory was removed".to_owned(), mirrors);
         } else if !self.backlog.is_empty() {
-            if let Err(reason) = self.publish_backlog(writer) {
-                self.schedule_reload(reason, writer);
+            if let Err(reason) = self.publish_backlog(mirrors) {
+                self.schedule_reload(reason, mirrors);
             }
         } else if watch.is_open() {
-            self.report_following(writer);
+            self.report_following(mirrors);
         } else if let Some(error) = watch.last_error() {
-            self.report_failure(error.to_owned(), writer);
+            self.report_failure(error.to_owned(), mirrors);
         }
     }
 
-    fn finish(self, writer: &mut MirrorWriter) {
-        self.stored.last_copy.finish(writer.current());
+    fn finish(self, mirrors: &mut Mirrors) {
+        self.stored.last_copy.finish(mirrors.main.current());
     }
 }
 
 impl RemoteSource {
     /// Handles an event. An error is the reason why the store must be loaded again.
-    fn try_handle(&mut self, event: Event, writer: &mut MirrorWriter) -> Result<(), String> {
+    fn try_handle(&mut self, event: Event, mirrors: &mut Mirrors) -> Result<(), String> {
         match event {
+            Event::Standing(standing) => {
+                self.handle_standing(standing, mirrors);
+                Ok(())
+            }
             Event::LoadIsSlow => {
-                if self.stored.publish_if_mirror_is_empty(writer) {
+                self.fallback_at = None;
+                if self
+                    .stored
+                    .publish_if_mirror_is_empty(mirrors, &self.rights.readable)
+                {
                     let reason = "no member has answered yet, a stored copy is served";
-                    self.report_failure(reason.to_owned(), writer);
+                    self.report_failure(reason.to_owned(), mirrors);
                 }
                 Ok(())
             }
@@ -234,40 +303,102 @@ impl RemoteSource {
                 held_before,
             } => {
                 self.backoff = MIN_BACKOFF;
-                self.keys
+                self.fallback_at = None;
+                self.shared
+                    .keys
                     .keep_only(copy.revision, &held_before, |key| copy.has(key));
                 self.phase = Phase::Following(watch);
                 self.backlog.copy = Some(copy);
-                self.publish_backlog(writer)
+                self.publish_backlog(mirrors)
             }
             Event::Changes(batches, error) => {
                 // Lock holders must be notified immediately, even if publishing fails.
                 let changes = batches.iter().flat_map(|batch| &batch.changes);
                 for deleted in changes.filter(|change| change.kind == ChangeKind::Delete) {
-                    self.keys.deleted(&deleted.key, deleted.revision);
+                    self.shared.keys.deleted(&deleted.key, deleted.revision);
                 }
                 if !self.backlog.add(batches) {
-                    return Err(writer.last_error().unwrap_or_default());
+                    return Err(mirrors.main.last_error().unwrap_or_default());
                 }
-                self.publish_backlog(writer)?;
+                self.publish_backlog(mirrors)?;
                 error.map_or(Ok(()), |error| Err(error.message))
             }
             Event::Failed(error) => Err(error.message),
             Event::BackoffElapsed => {
-                self.phase = Phase::loading(self.client.clone(), &self.keys);
+                self.phase = Phase::loading(self.client.clone(), self.rights.readable.clone(), &self.shared);
+                self.fallback_at.get_or_insert(Instant::now() + STORED_COPY_DELAY);
                 Ok(())
             }
         }
     }
 
-    fn schedule_reload(&mut self, reason: String, writer: &mut MirrorWriter) {
+    fn handle_standing(&mut self, standing: Standing, mirrors: &mut Mirrors) {
+        let was_paused = std::mem::replace(&mut self.is_paused, true);
+        match standing {
+            Standing::Unknown => {}
+            Standing::Unreachable(reason) => self.fall_back(reason, mirrors),
+            Standing::Refused(reason) => {
+                self.set_rights(Arc::default(), mirrors);
+                self.report_failure(reason.clone(), mirrors);
+                self.shared.sync_state.send_replace(SyncState::Refused(reason));
+            }
+            Standing::Admitted(rights) => {
+                self.is_paused = rights.readable.is_empty();
+                self.set_rights(rights, mirrors);
+                if self.is_paused {
+                    self.report_failure(
+                        "the agent's user may read no key; grant it a role".to_owned(),
+                        mirrors,
+                    );
+                } else if was_paused && !matches!(self.phase, Phase::Following(_)) {
+                    self.reload();
+                }
+            }
+        }
+    }
+
+    fn set_rights(&mut self, rights: Arc<Rights>, mirrors: &mut Mirrors) {
+        mirrors.set_rights(&rights, true);
+        if rights.readable.is_empty() && mirrors.main.current().is_none() {
+            // Readers should be refused instead of waiting for a first copy.
+            let origin = Origin {
+                cluster_id: 0,
+                revision: 0,
+                restored: true,
+            };
+            mirrors.publish_full(origin, &rights.readable, &[]);
+        }
+        if rights != self.rights
+            && let Err(error) = rights::save(&self.rights_path, &rights)
+        {
+            tracing::warn!(%error, "the rights were not saved, so rules grant nothing after a restart until a member responds");
+        }
+        if rights.readable != self.rights.readable {
+            self.stored.last_copy.limit_to(&rights.readable);
+            self.reload();
+        }
+        self.rights = rights;
+    }
+
+    fn reload(&mut self) {
         self.backlog = Backlog::default();
-        self.stored.publish_if_mirror_is_empty(writer);
+        self.phase = Phase::due();
+    }
+
+    /// Reports a failure, and serves a stored copy if the mirror has no data.
+    fn fall_back(&mut self, reason: String, mirrors: &mut Mirrors) {
+        self.stored
+            .publish_if_mirror_is_empty(mirrors, &self.rights.readable);
         let reason = match &self.stored.seed_error {
-            Some(seed_error) if writer.current().is_none() => format!("{reason}; {seed_error}"),
+            Some(seed_error) if mirrors.main.current().is_none() => format!("{reason}; {seed_error}"),
             _ => reason,
         };
-        self.report_failure(reason, writer);
+        self.report_failure(reason, mirrors);
+    }
+
+    fn schedule_reload(&mut self, reason: String, mirrors: &mut Mirrors) {
+        self.backlog = Backlog::default();
+        self.fall_back(reason, mirrors);
         self.phase = Phase::BackingOff {
             until: Instant::now() + self.backoff,
         };
@@ -276,137 +407,63 @@ impl RemoteSource {
 
     /// Publishes the backlog, unless the writer is backing off. If publishing fails, the backlog is kept so
     /// that it need not be fetched again. An error is the reason why the store must be loaded again.
-    fn publish_backlog(&mut self, writer: &mut MirrorWriter) -> Result<(), String> {
-        if !writer.may_try() {
+    fn publish_backlog(&mut self, mirrors: &mut Mirrors) -> Result<(), String> {
+        if !mirrors.main.may_try() {
             return Ok(());
         }
         let copy = self.backlog.copy.as_ref();
-        if copy.is_none_or(|copy| publish_copy(writer, copy)) {
+        if copy.is_none_or(|copy| publish_copy(mirrors, copy)) {
             let is_new = self.backlog.copy.take().is_some();
-            if publish_changes(writer, &self.backlog.changes) {
+            if publish_changes(mirrors, &self.backlog.changes) {
                 self.backlog = Backlog::default();
-                self.report_following(writer);
+                self.report_following(mirrors);
                 if is_new {
                     // Readers should not have to wait for the next heartbeat to learn that it is current.
-                    writer.heartbeat(true);
-                    self.stored.last_copy.save_if_due(writer.current());
+                    mirrors.heartbeat(!self.is_paused);
+                    self.stored.last_copy.save_if_due(mirrors.main.current());
                 }
                 return Ok(());
             }
-            if writer.needs_full_copy() {
-                return Err(writer.last_error().unwrap_or_default());
+            if mirrors.main.needs_full_copy() {
+                return Err(mirrors.main.last_error().unwrap_or_default());
             }
         }
-        self.report_failure(writer.last_error().unwrap_or_default(), writer);
+        self.report_failure(mirrors.main.last_error().unwrap_or_default(), mirrors);
         Ok(())
     }
 
-    fn report_following(&self, writer: &MirrorWriter) {
-        match *self.sync_state.borrow() {
+    fn report_following(&self, mirrors: &Mirrors) {
+        match *self.shared.sync_state.borrow() {
+            _ if self.is_paused => return,
             SyncState::Following => return,
-            SyncState::Failed(_) => tracing::info!("the mirror follows the members again"),
+            SyncState::Failed(_) | SyncState::Refused(_) => {
+                tracing::info!("the mirror follows the members again")
+            }
             SyncState::Starting => {}
         }
-        self.sync_state.send_replace(SyncState::Following);
-        if !writer.is_failing() {
-            writer.progress().send_modify(|progress| progress.failing = false);
+        self.shared.sync_state.send_replace(SyncState::Following);
+        if !mirrors.main.is_failing() {
+            mirrors
+                .main
+                .progress()
+                .send_modify(|progress| progress.failing = false);
         }
     }
 
-    fn report_failure(&self, reason: String, writer: &MirrorWriter) {
-        match &*self.sync_state.borrow() {
+    fn report_failure(&self, reason: String, mirrors: &Mirrors) {
+        match &*self.shared.sync_state.borrow() {
             SyncState::Failed(previous) if *previous == reason => return,
             SyncState::Failed(_) => tracing::debug!(%reason, "the mirror does not follow the members yet"),
             _ => {
                 tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy")
             }
         }
-        self.sync_state.send_replace(SyncState::Failed(reason));
-        writer.progress().send_modify(|progress| progress.failing = true);
+        self.shared.sync_state.send_replace(SyncState::Failed(reason));
+        mirrors
+            .main
+            .progress()
+            .send_modify(|progress| progress.failing = true);
     }
-}
-
-/// Data received from the members but not yet published. It accumulates only while publishing fails.
-#[derive(Default)]
-struct Backlog {
-    copy: Option<Loaded>,
-    /// The changes after `copy`, or after the published revision.
-    changes: Vec<ChangeBatch>,
-    changes_bytes: usize,
-}
-
-impl Backlog {
-    fn is_empty(&self) -> bool {
-        self.copy.is_none() && self.changes.is_empty()
-    }
-
-    /// Appends changes. Returns `false` if the backlog is now so large that reloading is better.
-    fn add(&mut self, batches: Vec<ChangeBatch>) -> bool {
-        let changes = batches.iter().flat_map(|batch| &batch.changes);
-        self.changes_bytes += changes
-            .map(|change| change.key.len() + change.value.len())
-            .sum::<usize>();
-        let is_first = self.changes.is_empty();
-        self.changes.extend(batches);
-        is_first || self.changes_bytes <= MAX_BACKLOG_BYTES
-    }
-}
-
-fn publish_copy(writer: &mut MirrorWriter, loaded: &Loaded) -> bool {
-    let served = writer.current().map(|served| served.cluster_id());
-    if served.is_some_and(|cluster_id| cluster_id != loaded.cluster_id) {
-        tracing::warn!(
-            cluster = format!("{:016x}", loaded.cluster_id),
-            "the members have a different store than the mirror: theirs was restored from a \
-             backup of it, or the mirror came from a seed"
-        );
-    }
-    let origin = Origin {
-        cluster_id: loaded.cluster_id,
-        revision: loaded.revision,
-        restored: false,
-    };
-    let entries = loaded.configuration().map(|kv| Entry {
-        key: &kv.key,
-        value: &kv.value,
-        create_revision: kv.create_revision,
-        mod_revision: kv.mod_revision,
-        version: kv.version,
-    });
-    writer.publish(loaded.revision, |publisher, _| {
-        publisher.publish_full(origin, entries).map(Some)
-    })
-}
-
-fn publish_changes(writer: &mut MirrorWriter, batches: &[ChangeBatch]) -> bool {
-    let Some(revision) = batches.last().map(|batch| batch.revision) else {
-        return true;
-    };
-    let all = batches.iter().flat_map(|batch| &batch.changes);
-    let changes = all.filter(|change| is_public(&change.key)).map(|change| {
-        if change.kind == ChangeKind::Delete {
-            return Change::Delete {
-                key: &change.key,
-                mod_revision: change.revision,
-            };
-        }
-        Change::Put(Entry {
-            key: &change.key,
-            value: &change.value,
-            create_revision: change.create_revision,
-            mod_revision: change.revision,
-            version: change.version,
-        })
-    });
-    writer.publish(revision, |publisher, is_new| {
-        if is_new {
-            // The directory was just recreated, so there is no base for these changes.
-            return Err(cfgstore_mirror::PublishError::NoBase {
-                path: publisher.dir().to_path_buf(),
-            });
-        }
-        publisher.publish_changes(revision, changes).map(Some)
-    })
 }
 
 /// Returns `first` with the batches that have already arrived after it, and the error if the watch has

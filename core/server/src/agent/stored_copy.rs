@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::trust;
-use cfgstore_mirror::{Entry, Origin, ReadError, Snapshot};
+use cfgstore_mirror::{Entry, KeyRanges, Origin, ReadError, Snapshot};
 
 use crate::host::last_copy::LastCopy;
-use crate::host::mirror_writer::MirrorWriter;
+use crate::host::mirrors::Mirrors;
 
 pub(super) struct StoredCopies {
     pub last_copy: LastCopy,
@@ -25,8 +25,8 @@ impl StoredCopies {
     }
 
     /// Publishes the last copy or the seed if the mirror has no data. Returns whether it published one.
-    pub fn publish_if_mirror_is_empty(&mut self, writer: &mut MirrorWriter) -> bool {
-        if writer.current().is_some() || !writer.may_try() {
+    pub fn publish_if_mirror_is_empty(&mut self, mirrors: &mut Mirrors, readable: &KeyRanges) -> bool {
+        if mirrors.main.current().is_some() || !mirrors.main.may_try() {
             return false;
         }
         let Some(stored) = self.choose() else {
@@ -46,10 +46,11 @@ impl StoredCopies {
             revision = stored.revision(),
             "no member answers: a stored copy is served"
         );
-        let published = writer.publish(stored.revision(), |publisher, _| {
-            publisher.publish_full(origin, entries).map(Some)
-        });
-        writer.progress().send_modify(|progress| progress.failing = true);
+        let published = mirrors.publish_full(origin, &stored.ranges().intersection(readable), &entries);
+        mirrors
+            .main
+            .progress()
+            .send_modify(|progress| progress.failing = true);
         published
     }
 

@@ -1,4 +1,4 @@
-//! Establishes the caller of a request from its token or certificate, and applies the RPC's [`Needs`].
+//! Establishes the caller of a request from its token, certificate or unix user, and applies the RPC's [`Needs`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,6 +12,7 @@ use super::tokens::now_unix_ms;
 use super::{Call, TokenKind};
 use crate::context::Context;
 use crate::errors;
+use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::net::caller::{self, Peer};
 use crate::rpc::{Needs, Rpc};
 
@@ -106,6 +107,17 @@ fn identify(
         .and_then(|name| caller::text(name.as_bytes(), MAX_NAME_BYTES));
     let Some(token) = auth.is_enabled().then(|| token(headers)).flatten() else {
         caller.user = peer.common_name.as_deref().map(str::to_owned);
+        match &peer.local {
+            // An owner that sends a token wants that user's permissions once authentication is enabled.
+            Some(LocalAccess::Owner) => caller.internal = token(headers).is_none(),
+            Some(LocalAccess::Rule(rule)) => {
+                caller.internal = true;
+                caller.roles = Some(rule.roles.clone());
+                caller.local_user = Some(rule.name.clone());
+            }
+            Some(LocalAccess::Refused) => return Err(Status::permission_denied(NO_RULE)),
+            Some(LocalAccess::Group) | None => {}
+        }
         return Ok(());
     };
     let claims = ctx.auth.tokens.claims(auth.token_secret(), token, now_unix_ms());

@@ -48,7 +48,7 @@ pub enum MirrorUse {
 /// Every limit bounds a resource that would otherwise grow with load or time.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The data directory. It is created with mode 0750 if missing. Only one process may use it at a time.
+    /// The data directory. It is created with mode 0700 if missing. Only one process may use it at a time.
     pub data_dir: PathBuf,
     /// Human-readable name of the member.
     pub name: String,
@@ -63,6 +63,8 @@ pub struct Config {
     pub mirror_dir: Option<PathBuf>,
     /// When to start publishing the mirror. If `mirror_dir` is set, the mirror is always published.
     pub mirror_use: MirrorUse,
+    /// Rules that give roles to local processes, in the syntax of `--local-access`.
+    pub local_access: Vec<String>,
 
     /// Additional addresses that serve only metrics and health checks. Empty by default.
     pub listen_metrics: Vec<ListenAddress>,
@@ -176,6 +178,7 @@ impl Config {
             advertise_client_urls: Vec::new(),
             socket: None,
             mirror_dir: None,
+            local_access: Vec::new(),
             mirror_use: MirrorUse::Always,
             listen_metrics: Vec::new(),
             listen_http: Vec::new(),

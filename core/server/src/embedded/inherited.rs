@@ -28,6 +28,12 @@ impl Inherited {
         let data_dir = real(data_dir);
         let mut files = vec![HostPaths::new(&data_dir).lock()];
         files.extend(mirror_dir.map(real));
+        files.extend(
+            HostPaths::new(&data_dir)
+                .rule_links()
+                .iter()
+                .map(|link| real(link)),
+        );
         files.extend(["wal", "checkpoint", "snapshot"].map(|part| data_dir.join(part)));
         Inherited {
             files,

@@ -3,6 +3,7 @@
 //! Flags can also come from the environment (`ETCD_NAME` for `--name`) or from a file; see [`sources`]. The
 //! other submodules each handle one group of flags.
 
+mod agent;
 mod auth;
 mod discovery;
 mod etcd_only;
@@ -19,7 +20,7 @@ mod values;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use cfgstore_client::host;
+use cfgstore_client::{Address, host};
 use clap::Parser;
 pub use logs::Logging;
 use values::{Switch, listed};
@@ -92,6 +93,12 @@ pub struct Flags {
     /// another machine [default: $CFGSTORE_SEED]
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
+    /// Give roles to local processes: user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES. Repeat the
+    /// flag for more rules. Other users are then refused, except root and the user of cfgstored
+    #[arg(long, value_name = "RULE")]
+    local_access: Vec<String>,
+    #[command(flatten)]
+    agent: agent::AgentFlags,
 
     /// Maximum size of a request, in bytes
     #[arg(long, default_value_t = 3 << 19, value_name = "BYTES")]
@@ -212,7 +219,11 @@ impl Flags {
         let Some(endpoints) = &self.endpoints else {
             return Ok(None);
         };
-        let members = AgentConfig::parse_members(endpoints)?;
+        let tls = self.agent.tls();
+        let (members, socket) = match Address::parse(endpoints) {
+            Ok(socket @ Address::Unix(_)) if self.data_dir.is_some() => (Vec::new(), Some(socket)),
+            _ => (AgentConfig::parse_members_with(endpoints, &tls)?, None),
+        };
         let of_members = [
             ("--listen-client-urls", &self.listen_client_urls),
             ("--advertise-client-urls", &self.advertise_client_urls),
@@ -241,6 +252,10 @@ impl Flags {
             None => host::agent_dir(&host::default_data_dir(), &members),
         };
         let mut config = AgentConfig::new(data_dir, members);
+        config.upstream = socket.unwrap_or(config.upstream);
+        config.local_access = self.local_access.clone();
+        config.tls = tls;
+        config.credentials = self.agent.credentials()?;
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();
         let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
@@ -257,6 +272,7 @@ impl Flags {
                 "is for an agent and requires --endpoints; a member has its own data".to_owned(),
             ));
         }
+        self.agent.check_unused()?;
         let default_dir = self.data_dir.is_none();
         let mut config = Config::new(self.data_dir.unwrap_or_else(host::default_data_dir));
         config.name = self.name;
@@ -303,6 +319,7 @@ impl Flags {
         config.advertise_client_urls = self.advertise_client_urls;
         config.advertise_client_urls.retain(|url| !url.is_empty());
         config.socket = self.socket;
+        config.local_access = self.local_access;
         config.mirror_dir = self.mirror_dir;
         config.max_request_bytes = self.max_request_bytes;
         config.auth = self.auth.read()?;

@@ -14,6 +14,18 @@ use super::{Flags, etcd_only};
 
 /// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
+
+/// Flags that the environment does not set, because scripts use such variables for clients.
+const AGENT_ONLY: [&str; 8] = [
+    "endpoints",
+    "cacert",
+    "cert",
+    "key",
+    "server-name",
+    "insecure-skip-tls-verify",
+    "user",
+    "password-file",
+];
 const CONFIG_FILE: &str = "config-file";
 /// etcd's section for its v3 discovery.
 const DISCOVERY: &str = "discovery-config";
@@ -101,7 +113,11 @@ fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsSt
         let name = current_name(&name).to_owned();
         // Other programs use this prefix too, as in ETCD_ENDPOINTS, ETCD_UNSUPPORTED_ARCH and container link
         // variables.
-        if name != "endpoints" && known.contains(&name) && !given.contains(&name) && !value.is_empty() {
+        if !AGENT_ONLY.contains(&name.as_str())
+            && known.contains(&name)
+            && !given.contains(&name)
+            && !value.is_empty()
+        {
             found.push(format!("--{name}={value}"));
         }
     }
@@ -198,7 +214,7 @@ const DURATIONS: [&str; 5] = [
 ];
 
 /// Flags that are given once for each value. Others take a list as one value, separated by commas.
-const REPEATED: [&str; 1] = ["on-change"];
+const REPEATED: [&str; 2] = ["on-change", "local-access"];
 
 fn flag(name: &str, value: &Yaml) -> Result<Vec<String>, String> {
     let name = current_name(name);

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -56,7 +57,10 @@ fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     let written = path.with_extension("new");
     // Sync the data directory too, because the hooks directory may be new.
     let dirs: Vec<&Path> = path.ancestors().skip(1).take(2).collect();
-    std::fs::create_dir_all(dirs[0])?;
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dirs[0])?;
     let mut file = File::create(&written)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;

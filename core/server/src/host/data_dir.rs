@@ -1,8 +1,8 @@
 //! Creates the data directory with restrictive permissions and locks it while the server runs.
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use cfgstore_client::host::HostPaths;
@@ -11,8 +11,8 @@ use cfgstore_client::trust;
 use crate::start_error::StartError;
 use crate::sys;
 
-/// Only the owner may write. The group has read access, which readers of the mirror need.
-const DIR_MODE: u32 = 0o750;
+/// An existing directory keeps its mode, with which an administrator can admit the server's group.
+const DIR_MODE: u32 = 0o700;
 
 /// A file that exists in a member's data directory after its first start.
 const IDENTITY: &str = "identity";
@@ -43,7 +43,27 @@ pub(crate) fn open(paths: &HostPaths) -> Result<DataDirLock, StartError> {
         .create(data_dir)
         .map_err(|error| StartError::io("create the data directory", data_dir, error))?;
     trust::check(data_dir).map_err(StartError::Untrusted)?;
-    lock(&paths.lock(), data_dir)
+    let lock = lock(&paths.lock(), data_dir)?;
+    make_private(paths)?;
+    Ok(lock)
+}
+
+/// Closes the files that earlier releases left readable for the group, which may include users with a rule.
+fn make_private(paths: &HostPaths) -> Result<(), StartError> {
+    for path in [
+        paths.last_copy(),
+        paths.log(),
+        paths.log().with_extension("log.old"),
+        paths.lock(),
+    ] {
+        let is_own_file =
+            |found: Metadata| found.is_file() && found.uid() == rustix::process::geteuid().as_raw();
+        if path.symlink_metadata().is_ok_and(is_own_file) {
+            std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600))
+                .map_err(|error| StartError::io("change the mode of", &path, error))?;
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a path that is not a directory or that contains another store's data. Serving an empty store there
@@ -75,7 +95,7 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
         .write(true)
         .create(true)
         .truncate(false)
-        .mode(0o640)
+        .mode(0o600)
         .open(path)
         .map_err(|error| StartError::io("write the lock file", path, error))?;
     match sys::try_lock_exclusive(&file) {
@@ -115,8 +135,6 @@ fn holder(file: &File) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     #[test]
@@ -125,7 +143,7 @@ mod tests {
         let paths = HostPaths::new(temp.path().join("a/b"));
         let first = open(&paths).unwrap();
         let mode = std::fs::metadata(paths.data_dir()).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777 & !0o750, 0);
+        assert_eq!(mode & 0o777, 0o700);
 
         let second = open(&paths).unwrap_err();
         match &second {

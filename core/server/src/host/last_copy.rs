@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use cfgstore_mirror::{PublishError, Snapshot};
+use cfgstore_mirror::{KeyRanges, PublishError, Snapshot};
 
 /// Minimum interval between saves.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
@@ -26,11 +26,11 @@ pub(crate) struct LastCopy {
     running: Option<JoinHandle<Attempt>>,
 }
 
-/// A cluster id and a revision.
-type Version = (u64, i64);
+/// A mirror id and a generation. The revision would not do, because it stays the same when rights change.
+type Version = (u64, u64);
 
 fn version(snapshot: &Snapshot) -> Version {
-    (snapshot.cluster_id(), snapshot.revision())
+    (snapshot.mirror_id(), snapshot.generation())
 }
 
 /// The result of a save.
@@ -97,6 +97,18 @@ impl LastCopy {
         }
     }
 
+    /// Removes the copy if it covers keys outside `readable`. The next save is then due immediately.
+    pub fn limit_to(&mut self, readable: &KeyRanges) {
+        self.collect();
+        let covered = Snapshot::open_file(&self.path).map(|saved| saved.ranges());
+        if covered.is_ok_and(|covered| covered.intersection(readable) != covered) {
+            if let Err(error) = std::fs::remove_file(&self.path) {
+                tracing::error!(%error, "the last copy has keys that are no longer readable and cannot be removed");
+            }
+            (self.saved, self.pause) = (None, Duration::ZERO);
+        }
+    }
+
     /// Saves `published` if needed and waits for the disk. Called at shutdown.
     pub fn finish(mut self, published: Option<&Arc<Snapshot>>) {
         self.collect();
@@ -119,7 +131,7 @@ impl LastCopy {
                 self.pause = SAVE_EVERY.max(attempt.took * PAUSE_FACTOR);
             }
             Err(error) => {
-                self.pause = (self.pause * 2).min(MAX_BACKOFF.max(self.pause));
+                self.pause = (self.pause * 2).clamp(SAVE_EVERY, MAX_BACKOFF.max(self.pause));
                 tracing::warn!(%error, "the mirror's last copy could not be saved; it will be retried");
             }
         }

@@ -1,10 +1,11 @@
 //! Supplies the host's mirror with the state of the member in this process.
 
 use std::io;
+use std::sync::Arc;
 
-use cfgstore_mirror::{Change, Entry, Origin, PublishError, Published, Publisher};
+use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
 use cfgstore_replica::Member;
-use cfgstore_store::{Range, Record, State};
+use cfgstore_store::{Auth, Caller, Range, Record, State};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
@@ -12,24 +13,39 @@ use tokio::sync::watch;
 
 use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::{self, MirrorWriter};
+use super::mirrors::{Layout, Mirrors, Rights};
+use super::rules::Rules;
 use crate::config::{Config, MirrorUse};
 use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
 /// demand.
-pub(crate) async fn start(member: Member, config: &Config) -> Result<MirrorThread, StartError> {
+pub(crate) async fn start(
+    member: Member,
+    config: &Config,
+    rules: &Rules,
+) -> Result<MirrorThread, StartError> {
     let paths = config.paths();
     // A mirror left by an earlier process has readers, which may be unable to request it again.
     let on_demand = config.mirror_use == MirrorUse::OnDemand
         && config.mirror_dir.is_none()
+        && rules.is_empty()
         && paths.mirror_link().symlink_metadata().is_err();
-    let options = mirror_writer::publisher_options(&paths, config.mirror_dir.as_deref());
-    MirrorThread::start(options, on_demand, |writer| MemberSource::new(member, writer)).await
+    let layout = Layout::new(paths, &config.socket_path(), config.mirror_dir.as_deref(), rules);
+    let roles = rules.roles();
+    MirrorThread::start(layout, on_demand, |mirrors| {
+        MemberSource::new(member, roles, mirrors)
+    })
+    .await
 }
 
 struct MemberSource {
     member: Member,
     applied: watch::Receiver<i64>,
+    /// The roles that the rules name.
+    roles: Vec<String>,
+    /// The users and roles that the mirrors reflect.
+    auth: Option<Arc<Auth>>,
     /// Set after a restart while the mirror is newer than the member's state. No older revision is published
     /// until this future completes.
     catching_up: Option<BoxFuture<'static, ()>>,
@@ -55,14 +71,14 @@ impl Source for MemberSource {
         }
     }
 
-    fn handle(&mut self, event: Event, writer: &mut MirrorWriter) {
+    fn handle(&mut self, event: Event, mirrors: &mut Mirrors) {
         match event {
             // Respect the backoff: a failed attempt costs as much as a successful one.
-            Event::Applied if !writer.may_try() => {}
-            Event::Applied => self.publish(writer, false),
+            Event::Applied if !mirrors.main.may_try() => self.update_rights(&self.member.state(), mirrors),
+            Event::Applied => self.publish(mirrors, false),
             Event::CaughtUp => {
                 self.catching_up = None;
-                self.publish(writer, true);
+                self.publish(mirrors, true);
             }
         }
     }
@@ -72,43 +88,64 @@ impl Source for MemberSource {
         self.catching_up.is_none() && self.member.has_leader()
     }
 
-    fn after_heartbeat(&mut self, was_removed: bool, writer: &mut MirrorWriter) {
-        if was_removed || (writer.is_failing() && writer.may_try()) {
-            self.publish(writer, was_removed);
+    fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
+        if was_removed || (mirrors.main.is_failing() && mirrors.main.may_try()) {
+            self.publish(mirrors, was_removed);
         }
     }
 
-    fn finish(mut self, writer: &mut MirrorWriter) {
-        self.publish(writer, false);
+    fn finish(mut self, mirrors: &mut Mirrors) {
+        self.publish(mirrors, false);
     }
 }
 
 impl MemberSource {
-    fn new(member: Member, writer: &mut MirrorWriter) -> MemberSource {
+    fn new(member: Member, roles: Vec<String>, mirrors: &mut Mirrors) -> MemberSource {
         let mut source = MemberSource {
             applied: member.applied(),
-            catching_up: catching_up(&member, writer),
+            catching_up: catching_up(&member, &mirrors.main),
+            roles,
+            auth: None,
             member,
         };
         // Always start with a full copy. If the data directory was restored from a backup, its revision
         // numbers refer to a different history than those of the existing mirror.
-        source.publish(writer, true);
+        source.publish(mirrors, true);
         source
     }
 
     /// Publishes the member's current state.
-    fn publish(&mut self, writer: &mut MirrorWriter, full: bool) {
-        if self.catching_up.is_some() && is_newer(writer, &self.member) {
+    fn publish(&mut self, mirrors: &mut Mirrors, full: bool) {
+        if self.catching_up.is_some() && is_newer(&mirrors.main, &self.member) {
             return;
         }
         self.catching_up = None;
         let state = self.member.state();
-        let cluster_id = self.member.cluster_id();
-        let published = writer.progress().borrow().revision;
-        writer.publish(state.revision(), |publisher, is_new| {
-            let full = full || is_new || published == 0;
-            publish(publisher, cluster_id, &state, (!full).then_some(published))
-        });
+        self.update_rights(&state, mirrors);
+        publish(mirrors, self.member.cluster_id(), &state, full);
+    }
+
+    fn update_rights(&mut self, state: &State, mirrors: &mut Mirrors) {
+        let auth = state.auth();
+        // The rights of a member that is catching up are older than the data in its mirrors.
+        if self.catching_up.is_some() || self.auth.as_ref().is_some_and(|known| Arc::ptr_eq(known, auth)) {
+            return;
+        }
+        let readable = |role: &String| {
+            let caller = Caller {
+                roles: Some(vec![role.clone()]),
+                ..Caller::internal()
+            };
+            let pairs = auth.access(&caller).ok()?.readable().to_pairs();
+            Some((role.clone(), KeyRanges::from_pairs(pairs)))
+        };
+        let rights = Rights {
+            readable: KeyRanges::all(),
+            roles: self.roles.iter().filter_map(readable).collect(),
+            auth_enabled: auth.is_enabled(),
+        };
+        mirrors.set_rights(&rights, !rights.auth_enabled);
+        self.auth = Some(auth.clone());
     }
 }
 
@@ -138,38 +175,32 @@ fn is_newer(writer: &MirrorWriter, member: &Member) -> bool {
     })
 }
 
-/// Publishes the changes after revision `published`, or a full copy if that is `None`. Also publishes a full
-/// copy if the mirror belongs to another store, which happens when an empty member receives the data of a
+/// Publishes the changes since the last publish, or a full copy if `full` is set or they are unavailable. A
+/// mirror of another store also gets a full copy, which happens when an empty member receives the data of a
 /// restored cluster.
-fn publish(
-    publisher: &mut Publisher,
-    cluster_id: u64,
-    state: &State,
-    published: Option<i64>,
-) -> Result<Option<Published>, PublishError> {
-    let is_of_this_store = publisher
+fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
+    let main = &mirrors.main;
+    let published = main.progress().borrow().revision;
+    let is_of_this_store = main
         .current()
         .is_some_and(|current| current.cluster_id() == cluster_id);
-    let published = published.filter(|_| is_of_this_store);
-    let changes = published.and_then(|published| changed_records(state, published));
-    let result = match &changes {
-        Some(records) if records.is_empty() && Some(state.revision()) == published => return Ok(None),
-        Some(records) => publisher.publish_changes(state.revision(), records.iter().map(change)),
-        None => publish_full(publisher, cluster_id, state),
-    };
-    match result {
-        Err(
-            PublishError::NoBase { .. } | PublishError::RevisionBackwards { .. } | PublishError::ReadBack(_),
-        ) => publish_full(publisher, cluster_id, state).map(Some),
-        other => other.map(Some),
+    if !full
+        && published != 0
+        && is_of_this_store
+        && let Some(records) = changed_records(state, published)
+    {
+        if state.revision() == published && !main.is_failing() {
+            return;
+        }
+        let changes: Vec<Change<'_>> = records.iter().map(change).collect();
+        if mirrors.publish_changes(state.revision(), &changes) || !mirrors.main.needs_full_copy() {
+            return;
+        }
     }
+    publish_full(mirrors, cluster_id, state);
 }
 
-fn publish_full(
-    publisher: &mut Publisher,
-    cluster_id: u64,
-    state: &State,
-) -> Result<Published, PublishError> {
+fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
     let every = bytes::Bytes::from_static(b"\0");
     let range = Range {
         key: every.clone(),
@@ -186,10 +217,12 @@ fn publish_full(
         revision: state.revision(),
         restored: false,
     };
-    publisher.publish_full(
-        origin,
-        records.iter().filter(|record| is_public(record)).map(entry),
-    )
+    let entries: Vec<Entry<'_>> = records
+        .iter()
+        .filter(|record| is_public(record))
+        .map(entry)
+        .collect();
+    mirrors.publish_full(origin, &KeyRanges::all(), &entries);
 }
 
 /// Returns the changes after `revision`, oldest first, or `None` if they were compacted.
@@ -225,8 +258,8 @@ fn entry(record: &Record) -> Entry<'_> {
 
 #[cfg(test)]
 mod tests {
-    use cfgstore_mirror::PublisherOptions;
-    use cfgstore_store::{Caller, Command, Put, Store};
+    use cfgstore_client::host::HostPaths;
+    use cfgstore_store::{Command, Put, Store};
 
     use super::*;
 
@@ -248,14 +281,18 @@ mod tests {
     #[test]
     fn changes_are_never_put_on_the_copy_of_another_store() {
         let dir = tempfile::tempdir().unwrap();
-        let mut publisher = Publisher::open(PublisherOptions::directory(dir.path().join("mirror"))).unwrap();
+        let paths = HostPaths::new(dir.path());
+        let layout = Layout::new(
+            paths.clone(),
+            &paths.socket(),
+            Some(&paths.mirror_link()),
+            &Rules::default(),
+        );
+        let mut mirrors = Mirrors::open(&layout).unwrap();
         let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
-        publish(&mut publisher, 1, &old.state(), None).unwrap().unwrap();
-        let published = old.state().revision();
-        publish(&mut publisher, 2, &new.state(), Some(published))
-            .unwrap()
-            .unwrap();
-        let current = publisher.current().unwrap();
+        publish(&mut mirrors, 1, &old.state(), true);
+        publish(&mut mirrors, 2, &new.state(), false);
+        let current = mirrors.main.current().unwrap();
         assert_eq!(current.cluster_id(), 2);
         let keys: Vec<_> = current.iter().map(|entry| entry.unwrap().key.to_vec()).collect();
         assert_eq!(keys, [b"new".to_vec(), b"newer".to_vec()]);

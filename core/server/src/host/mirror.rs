@@ -5,15 +5,18 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use cfgstore_mirror::{PublishError, PublisherOptions};
+use cfgstore_mirror::PublishError;
 use cfgstore_proto::cfgstore::v1::StatusResponse;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::mirror_writer::{MirrorProgress, MirrorWriter};
+use super::mirror_writer::MirrorProgress;
+use super::mirrors::{Layout, Mirrors};
+use super::rules::{LocalAccess, NO_RULE};
 use crate::start_error::StartError;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,24 +37,24 @@ pub(crate) trait Source {
     async fn next_event(&mut self) -> Option<Self::Event>;
 
     /// Handles an event, usually by publishing changes.
-    fn handle(&mut self, event: Self::Event, writer: &mut MirrorWriter);
+    fn handle(&mut self, event: Self::Event, mirrors: &mut Mirrors);
 
     /// Returns whether the published data is known to be up to date.
     fn is_current(&self) -> bool;
 
     /// Does periodic work, such as retrying a failed publish. If `was_removed` is true, the mirror directory
     /// has disappeared and the source must publish a full copy.
-    fn after_heartbeat(&mut self, was_removed: bool, writer: &mut MirrorWriter);
+    fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors);
 
     /// Completes pending work before the mirror is closed.
-    fn finish(self, writer: &mut MirrorWriter);
+    fn finish(self, mirrors: &mut Mirrors);
 }
 
 /// A handle through which services observe the mirror. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Mirror {
     progress: watch::Receiver<MirrorProgress>,
-    dir: watch::Receiver<Option<PathBuf>>,
+    layout: Arc<Layout>,
     open_requests: mpsc::Sender<OpenRequest>,
 }
 
@@ -63,12 +66,12 @@ impl Mirror {
     /// Returns the mirror directory, or `None` if it has not been created yet. The path can change if the
     /// directory is removed.
     pub fn dir(&self) -> Option<PathBuf> {
-        self.dir.borrow().clone()
+        self.layout.main.directory.borrow().clone()
     }
 
     /// Opens a mirror that is kept on demand, and waits until it is published or publishing has failed.
     pub async fn ensure_open(&self) -> Result<(), String> {
-        if self.dir.borrow().is_some() {
+        if self.layout.main.directory.borrow().is_some() {
             return Ok(());
         }
         let exited = || "the mirror thread has exited".to_owned();
@@ -78,19 +81,43 @@ impl Mirror {
     }
 
     /// Returns the response to `Agent/Status`, without the details that only a member or only an agent knows.
-    pub fn status(&self, data_dir: &Path) -> StatusResponse {
-        let progress = *self.progress.borrow();
+    pub fn status(&self, data_dir: &Path, access: &LocalAccess) -> StatusResponse {
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let reports = match access {
+            LocalAccess::Owner | LocalAccess::Group => Some(&self.layout.main),
+            LocalAccess::Rule(rule) => self
+                .layout
+                .rules
+                .iter()
+                .find_map(|(known, reports)| (known == rule).then_some(reports)),
+            LocalAccess::Refused => None,
+        };
+        let Some(reports) = reports else {
+            return StatusResponse {
+                version,
+                last_error: NO_RULE.to_owned(),
+                ..StatusResponse::default()
+            };
+        };
+        let (main, progress) = (*self.progress.borrow(), *reports.progress.borrow());
+        let (dir, refusal) = (
+            reports.directory.borrow().clone(),
+            reports.refusal.borrow().clone(),
+        );
         StatusResponse {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version,
             data_dir: data_dir.display().to_string(),
-            mirror_dir: self.dir().unwrap_or_default().display().to_string(),
+            mirror_dir: dir.unwrap_or_default().display().to_string(),
             revision: progress.revision,
             mirror_generation: progress.generation,
             member_id: 0,
             pid: std::process::id(),
             mirror_revision: progress.revision,
-            last_error: progress.last_error().unwrap_or_default(),
-            publish_failed: progress.publish_failed,
+            last_error: refusal
+                .or(progress.last_error())
+                .or(main.last_error())
+                .unwrap_or_default(),
+            publish_failed: progress.publish_failed || main.publish_failed,
         }
     }
 }
@@ -108,16 +135,16 @@ impl MirrorThread {
     ///
     /// A lack of space for the mirror is not an error here, because publishing is retried.
     pub async fn start<S: Source>(
-        options: PublisherOptions,
+        layout: Layout,
         on_demand: bool,
-        new_source: impl FnOnce(&mut MirrorWriter) -> S + Send + 'static,
+        new_source: impl FnOnce(&mut Mirrors) -> S + Send + 'static,
     ) -> Result<MirrorThread, StartError> {
         let failed = |source| StartError::Thread {
             what: "the mirror thread",
             source,
         };
-        let (progress_sender, progress) = watch::channel(MirrorProgress::default());
-        let (dir_sender, dir) = watch::channel(None);
+        let layout = Arc::new(layout);
+        let opened = layout.clone();
         let (open_requests, requests) = mpsc::channel(MAX_OPEN_REQUESTS);
         let (stop, stopped) = oneshot::channel();
         let (started, starting) = oneshot::channel();
@@ -127,17 +154,17 @@ impl MirrorThread {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(Err(failed(error)))),
             };
-            let open = || MirrorWriter::open(options.clone(), progress_sender.clone(), dir_sender.clone());
+            let open = || Mirrors::open(&opened);
             let mut inbox = Inbox { requests, stopped };
             runtime.block_on(async {
                 if on_demand {
                     let _ = started.send(Ok(()));
-                    if let Some((writer, request)) = inbox.open_on_request(open).await {
-                        run(inbox, writer, new_source, |writer| respond(request, writer)).await;
+                    if let Some((mirrors, request)) = inbox.open_on_request(open).await {
+                        run(inbox, mirrors, new_source, |mirrors| respond(request, mirrors)).await;
                     }
                 } else {
                     match open() {
-                        Ok(writer) => run(inbox, writer, new_source, |_| drop(started.send(Ok(())))).await,
+                        Ok(mirrors) => run(inbox, mirrors, new_source, |_| drop(started.send(Ok(())))).await,
                         Err(error) => drop(started.send(Err(error.into()))),
                     }
                 }
@@ -154,8 +181,8 @@ impl MirrorThread {
             .map_err(|_| failed(io::Error::other("it exited during startup")))??;
         Ok(MirrorThread {
             mirror: Mirror {
-                progress,
-                dir,
+                progress: layout.main.progress.subscribe(),
+                layout,
                 open_requests,
             },
             stop,
@@ -181,37 +208,37 @@ impl MirrorThread {
 /// Publishes until the thread is stopped. Calls `on_ready` after the first heartbeat.
 async fn run<S: Source>(
     mut inbox: Inbox,
-    mut writer: MirrorWriter,
-    new_source: impl FnOnce(&mut MirrorWriter) -> S,
-    on_ready: impl FnOnce(&MirrorWriter),
+    mut mirrors: Mirrors,
+    new_source: impl FnOnce(&mut Mirrors) -> S,
+    on_ready: impl FnOnce(&Mirrors),
 ) {
-    let mut source = new_source(&mut writer);
-    let mut heartbeat_due = heartbeat(&mut source, &mut writer);
-    on_ready(&writer);
+    let mut source = new_source(&mut mirrors);
+    let mut heartbeat_due = heartbeat(&mut source, &mut mirrors);
+    on_ready(&mirrors);
     loop {
         match inbox.next(source.next_event(), heartbeat_due).await {
-            Wakeup::Event(event) => source.handle(event, &mut writer),
-            Wakeup::Heartbeat => heartbeat_due = heartbeat(&mut source, &mut writer),
+            Wakeup::Event(event) => source.handle(event, &mut mirrors),
+            Wakeup::Heartbeat => heartbeat_due = heartbeat(&mut source, &mut mirrors),
             // The request arrived while the mirror was being opened, or there is no space for the mirror.
-            Wakeup::OpenRequest(request) => respond(request, &writer),
+            Wakeup::OpenRequest(request) => respond(request, &mirrors),
             Wakeup::Stop => break,
         }
     }
-    source.finish(&mut writer);
-    writer.close();
+    source.finish(&mut mirrors);
+    mirrors.close();
 }
 
 /// Writes a heartbeat and returns the time of the next one.
-fn heartbeat(source: &mut impl Source, writer: &mut MirrorWriter) -> Instant {
-    let was_removed = !writer.heartbeat(source.is_current());
-    source.after_heartbeat(was_removed, writer);
+fn heartbeat(source: &mut impl Source, mirrors: &mut Mirrors) -> Instant {
+    let was_removed = !mirrors.heartbeat(source.is_current());
+    source.after_heartbeat(was_removed, mirrors);
     // The interval starts after this work, so that slow heartbeats cannot starve events.
     Instant::now() + HEARTBEAT_INTERVAL
 }
 
-fn respond(request: OpenRequest, writer: &MirrorWriter) {
+fn respond(request: OpenRequest, mirrors: &Mirrors) {
     // The client may have disconnected.
-    let _ = request.send(writer.last_error().map_or(Ok(()), Err));
+    let _ = request.send(mirrors.main.last_error().map_or(Ok(()), Err));
 }
 
 /// Receives the messages that other threads send to the mirror thread.
@@ -231,8 +258,8 @@ impl Inbox {
     /// Tries to open the mirror for each request until that succeeds. Returns `None` at shutdown.
     async fn open_on_request(
         &mut self,
-        open: impl Fn() -> Result<MirrorWriter, PublishError>,
-    ) -> Option<(MirrorWriter, OpenRequest)> {
+        open: impl Fn() -> Result<Mirrors, PublishError>,
+    ) -> Option<(Mirrors, OpenRequest)> {
         loop {
             let request = tokio::select! {
                 biased;
@@ -240,7 +267,7 @@ impl Inbox {
                 request = self.requests.recv() => request?,
             };
             match open() {
-                Ok(writer) => return Some((writer, request)),
+                Ok(mirrors) => return Some((mirrors, request)),
                 Err(error) => {
                     tracing::error!(%error, "cannot open the mirror that a local process requested");
                     let _ = request.send(Err(error.to_string()));

@@ -1,4 +1,4 @@
-//! Writes the host's mirror: wraps the publisher with backoff, recovery from a removed directory, and
+//! Writes one mirror: wraps the publisher with backoff, recovery from a removed directory, and
 //! progress reports.
 
 use std::path::{Path, PathBuf};
@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::RESERVED_PREFIX;
 use cfgstore_client::host::HostPaths;
-use cfgstore_mirror::{Location, PublishError, Published, Publisher, PublisherOptions, Snapshot};
+use cfgstore_mirror::{
+    Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
+};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::sync::watch;
 
@@ -18,6 +20,19 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The usual location of mirrors. Without it, the data directory is used, which is slower to publish but as
 /// fast to read.
 const TMPFS: &str = "/dev/shm";
+
+/// The modes of a mirror's directory without and with access for the server's group.
+pub(crate) const PRIVATE_MODE: u32 = 0o700;
+pub(crate) const SHARED_MODE: u32 = 0o750;
+
+/// The channels on which other threads observe a mirror.
+#[derive(Clone, Default)]
+pub(crate) struct Reports {
+    pub progress: watch::Sender<MirrorProgress>,
+    pub directory: watch::Sender<Option<PathBuf>>,
+    /// Why the readers of a rule's mirror may read nothing.
+    pub refusal: watch::Sender<Option<String>>,
+}
 
 /// The state of the mirror as other threads see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,8 +106,7 @@ pub(crate) struct MirrorWriter {
     options: PublisherOptions,
     /// `None` while there is no usable directory.
     publisher: Option<Publisher>,
-    progress: watch::Sender<MirrorProgress>,
-    directory: watch::Sender<Option<PathBuf>>,
+    reports: Reports,
     /// Set if the last publish failed.
     failure: Option<Failure>,
 }
@@ -108,18 +122,13 @@ struct Failure {
 }
 
 impl MirrorWriter {
-    /// Opens the mirror, keeping the data of the previous process, and sends its path to `directory`. If
+    /// Opens the mirror, keeping the data of the previous process, and reports its path. If
     /// shared memory is full, a later publish creates the mirror.
-    pub fn open(
-        options: PublisherOptions,
-        progress: watch::Sender<MirrorProgress>,
-        directory: watch::Sender<Option<PathBuf>>,
-    ) -> Result<MirrorWriter, PublishError> {
+    pub fn open(options: PublisherOptions, reports: Reports) -> Result<MirrorWriter, PublishError> {
         let mut writer = MirrorWriter {
             options,
             publisher: None,
-            progress,
-            directory,
+            reports,
             failure: None,
         };
         match writer.open_publisher() {
@@ -135,7 +144,9 @@ impl MirrorWriter {
         if let Some(damage) = publisher.found_damage() {
             tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
         }
-        self.directory.send_replace(Some(publisher.dir().to_path_buf()));
+        self.reports
+            .directory
+            .send_replace(Some(publisher.dir().to_path_buf()));
         Ok(publisher)
     }
 
@@ -144,8 +155,12 @@ impl MirrorWriter {
         self.publisher.as_ref().and_then(Publisher::current)
     }
 
+    pub fn reports(&self) -> &Reports {
+        &self.reports
+    }
+
     pub fn progress(&self) -> &watch::Sender<MirrorProgress> {
-        &self.progress
+        &self.reports.progress
     }
 
     /// Returns whether the last publish failed.
@@ -182,20 +197,60 @@ impl MirrorWriter {
         )
     }
 
-    /// Calls `write` to publish `revision`, and returns whether it succeeded.
-    ///
-    /// The second argument of `write` is true for a newly opened publisher, which needs a full copy. `write`
-    /// returns `None` if there is nothing to publish. After a failure, retry once [`MirrorWriter::may_try`]
-    /// allows it.
-    pub fn publish(
-        &mut self,
-        revision: i64,
-        write: impl FnOnce(&mut Publisher, bool) -> Result<Option<Published>, PublishError>,
-    ) -> bool {
-        match self.try_publish(revision, write) {
+    /// Withdraws the published keys that are outside `readable`. This ignores the backoff.
+    pub fn limit_to(&mut self, readable: &KeyRanges) {
+        let published = self.current().map(|current| current.ranges());
+        if published.is_some_and(|published| published.intersection(readable) != published) {
+            self.withdraw(readable);
+        }
+    }
+
+    /// Admits or excludes the server's group.
+    pub fn share_with_group(&mut self, is_shared: bool) {
+        let mode = if is_shared { SHARED_MODE } else { PRIVATE_MODE };
+        if std::mem::replace(&mut self.options.dir_mode, mode) == mode {
+            return;
+        }
+        let changed = self
+            .publisher
+            .as_mut()
+            .map(|publisher| publisher.set_dir_mode(mode));
+        if !is_shared {
+            self.withdraw(&KeyRanges::all());
+        }
+        if let Some(Err(error)) = changed {
+            // Nothing more is published until the directory has been opened with the new mode.
+            self.abandon_dir();
+            self.note_failure(error);
+        }
+    }
+
+    /// The revision stays the same, so this neither counts as progress nor ends a failure.
+    fn withdraw(&mut self, kept: &KeyRanges) {
+        if let Some(Err(error)) = self.publisher.as_mut().map(|publisher| publisher.withdraw(kept)) {
+            self.note_failure(error);
+        }
+    }
+
+    /// Publishes changes on top of the current generation, and returns whether that succeeded.
+    pub fn publish_changes(&mut self, revision: i64, changes: &[Change<'_>]) -> bool {
+        let has_base = self.current().is_some();
+        self.publish(|publisher| match has_base {
+            true => publisher.publish_changes(revision, changes.iter().copied()),
+            // A directory that was just opened may hold any earlier revision.
+            false => Err(PublishError::NoBase {
+                path: publisher.dir().to_path_buf(),
+            }),
+        })
+    }
+
+    /// Calls `write` to publish a generation, and returns whether it succeeded. After a failure, retry once
+    /// [`MirrorWriter::may_try`] allows it.
+    pub fn publish(&mut self, write: impl FnOnce(&mut Publisher) -> Result<Published, PublishError>) -> bool {
+        match self.try_publish(write) {
             Ok(()) => {
                 if self.failure.take().is_some() {
-                    tracing::info!(revision, "the mirror is published again");
+                    tracing::info!("the mirror is published again");
                 }
                 true
             }
@@ -211,26 +266,22 @@ impl MirrorWriter {
 
     fn try_publish(
         &mut self,
-        revision: i64,
-        write: impl FnOnce(&mut Publisher, bool) -> Result<Option<Published>, PublishError>,
+        write: impl FnOnce(&mut Publisher) -> Result<Published, PublishError>,
     ) -> Result<(), PublishError> {
-        let is_new = self.publisher.is_none();
-        if is_new {
+        if self.publisher.is_none() {
             self.publisher = Some(self.open_publisher()?);
         }
         let Some(publisher) = &mut self.publisher else {
             unreachable!("it was opened above")
         };
         let began = Instant::now();
-        let Some(done) = write(publisher, is_new)? else {
-            return Ok(());
-        };
+        let done = write(publisher)?;
         if done.rewrite_deferred {
             tracing::warn!("the mirror's file system is short of space, only a delta was published");
         }
-        self.progress.send_replace(MirrorProgress {
+        self.reports.progress.send_replace(MirrorProgress {
             generation: done.generation,
-            revision,
+            revision: publisher.current().map_or(0, |published| published.revision()),
             cluster_id: publisher.current().map_or(0, |published| published.cluster_id()),
             last_publish: began.elapsed(),
             failing: false,
@@ -263,7 +314,7 @@ impl MirrorWriter {
             missing_space,
         });
         let publish_failed = !self.needs_full_copy();
-        self.progress.send_modify(|progress| {
+        self.reports.progress.send_modify(|progress| {
             progress.failing = true;
             progress.publish_failed = publish_failed;
         });
@@ -314,7 +365,7 @@ mod tests {
     use super::*;
 
     fn writer(options: PublisherOptions) -> MirrorWriter {
-        MirrorWriter::open(options, watch::Sender::default(), watch::Sender::default()).unwrap()
+        MirrorWriter::open(options, Reports::default()).unwrap()
     }
 
     fn publish(writer: &mut MirrorWriter, value: &[u8]) -> bool {
@@ -330,9 +381,7 @@ mod tests {
             mod_revision: 1,
             version: 1,
         };
-        writer.publish(1, |publisher, _| {
-            publisher.publish_full(origin, [entry]).map(Some)
-        })
+        writer.publish(|publisher| publisher.publish_full(origin, [entry]))
     }
 
     #[test]

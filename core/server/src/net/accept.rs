@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tonic::transport::server::Connected;
 
 use crate::context::Context;
+use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
@@ -55,6 +56,8 @@ pub(crate) struct ListenerServices {
     pub tls: Option<ServerTls>,
     pub serves_plain_text: bool,
     pub is_loopback: bool,
+    /// The rules for local processes, if this is the host's socket.
+    pub rules: Option<Rules>,
     pub ctx: Arc<Context>,
 }
 
@@ -77,7 +80,10 @@ pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     while open.join_next().await.is_some() {}
 }
 
-async fn dispatch(connection: Connection, services: ListenerServices) {
+async fn dispatch(mut connection: Connection, services: ListenerServices) {
+    if let Some(rules) = &services.rules {
+        connection = connection.identified(rules.clone()).await;
+    }
     let slot = connection.slot().clone();
     let limit = |time: Duration| {
         if slot.is_reserve() {

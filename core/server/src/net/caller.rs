@@ -11,6 +11,7 @@ use tonic::Request;
 use tonic::codegen::http::HeaderMap;
 
 use crate::auth::Call;
+use crate::host::rules::LocalAccess;
 use crate::net::budget::ConnectionBytes;
 use crate::watch::WaitingBytes;
 
@@ -37,6 +38,8 @@ pub(crate) struct Peer {
     pub is_loopback_port: bool,
     /// The streams that the client's address may still open, or `None` without a limit.
     pub streams: Option<Arc<Semaphore>>,
+    /// The access of a process on the host's socket. `None` for all other listeners.
+    pub local: Option<LocalAccess>,
     /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
     /// Memory used by the connection's requests.

@@ -8,12 +8,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use cfgstore_client::host::Process;
 use cfgstore_tls::{Alpn, ServerTls};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
+use crate::host::rules::Rules;
 use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
@@ -40,6 +42,8 @@ pub(crate) struct Connection {
     /// Byte counters. Set once the client is known to use HTTP/2.
     traffic: Option<Arc<Traffic>>,
     peer: Peer,
+    /// The local process at the other end and its id, until it is identified.
+    process: Option<(Process, i32)>,
     /// `None` for HTTP/2, where many responses share the connection.
     write_timeout: Option<WriteTimeout>,
     slot: Arc<Slot>,
@@ -90,8 +94,11 @@ impl Connection {
     }
 
     pub fn unix(stream: LocalStream, slot: Slot) -> Connection {
-        let user = stream.peer_user.map(|id| format!("unix:uid={id}").into());
-        Connection::new(Socket::unix(stream), user, slot)
+        let user = stream.peer.map(|peer| format!("unix:uid={}", peer.uid()).into());
+        Connection {
+            process: stream.peer_process(),
+            ..Connection::new(Socket::unix(stream), user, slot)
+        }
     }
 
     fn new(socket: Socket, address: Option<Arc<str>>, slot: Slot) -> Connection {
@@ -107,6 +114,7 @@ impl Connection {
             },
             slot: Arc::new(slot),
             ip: None,
+            process: None,
             _admitted: None,
         }
     }
@@ -144,6 +152,12 @@ impl Connection {
     /// because a PHP worker may pause at any byte between two calls.
     pub fn limit_header_time(&mut self, limit: Duration) {
         self.socket.header_timeout = self.ip.map(|_| HeaderTimeout::new(limit));
+    }
+
+    /// Applies the host's rules to the process at the other end.
+    pub async fn identified(mut self, rules: Rules) -> Connection {
+        self.peer.local = Some(rules.access_of(self.process.take()).await);
+        self
     }
 
     /// Starts to count traffic and to batch writes. For HTTP/2, where many responses are ready at the same

@@ -10,6 +10,7 @@ use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use crate::config::ListenAddress;
+use crate::host::rules::Rules;
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
@@ -41,6 +42,8 @@ pub(crate) struct UnixSocket {
     path: PathBuf,
     /// The temporary path of the socket until it is renamed to `path`.
     hidden: Option<PathBuf>,
+    /// Set for the host's socket, which identifies processes by their unix user.
+    pub rules: Option<Rules>,
 }
 
 impl Listener {
@@ -81,6 +84,15 @@ impl Listener {
             std::fs::Permissions::from_mode(MONITORING_SOCKET_MODE),
         )
         .map_err(|error| StartError::io("change the mode of", socket.file(), error))
+    }
+
+    /// Makes this the host's socket, and lets the subjects of `rules` connect to it.
+    pub fn admit(&mut self, rules: &Rules, data_dir: &Path) -> Result<(), StartError> {
+        let Listener::Unix(socket) = self else {
+            return Ok(());
+        };
+        socket.rules = Some(rules.clone());
+        rules.open_paths(data_dir, socket.file())
     }
 
     /// Starts accepting. A unix socket must already be published. Dropping the returned [`UnixSocket`]
@@ -150,6 +162,7 @@ impl UnixSocket {
             listener: Some(listener),
             path: path.to_path_buf(),
             hidden: Some(hidden),
+            rules: None,
         };
         std::fs::set_permissions(socket.file(), std::fs::Permissions::from_mode(SOCKET_MODE))?;
         Ok(socket)

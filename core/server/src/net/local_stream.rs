@@ -6,15 +6,17 @@
 //! is blocked.
 
 use std::io::{self, IoSlice};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use cfgstore_client::host::Process;
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown, sendmsg, shutdown};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::net::unix::UCred;
 
 use crate::sys;
 
@@ -23,8 +25,8 @@ use crate::sys;
 pub(crate) struct LocalStream {
     pub reading: LocalReading,
     pub writing: LocalWriting,
-    /// The user id of the peer, if the kernel reports it.
-    pub peer_user: Option<u32>,
+    /// The credentials of the peer, if the kernel reports them.
+    pub peer: Option<UCred>,
 }
 
 /// The reading half of a [`LocalStream`].
@@ -42,7 +44,7 @@ pub(crate) struct LocalWriting {
 impl LocalStream {
     /// Wraps a connected socket. Must be called within a tokio runtime.
     pub fn new(stream: tokio::net::UnixStream) -> io::Result<LocalStream> {
-        let peer_user = stream.peer_cred().ok().map(|peer| peer.uid());
+        let peer = stream.peer_cred().ok();
         let socket = Arc::new(OwnedFd::from(stream.into_std()?));
         Ok(LocalStream {
             reading: LocalReading(sys::registered(socket.clone(), Interest::READABLE)?),
@@ -50,8 +52,24 @@ impl LocalStream {
                 socket,
                 writable: None,
             },
-            peer_user,
+            peer,
         })
+    }
+
+    /// Returns the peer as it was when it connected, and its process id, which is 0 in another namespace.
+    pub fn peer_process(&self) -> Option<(Process, i32)> {
+        let peer = self.peer?;
+        let mut groups = vec![peer.gid()];
+        // Linux reports supplementary groups since 4.13.
+        groups.extend(sys::peer_groups(self.writing.socket.as_fd()).unwrap_or_default());
+        Some((
+            Process {
+                uid: peer.uid(),
+                groups,
+                pool: None,
+            },
+            peer.pid().unwrap_or(0),
+        ))
     }
 }
 

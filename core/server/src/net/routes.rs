@@ -83,6 +83,7 @@ impl Serving {
                 let tls = listeners.tls.clone().filter(|_| port.serves_tls());
                 let (serves_plain_text, is_loopback) = (port.serves_plain_text(), port.is_loopback());
                 let (acceptor, socket) = port.listener.into_acceptor();
+                let rules = socket.as_ref().and_then(|socket| socket.rules.clone());
                 serving.sockets.extend(socket);
                 let (handlers, slots) = match acceptor {
                     Acceptor::Tcp(_) => (&tcp, &tcp_slots),
@@ -104,6 +105,7 @@ impl Serving {
                     tls,
                     serves_plain_text,
                     is_loopback,
+                    rules,
                     ctx: ctx.clone(),
                 };
                 serving.tasks.spawn(serve(acceptor, services));

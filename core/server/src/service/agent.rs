@@ -15,6 +15,8 @@ use crate::context::Context;
 use crate::errors;
 use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
+use crate::host::rules::LocalAccess;
+use crate::net::caller;
 use crate::service::kv::mismatch;
 use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::session;
@@ -28,14 +30,25 @@ pub(super) struct AgentService {
 
 #[tonic::async_trait]
 impl agent_server::Agent for AgentService {
-    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+    async fn status(
+        &self,
+        request: Request<pb::StatusRequest>,
+    ) -> Result<Response<pb::StatusResponse>, Status> {
+        let access = match caller::peer_of(&request).local.unwrap_or(LocalAccess::Group) {
+            LocalAccess::Group if self.ctx.member.state().auth().is_enabled() => LocalAccess::Refused,
+            access => access,
+        };
+        let data_dir = &self.ctx.config.data_dir;
+        if access == LocalAccess::Refused {
+            return Ok(Response::new(self.mirror.status(data_dir, &access)));
+        }
         // A local process that requests the status is about to read the mirror.
         let opened = if self.local {
             self.mirror.ensure_open().await
         } else {
             Ok(())
         };
-        let mut status = self.mirror.status(&self.ctx.config.data_dir);
+        let mut status = self.mirror.status(data_dir, &access);
         status.revision = self.ctx.member.state().revision();
         status.member_id = self.ctx.member_id;
         if let Err(error) = opened {

@@ -96,7 +96,7 @@ async fn is_found_through_the_link_and_continues_after_a_restart() {
     let server = Server::start(config.clone()).await.unwrap();
     let directory = std::fs::canonicalize(&link).unwrap();
     assert_eq!(directory, server.mirror_dir().unwrap());
-    assert_eq!(std::fs::metadata(&directory).unwrap().mode() & 0o777, 0o750);
+    assert_eq!(std::fs::metadata(&directory).unwrap().mode() & 0o777, 0o700);
     let mut reader = Reader::open(&link).unwrap();
     let generation = reader.snapshot().unwrap().generation();
     server.shutdown().await;

@@ -1,0 +1,117 @@
+//! Decides with whose permissions the agent makes a call for a local process.
+//!
+//! The agent checks no keys itself. It names the roles of the process's rule, and the members enforce them.
+
+use std::sync::Arc;
+
+use cfgstore_client::upstream::{AUTHENTICATE, NOTHING_SENT};
+use cfgstore_store::Caller;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio::sync::watch;
+use tonic::Status;
+use tonic::codegen::http::{Extensions, HeaderMap, HeaderValue};
+
+use super::rights::Standing;
+use crate::audit::{AuditLog, Event};
+use crate::auth::{LOCAL_USER, ROLES};
+use crate::host::rules::{LocalAccess, NO_RULE};
+use crate::net::caller::Peer;
+
+/// The names under which servers accept a token.
+pub(super) const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
+
+#[derive(Clone)]
+pub(super) struct Callers {
+    pub standing: watch::Receiver<Standing>,
+    pub audit: Arc<AuditLog>,
+}
+
+/// The condition under which a call was admitted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admission {
+    Unconditional,
+    /// Only the caller's own token limits the call, and members ignore tokens while authentication is off.
+    WhileAuthIsEnabled,
+}
+
+impl Callers {
+    /// Sets the headers that identify the caller to the members, or refuses the call.
+    pub fn admit(
+        &self,
+        path: &str,
+        extensions: &Extensions,
+        headers: &mut HeaderMap,
+    ) -> Result<Admission, Status> {
+        headers.remove(ROLES);
+        headers.remove(LOCAL_USER);
+        let peer = extensions.get::<Peer>();
+        let rule = match peer.and_then(|peer| peer.local.as_ref()) {
+            Some(LocalAccess::Owner | LocalAccess::Group) => return Ok(Admission::Unconditional),
+            _ if path == AUTHENTICATE => return Ok(Admission::Unconditional),
+            Some(LocalAccess::Rule(rule)) => Some(rule),
+            Some(LocalAccess::Refused) | None => None,
+        };
+        let refuse = |reason: &str| {
+            let caller = Caller {
+                local_user: rule.map(|rule| rule.name.clone()),
+                address: peer.and_then(|peer| peer.address.as_deref()).map(str::to_owned),
+                ..Caller::default()
+            };
+            let status = Status::permission_denied(reason);
+            self.audit
+                .record(Event::Refusal, &caller, path, "", Some(&status));
+            status
+        };
+        let unavailable = |reason: &str| Status::unavailable(format!("{NOTHING_SENT}{reason}"));
+        let rights = match &*self.standing.borrow() {
+            Standing::Admitted(rights) => rights.clone(),
+            Standing::Refused(reason) => return Err(refuse(&format!("cfgstore agent: {reason}"))),
+            Standing::Unreachable(reason) => return Err(unavailable(reason)),
+            Standing::Unknown => return Err(unavailable("no member has responded yet")),
+        };
+        let token = TOKEN_HEADERS
+            .map(|name| headers.remove(name))
+            .into_iter()
+            .flatten()
+            .next();
+        if let Some(token) = token.filter(|token| rights.auth_enabled && !token.is_empty()) {
+            headers.insert(TOKEN_HEADERS[0], token);
+            return Ok(Admission::WhileAuthIsEnabled);
+        }
+        let rule = rule.ok_or_else(|| refuse(NO_RULE))?;
+        // Servers that would ignore the header report no roles.
+        if let Some(reason) = rights.refusal_of(rule) {
+            return Err(refuse(&reason));
+        }
+        headers.insert(ROLES, list(&rule.roles));
+        headers.insert(LOCAL_USER, list(std::slice::from_ref(&rule.name)));
+        Ok(Admission::Unconditional)
+    }
+
+    /// Completes with an error for the caller when the condition of `admission` no longer holds.
+    pub fn expiry(&self, admission: Admission) -> impl Future<Output = Status> + Send + use<> {
+        let mut standing = self.standing.clone();
+        async move {
+            if admission == Admission::Unconditional {
+                return std::future::pending().await;
+            }
+            // An error means that the agent is stopping.
+            let _ = standing
+                .wait_for(|now| !matches!(now, Standing::Admitted(rights) if rights.auth_enabled))
+                .await;
+            Status::unavailable(
+                "cfgstore agent: the members may no longer check this call's token; repeat the call",
+            )
+        }
+    }
+}
+
+fn list(names: &[String]) -> HeaderValue {
+    let encoded = names
+        .iter()
+        .map(|name| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string());
+    Vec::from_iter(encoded)
+        .join(",")
+        .try_into()
+        .expect("percent-encoded text is a valid header")
+}

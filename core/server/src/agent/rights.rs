@@ -1,0 +1,127 @@
+//! Follows what the agent and the roles of its rules may read.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_client::{Client, Error, ErrorKind};
+use cfgstore_mirror::KeyRanges;
+use cfgstore_proto::cfgstore::v1::{ReadableRange, RoleAccess, WatchAccessResponse};
+use prost::Message;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::host::mirrors::Rights;
+
+/// Bounds of the interval between attempts to reach the members.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// A longer interval after a refusal, because each login costs a member a password hash.
+const REFUSED_BACKOFF: Duration = Duration::from_secs(2);
+
+/// What the members currently say about the agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// The first request is in progress.
+    Unknown,
+    Admitted(Arc<Rights>),
+    /// The members reject the agent's credentials, for the given reason. It may read nothing.
+    Refused(String),
+    /// No member responds. The last known rights continue to apply to the data that the host has.
+    Unreachable(String),
+}
+
+/// Keeps `standing` current. Never returns.
+pub(super) async fn follow(client: Client, roles: Vec<String>, standing: watch::Sender<Standing>) {
+    let set = |new: Standing| {
+        standing.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
+    };
+    let mut backoff = MIN_BACKOFF;
+    loop {
+        let began = Instant::now();
+        let report = |response| set(Standing::Admitted(Arc::new(from_wire(response))));
+        backoff = match client.follow_readable(&roles, report).await {
+            Ok(()) => MIN_BACKOFF,
+            Err(Error {
+                kind: ErrorKind::Unauthenticated | ErrorKind::Denied,
+                message,
+                ..
+            }) => {
+                set(Standing::Refused(message));
+                REFUSED_BACKOFF
+            }
+            Err(error) => {
+                set(Standing::Unreachable(error.message));
+                (backoff * 2).min(MAX_BACKOFF)
+            }
+        };
+        sleep_until(began + backoff).await;
+    }
+}
+
+fn from_wire(response: WatchAccessResponse) -> Rights {
+    let ranges = |ranges: Vec<ReadableRange>| {
+        KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
+    };
+    Rights {
+        readable: ranges(response.readable),
+        roles: response
+            .roles
+            .into_iter()
+            .map(|role| (role.role, ranges(role.readable)))
+            .collect(),
+        auth_enabled: response.auth_enabled,
+    }
+}
+
+fn to_wire(rights: &Rights) -> WatchAccessResponse {
+    let range = |(key, range_end): (&[u8], &[u8])| ReadableRange {
+        key: Bytes::copy_from_slice(key),
+        range_end: Bytes::copy_from_slice(range_end),
+    };
+    let roles = rights.roles.iter().map(|(role, readable)| RoleAccess {
+        role: role.clone(),
+        readable: readable.pairs().map(range).collect(),
+    });
+    WatchAccessResponse {
+        readable: rights.readable.pairs().map(range).collect(),
+        roles: roles.collect(),
+        auth_enabled: rights.auth_enabled,
+        ..Default::default()
+    }
+}
+
+/// Returns the saved rights. Without them, a stored copy is served whole in the main mirror and in no other.
+pub(super) fn load(path: &Path) -> Rights {
+    let saved = std::fs::read(path).ok().and_then(|bytes| {
+        let (crc, message) = bytes.split_first_chunk()?;
+        WatchAccessResponse::decode(message)
+            .ok()
+            .filter(|_| *crc == crc32c::crc32c(message).to_le_bytes())
+    });
+    saved.map_or_else(
+        || Rights {
+            readable: KeyRanges::all(),
+            ..Rights::default()
+        },
+        from_wire,
+    )
+}
+
+/// Replaces the saved rights. After a failure, the old ones do not remain.
+pub(super) fn save(path: &Path, rights: &Rights) -> io::Result<()> {
+    let message = to_wire(rights).encode_to_vec();
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(&[&crc32c::crc32c(&message).to_le_bytes(), &message[..]].concat())?;
+    file.sync_all()?;
+    File::open(path.with_file_name("."))?.sync_all()
+}

@@ -1,0 +1,215 @@
+//! All mirrors of a host: the main one, and a filtered copy of it for each [rule](super::rules).
+//!
+//! The mirrors of the rules are published first. A write that has waited for the main mirror is therefore
+//! visible in all of them.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cfgstore_client::host::HostPaths;
+use cfgstore_mirror::{
+    Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, acl,
+};
+
+use super::mirror_writer::{self, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
+use super::rules::{Rule, Rules};
+
+/// What the readers of a host may read. By default, that is nothing.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rights {
+    /// The keys of the main mirror.
+    pub readable: KeyRanges,
+    /// The keys of each role that the host may give to its processes.
+    pub roles: BTreeMap<String, KeyRanges>,
+    /// Whether the store has authentication enabled.
+    pub auth_enabled: bool,
+}
+
+impl Rights {
+    /// Explains why a rule grants nothing, if one of its roles is unavailable.
+    pub fn refusal_of(&self, rule: &Rule) -> Option<String> {
+        let role = rule.roles.iter().find(|role| !self.roles.contains_key(*role))?;
+        Some(format!(
+            "cfgstore: the rule for {} grants nothing, because the role {role:?} is unavailable: it must exist in \
+             a cfgstore cluster, and an agent's user must have it",
+            rule.name
+        ))
+    }
+}
+
+/// The settings of a host's mirrors, and the channels on which each one reports its state.
+pub(crate) struct Layout {
+    paths: HostPaths,
+    options: PublisherOptions,
+    /// Whether the administrator has admitted the server's group.
+    admits_group: bool,
+    pub main: Reports,
+    pub rules: Vec<(Arc<Rule>, Reports)>,
+}
+
+impl Layout {
+    pub fn new(paths: HostPaths, socket: &Path, mirror_dir: Option<&Path>, rules: &Rules) -> Layout {
+        Layout {
+            options: mirror_writer::publisher_options(&paths, mirror_dir),
+            paths,
+            admits_group: rules.is_empty()
+                && (acl::group_may_search(&socket.with_file_name("."))
+                    || mirror_dir.is_some_and(acl::group_may_search)),
+            main: Reports::default(),
+            rules: rules
+                .iter()
+                .map(|rule| (rule.clone(), Reports::default()))
+                .collect(),
+        }
+    }
+
+    fn main_options(&self) -> PublisherOptions {
+        let (Location::Linked { link: dir, .. } | Location::Directory(dir)) = &self.options.location;
+        // An existing mirror keeps its readers until the rights are known.
+        let is_shared = if dir.exists() {
+            acl::group_may_search(dir)
+        } else {
+            self.admits_group
+        };
+        PublisherOptions {
+            dir_mode: if is_shared { SHARED_MODE } else { PRIVATE_MODE },
+            ..self.options.clone()
+        }
+    }
+
+    fn rule_options(&self, link: PathBuf, rule: Option<&Rule>) -> PublisherOptions {
+        let root = match &self.options.location {
+            Location::Linked { root, .. } => root.clone(),
+            Location::Directory(dir) => std::path::absolute(dir).unwrap_or_default().with_file_name(""),
+        };
+        PublisherOptions {
+            location: Location::Linked { link, root },
+            // The directory alone decides who reads, so that a publish sets no access control list.
+            dir_mode: PRIVATE_MODE,
+            file_mode: 0o644,
+            reader: rule.map(Rule::grantee),
+            ..self.options.clone()
+        }
+    }
+}
+
+/// The write side of all mirrors. Only the mirror thread uses it.
+pub(crate) struct Mirrors {
+    pub main: MirrorWriter,
+    rules: Vec<RuleMirror>,
+    admits_group: bool,
+}
+
+struct RuleMirror {
+    rule: Arc<Rule>,
+    writer: MirrorWriter,
+    /// `None` until the rights are known.
+    readable: Option<KeyRanges>,
+    /// Whether it has received every change since its last full copy.
+    is_synced: bool,
+}
+
+impl Mirrors {
+    /// Opens all mirrors, and removes those of rules that no longer exist.
+    pub fn open(layout: &Layout) -> Result<Mirrors, PublishError> {
+        let main = MirrorWriter::open(layout.main_options(), layout.main.clone())?;
+        let mut obsolete = layout.paths.rule_links();
+        let mut rules = Vec::new();
+        for (rule, reports) in &layout.rules {
+            let link = layout.paths.rule_link(&rule.subject);
+            obsolete.retain(|other| *other != link);
+            rules.push(RuleMirror {
+                rule: rule.clone(),
+                writer: MirrorWriter::open(layout.rule_options(link, Some(rule)), reports.clone())?,
+                readable: None,
+                is_synced: false,
+            });
+        }
+        for link in obsolete {
+            Publisher::open(layout.rule_options(link, None))?.remove()?;
+        }
+        Ok(Mirrors {
+            main,
+            rules,
+            admits_group: layout.admits_group,
+        })
+    }
+
+    /// Takes from each mirror what its readers may no longer read, and extends the mirrors of the rules. The
+    /// main mirror grows only with the next full copy.
+    pub fn set_rights(&mut self, rights: &Rights, group_may_read: bool) {
+        for mirror in &mut self.rules {
+            let refusal = rights.refusal_of(&mirror.rule);
+            let roles = mirror.rule.roles.iter().filter(|_| refusal.is_none());
+            let readable = KeyRanges::from_pairs(roles.flat_map(|role| rights.roles[role].pairs()))
+                .intersection(&rights.readable);
+            if mirror.readable.as_ref() != Some(&readable) {
+                mirror.writer.limit_to(&readable);
+                mirror.readable = Some(readable);
+                mirror.is_synced = false;
+            }
+            mirror.writer.reports().refusal.send_replace(refusal);
+        }
+        self.main.limit_to(&rights.readable);
+        // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
+        self.sync_rules();
+        self.main.share_with_group(self.admits_group && group_may_read);
+    }
+
+    /// Publishes a full copy of `ranges`. Returns whether that succeeded for the main mirror.
+    pub fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
+        let publish = |writer: &mut MirrorWriter, ranges: &KeyRanges| {
+            writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries.iter().copied()))
+        };
+        for mirror in &mut self.rules {
+            if let Some(readable) = &mirror.readable {
+                mirror.is_synced = publish(&mut mirror.writer, &readable.intersection(ranges));
+            }
+        }
+        publish(&mut self.main, ranges)
+    }
+
+    /// Publishes the changes since the main mirror's revision. Returns whether that succeeded for it.
+    pub fn publish_changes(&mut self, revision: i64, changes: &[Change<'_>]) -> bool {
+        for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
+            mirror.is_synced = mirror.writer.publish_changes(revision, changes);
+        }
+        self.main.publish_changes(revision, changes)
+    }
+
+    /// Copies the main mirror into those that have missed changes.
+    fn sync_rules(&mut self) {
+        // A failing main mirror may be older than the others.
+        let Some(main) = self.main.current().filter(|_| !self.main.is_failing()) else {
+            return;
+        };
+        for mirror in self
+            .rules
+            .iter_mut()
+            .filter(|mirror| !mirror.is_synced && mirror.writer.may_try())
+        {
+            if let Some(readable) = &mirror.readable {
+                mirror.is_synced = mirror
+                    .writer
+                    .publish(|publisher| publisher.publish_part_of(main, readable));
+            }
+        }
+    }
+
+    /// See [`MirrorWriter::heartbeat`]. The result is that of the main mirror.
+    pub fn heartbeat(&mut self, is_current: bool) -> bool {
+        let is_current = is_current && !self.main.is_failing();
+        for mirror in &mut self.rules {
+            mirror.is_synced &= mirror.writer.heartbeat(is_current && mirror.is_synced);
+        }
+        self.sync_rules();
+        self.main.heartbeat(is_current)
+    }
+
+    /// See [`MirrorWriter::close`].
+    pub fn close(self) {
+        self.rules.into_iter().for_each(|mirror| mirror.writer.close());
+        self.main.close();
+    }
+}

@@ -1,0 +1,255 @@
+//! The rules that give roles to the processes of this host: `--local-access SUBJECT=ROLE,…`.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use cfgstore_client::host::{HostPaths, Process, Subject};
+use cfgstore_mirror::acl::{self, Grantee};
+
+use crate::start_error::StartError;
+use crate::sys;
+
+/// Each rule has a mirror, which every write updates.
+const MAX_RULES: usize = 64;
+const MAX_ROLES_PER_RULE: usize = 16;
+const MAX_SUBJECT_BYTES: usize = 100;
+
+/// Explains to a process why it is refused.
+pub(crate) const NO_RULE: &str = "cfgstore: no --local-access rule applies to this process";
+
+/// One rule.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Rule {
+    pub subject: Subject,
+    /// The subject's name in the change log and the audit log.
+    pub name: String,
+    pub roles: Vec<String>,
+}
+
+impl Rule {
+    fn parse(text: &str) -> Result<Rule, String> {
+        let syntax = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
+        let (subject, roles) = text.split_once('=').ok_or(syntax)?;
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
+        if subject.len() > MAX_SUBJECT_BYTES || !subject.bytes().all(is_plain) {
+            return Err(format!(
+                "the part before = must be at most {MAX_SUBJECT_BYTES} ASCII characters, without spaces or slashes"
+            ));
+        }
+        let uid = |name: &str| {
+            name.parse()
+                .ok()
+                .or_else(|| sys::user_id(name))
+                .ok_or("the unix user does not exist")
+        };
+        let (subject, name) = match subject.split_once(':').ok_or(syntax)? {
+            ("user", name) => (Subject::User(uid(name)?), name),
+            ("group", name) => {
+                let gid = name.parse().ok().or_else(|| sys::group_id(name));
+                (
+                    Subject::Group(gid.ok_or("the unix group does not exist")?),
+                    subject,
+                )
+            }
+            ("pool", both) => {
+                let (name, user) = both.split_once('@').ok_or(syntax)?;
+                (
+                    Subject::Pool {
+                        name: name.to_owned(),
+                        uid: uid(user)?,
+                    },
+                    both,
+                )
+            }
+            _ => return Err(syntax.to_owned()),
+        };
+        if [0, server_uid()].map(Subject::User).contains(&subject) {
+            return Err(
+                "root and the user of cfgstored can read all its files; run the program as another user"
+                    .to_owned(),
+            );
+        }
+        let roles: Vec<String> = roles.split(',').map(|role| role.trim().to_owned()).collect();
+        if roles.len() > MAX_ROLES_PER_RULE || roles.iter().any(String::is_empty) {
+            return Err(format!(
+                "name 1 to {MAX_ROLES_PER_RULE} roles, separated by commas"
+            ));
+        }
+        Ok(Rule {
+            subject,
+            name: name.to_owned(),
+            roles,
+        })
+    }
+
+    pub fn grantee(&self) -> Grantee {
+        match self.subject {
+            Subject::Pool { uid, .. } | Subject::User(uid) => Grantee::User(uid),
+            Subject::Group(gid) => Grantee::Group(gid),
+        }
+    }
+}
+
+/// What a process on the host's socket may do without credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LocalAccess {
+    /// It runs as root or as the server's user, and has the server's permissions.
+    Owner,
+    /// It has the roles of a rule.
+    Rule(Arc<Rule>),
+    /// The socket's mode admitted it to a host without rules. It has the permissions of an agent, and is
+    /// anonymous to a member.
+    Group,
+    /// The host has rules, but not for this process.
+    Refused,
+}
+
+/// All rules of a host. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rules(Arc<[Arc<Rule>]>);
+
+impl Rules {
+    /// Parses the rules of the flags and those in the data directory, which also apply after an autostart.
+    pub fn load(flags: &[String], paths: &HostPaths) -> Result<Rules, StartError> {
+        let file = match std::fs::read_to_string(paths.rules()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            read => read.map_err(|error| StartError::io("read", &paths.rules(), error))?,
+        };
+        let lines = flags
+            .iter()
+            .map(String::as_str)
+            .chain(file.lines())
+            .map(str::trim);
+        let mut rules: Vec<Arc<Rule>> = Vec::new();
+        for text in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let refuse = |reason| StartError::Config {
+                setting: "--local-access",
+                reason: format!("{text:?}: {reason}"),
+            };
+            let rule = Rule::parse(text).map_err(refuse)?;
+            if rules.iter().any(|earlier| earlier.subject == rule.subject) {
+                return Err(refuse(
+                    "these processes already have a rule; list all their roles there".to_owned(),
+                ));
+            }
+            if rules.len() == MAX_RULES {
+                return Err(refuse(format!(
+                    "a host has at most {MAX_RULES} rules; combine users in groups"
+                )));
+            }
+            rules.push(Arc::new(rule));
+        }
+        Ok(Rules(rules.into()))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Rule>> {
+        self.0.iter()
+    }
+
+    /// Returns the distinct roles of all rules.
+    pub fn roles(&self) -> Vec<String> {
+        let mut roles: Vec<String> = self.iter().flat_map(|rule| rule.roles.clone()).collect();
+        roles.sort_unstable();
+        roles.dedup();
+        roles
+    }
+
+    /// Lets the subjects of all rules connect to `socket` and follow the links to their mirrors.
+    pub fn open_paths(&self, data_dir: &Path, socket: &Path) -> Result<(), StartError> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let socket_dir = socket.with_file_name(".");
+        for (path, permissions) in [
+            (data_dir, acl::SEARCH),
+            (&socket_dir, acl::SEARCH),
+            (socket, acl::READ | acl::WRITE),
+        ] {
+            acl::grant(path, self.iter().map(|rule| rule.grantee()), permissions)
+                .map_err(|error| StartError::io("set the access control list of", path, error))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the access of a socket's peer, given as a process and its id.
+    pub async fn access_of(&self, peer: Option<(Process, i32)>) -> LocalAccess {
+        let Some((mut process, pid)) = peer else {
+            return LocalAccess::Refused;
+        };
+        if self
+            .iter()
+            .any(|rule| matches!(rule.subject, Subject::Pool { uid, .. } if uid == process.uid))
+        {
+            process.pool = tokio::task::spawn_blocking(move || Process::pool_of(pid))
+                .await
+                .unwrap_or_default();
+        }
+        self.decide(&process)
+    }
+
+    fn decide(&self, process: &Process) -> LocalAccess {
+        let rule_of = |subject| self.iter().find(|rule| rule.subject == subject);
+        match process.subjects(server_uid()).into_iter().find_map(rule_of) {
+            Some(rule) => LocalAccess::Rule(rule.clone()),
+            None if process.is_owner(server_uid()) => LocalAccess::Owner,
+            None if self.is_empty() => LocalAccess::Group,
+            None => LocalAccess::Refused,
+        }
+    }
+}
+
+fn server_uid() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(text: &str) -> Result<Rules, StartError> {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = HostPaths::new(dir.path());
+        std::fs::write(paths.rules(), text).unwrap();
+        Rules::load(&[], &paths)
+    }
+
+    #[test]
+    fn the_most_specific_rule_applies() {
+        let rules = load("# web\ngroup:root=a\nuser:7001=b, c\n\npool:shop@7001=d").unwrap();
+        let decide = |uid, groups: &[u32], pool: &str| match rules.decide(&Process {
+            uid,
+            groups: groups.to_vec(),
+            pool: Some(pool.to_owned()),
+        }) {
+            LocalAccess::Rule(rule) => rule.roles.concat(),
+            other => format!("{other:?}"),
+        };
+        assert_eq!(decide(7001, &[0], "shop"), "d");
+        assert_eq!(decide(7001, &[0], "blog"), "bc");
+        assert_eq!(decide(7002, &[5, 0], "shop"), "a");
+        assert_eq!(decide(7002, &[5], "shop"), "Refused");
+        assert_eq!(decide(0, &[0], "shop"), "Owner");
+    }
+
+    #[test]
+    fn invalid_rules_are_refused() {
+        let many = Vec::from_iter((0..=MAX_RULES).map(|gid| format!("group:{gid}=a"))).join("\n");
+        for (text, reason) in [
+            ("pool:shop=a", "NAME@USER"),
+            ("pool:../x@7001=a", "slashes"),
+            ("user:no-such-user=a", "does not exist"),
+            ("user:root=a", "another user"),
+            ("user:7001=", "1 to 16 roles"),
+            ("user:7001=a\nuser:7001=b", "already have a rule"),
+            (&many, "at most 64 rules"),
+        ] {
+            let error = load(text).unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}
