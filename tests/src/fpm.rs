@@ -1,4 +1,4 @@
-//! Runs one php-fpm pool with unprivileged workers behind nginx.
+//! Runs php-fpm with unprivileged workers behind nginx.
 
 use crate::free_port::free_port;
 use crate::host::Host;
@@ -25,6 +25,8 @@ pub struct FpmOptions {
     pub environment: Vec<(String, String)>,
     /// Runs the master as the workers' user instead of root.
     pub unprivileged_master: bool,
+    /// Further pools, each with one worker of the unix user of that name. `?pool=NAME` selects one.
+    pub other_pools: Vec<String>,
 }
 
 impl Default for FpmOptions {
@@ -35,6 +37,7 @@ impl Default for FpmOptions {
             settings: Vec::new(),
             environment: Vec::new(),
             unprivileged_master: false,
+            other_pools: Vec::new(),
         }
     }
 }
@@ -79,6 +82,14 @@ impl Fpm {
             "pm.max_requests = {}\ncatch_workers_output = yes",
             options.max_requests
         );
+        for name in &options.other_pools {
+            let _ = writeln!(
+                pool,
+                "[{name}]\nlisten = {}/fpm{name}.sock\nuser = {name}\ngroup = www-data\nlisten.owner = www-data\n\
+                 listen.mode = 0600\npm = static\npm.max_children = 1",
+                directory.display()
+            );
+        }
         std::fs::write(directory.join("fpm.conf"), pool).expect("pool file");
         let mut command = Command::new("php-fpm8.2");
         command
@@ -109,7 +120,7 @@ impl Fpm {
             "events {{ worker_connections 512; }}\nhttp {{ access_log off; keepalive_requests 1000000;\n\
              client_body_temp_path {f}/nginx; fastcgi_temp_path {f}/nginx; proxy_temp_path {f}/nginx;\n\
              scgi_temp_path {f}/nginx; uwsgi_temp_path {f}/nginx;\n\
-             server {{ listen 127.0.0.1:{port}; location / {{ fastcgi_pass unix:{f}/fpm.sock;\n\
+             server {{ listen 127.0.0.1:{port}; location / {{ fastcgi_pass unix:{f}/fpm$arg_pool.sock;\n\
              fastcgi_param SCRIPT_FILENAME {f}/scripts$fastcgi_script_name; fastcgi_param QUERY_STRING $query_string;\n\
              fastcgi_param REQUEST_METHOD $request_method; fastcgi_param REQUEST_URI $request_uri;\n\
              fastcgi_param SERVER_PROTOCOL $server_protocol; }} }} }}\n"
@@ -131,7 +142,7 @@ impl Fpm {
         });
         // The first worker answers before the last is forked.
         wait_until("all workers to be there", || {
-            fpm.workers().len() == options.workers
+            fpm.workers().len() == options.workers + options.other_pools.len()
         });
         fpm
     }

@@ -168,6 +168,22 @@ impl Host {
             .collect()
     }
 
+    /// Removes all mirrors, as a reboot does. They live outside the host's directory, on a tmpfs.
+    pub fn remove_mirrors(&self) {
+        let mut directories = vec![self.data_dir()];
+        while let Some(directory) = directories.pop() {
+            for entry in directory.read_dir().into_iter().flatten().flatten() {
+                match entry.path().read_link() {
+                    Ok(mirror) if entry.file_name().to_string_lossy().starts_with("mirror") => {
+                        drop(std::fs::remove_dir_all(mirror))
+                    }
+                    Ok(_) => {}
+                    Err(_) => directories.push(entry.path()),
+                }
+            }
+        }
+    }
+
     /// Sends a signal to every `cfgstored` of this host.
     pub fn signal_servers(&self, signal: i32) {
         for pid in self.servers() {
@@ -180,14 +196,7 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         self.signal_servers(libc::SIGKILL);
-        // Mirrors live outside the directory, on the tmpfs that their links name.
-        let agents = std::fs::read_dir(self.data_dir().join("agents"));
-        let directories = agents.into_iter().flatten().flatten().map(|agent| agent.path());
-        for directory in directories.chain([self.data_dir()]) {
-            if let Ok(mirror) = std::fs::read_link(directory.join("mirror")) {
-                let _ = std::fs::remove_dir_all(mirror);
-            }
-        }
+        self.remove_mirrors();
         if std::thread::panicking() {
             let log = std::fs::read_to_string(self.path("cfgstored.err")).unwrap_or_default();
             let started = std::fs::read_to_string(self.data_dir().join("cfgstored.log")).unwrap_or_default();

@@ -1,5 +1,6 @@
 //! Tests of the extension in php-fpm behind nginx: load, reloads, forks, opcache and shutdown.
 
+mod access;
 mod fork;
 mod fresh;
 mod leak;
