@@ -2,6 +2,7 @@
 
 mod administration;
 mod audit;
+mod certificates;
 mod matrix;
 mod permissions;
 mod session;

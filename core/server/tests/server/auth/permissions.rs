@@ -16,7 +16,7 @@ async fn a_refused_call_reveals_nothing_and_writes_nothing() {
     root.ok("Schemas/Bind", "'schema':{'pattern':'b/s','schema':<false>}")
         .await;
     let large = format!("'key':<b/k>,'value':<{}>", "x".repeat(60_000));
-    let index = async || root.ok("Maintenance/Status", "").await["raftIndex"].clone();
+    let index = async || root.ok("Maintenance/Status", "").await["raftAppliedIndex"].clone();
     let before = index().await;
     #[rustfmt::skip]
     let calls = [

@@ -1,0 +1,88 @@
+//! The common name of a client certificate as the user.
+
+use std::path::Path;
+use std::process::Command;
+
+use cfgstore_tls::{Authority, ClientSettings, Connector, Subject};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tonic::transport::Endpoint;
+
+use super::session::*;
+use crate::binary::{Process, command};
+
+/// Connects with a new certificate for `name`, which is written to `client-NAME.crt`.
+async fn connect(url: &str, authority: &Authority, dir: &Path, name: &str) -> Session {
+    let certificate = authority.issue(&Subject::client(name)).unwrap();
+    let files = certificate.write(dir, &format!("client-{name}")).unwrap();
+    let settings = ClientSettings {
+        ca_file: Some(dir.join("ca.crt")),
+        cert_file: Some(files.cert_file),
+        key_file: Some(files.key_file),
+        ..ClientSettings::default()
+    };
+    let socket = TcpStream::connect(url.strip_prefix("https://").unwrap())
+        .await
+        .unwrap();
+    let mut stream = Some(
+        Connector::new(&settings)
+            .unwrap()
+            .connect("127.0.0.1", socket)
+            .await,
+    );
+    let once = tower::service_fn(move |_| std::future::ready(stream.take().unwrap().map(TokioIo::new)));
+    Session::new(Endpoint::from_static("http://127.0.0.1").connect_with_connector_lazy(once))
+}
+
+#[tokio::test]
+async fn a_common_name_counts_only_without_a_token_and_never_in_the_gateway() {
+    let (temporary, authority) = (tempfile::tempdir().unwrap(), Authority::new("test").unwrap());
+    let dir = temporary.path();
+    authority.write_certificate(dir).unwrap();
+    let certificate = authority.issue(&Subject::member("root", &["127.0.0.1"])).unwrap();
+    certificate.write(dir, "member").unwrap();
+    let mut command = command(
+        &temporary,
+        &["--listen-client-urls=https://127.0.0.1:0", "--bcrypt-cost=4"],
+    );
+    command.current_dir(dir).args([
+        "--cert-file=member.crt",
+        "--key-file=member.key",
+        "--trusted-ca-file=ca.crt",
+        "--client-cert-auth",
+    ]);
+    let process = Process::of(command);
+    let url = process.url();
+    connect(url, &authority, dir, "root").await.enable_auth().await;
+
+    for (name, read, list, in_gateway) in [
+        ("a", OK, DENIED, "CommonName of client"),
+        ("stranger", DENIED, NO_SUCH_USER, "CommonName of client"),
+        ("", NO_USER, NO_USER, "user name is empty"),
+    ] {
+        let session = connect(url, &authority, dir, name).await;
+        session.expect("KV/Range", "'key':<a/k>", read).await;
+        session.expect("Auth/UserList", "", list).await;
+        session
+            .log_in("b")
+            .await
+            .expect("KV/Range", "'key':<a/k>", DENIED)
+            .await;
+        session
+            .with("token", "")
+            .expect("KV/Range", "'key':<a/k>", BAD_TOKEN)
+            .await;
+        let arguments = format!(
+            "-s --noproxy * --cacert ca.crt --cert client-{name}.crt --key client-{name}.key -d {{}} {url}/v3/kv/range"
+        );
+        let output = Command::new("curl")
+            .current_dir(dir)
+            .args(arguments.split(' '))
+            .output()
+            .unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains(in_gateway),
+            "{output:?}"
+        );
+    }
+}
