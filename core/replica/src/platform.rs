@@ -7,7 +7,7 @@
 use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener};
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -215,6 +215,8 @@ impl Listener {
             }
             bound => bound?,
         };
+        // A peer has full access, so the mode must not depend on the umask.
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
         listener.set_nonblocking(true)?;
         Ok(Listener::Unix(listener, SocketFile(path.to_path_buf())))
     }

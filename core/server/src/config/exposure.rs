@@ -2,30 +2,47 @@
 
 use std::net::SocketAddr;
 
+use cfgstore_tls::AllowedNames;
+
 use super::{Config, ListenAddress};
+
+const PLAIN_CLIENTS: &str = "serves clients without TLS, so values and passwords can be read on the \
+    network: use https:// with --cert-file and --key-file";
+const PLAIN_PEERS: &str = "serves members without TLS, so anybody who reaches it can read and change all \
+    data: use https:// with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
+const UNVERIFIED_PEERS: &str = "does not verify members, so anybody who reaches it can read and change all \
+    data: set --peer-trusted-ca-file";
+const SHARED_AUTHORITY: &str = "accepts the certificates of clients as those of members: use a separate \
+    --peer-trusted-ca-file, or set --peer-cert-allowed-cn";
+const NO_USERS: &str = "serves clients without users, so every client can read and change all data: add \
+    users and run `cfgctl auth enable`";
 
 impl Config {
     /// Describes the addresses beyond loopback that lack TLS, or that accept anybody as a member.
     pub(crate) fn transport_warnings(&self) -> Vec<String> {
-        let clients = self.exposed_to_clients().filter(|address| !address.is_tls()).map(|address| {
-            format!("{address} serves clients without TLS, so values and passwords can be read on the network: use https:// with --cert-file and --key-file")
-        });
-        let peers = self.listen_peers.iter().filter(is_exposed).map(|address| {
-            format!("http://{address} serves members without TLS, so anybody who reaches it can read and change all data: use https:// with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
-        });
-        let verifies = self.peer_tls.settings.ca_file.is_some();
-        let unverified = self.listen_peers_tls.iter().filter(|address| !verifies && is_exposed(address)).map(|address| {
-            format!("https://{address} does not verify members, so anybody who reaches it can read and change all data: set --peer-trusted-ca-file")
-        });
+        let clients = self.exposed_to_clients().filter(|address| !address.is_tls());
+        let clients = clients.map(|address| format!("{address} {PLAIN_CLIENTS}"));
+        let peers = self.listen_peers.iter().filter(is_exposed);
+        let peers = peers.map(|address| format!("http://{address} {PLAIN_PEERS}"));
+        let unverified = self.listen_peers_tls.iter().filter(is_exposed);
+        let unverified = unverified
+            .filter_map(|address| Some(format!("https://{address} {}", self.peer_verification_gap()?)));
         clients.chain(peers).chain(unverified).collect()
+    }
+
+    fn peer_verification_gap(&self) -> Option<&'static str> {
+        let peers = &self.peer_tls.settings;
+        if peers.ca_file.is_none() {
+            return Some(UNVERIFIED_PEERS);
+        }
+        let is_shared = peers.ca_file == self.client_tls.settings.ca_file;
+        (is_shared && peers.allowed == AllowedNames::Any).then_some(SHARED_AUTHORITY)
     }
 
     /// Returns a warning if clients beyond loopback need no user.
     pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<String> {
         let address = self.exposed_to_clients().next().filter(|_| !is_auth_enabled)?;
-        Some(format!(
-            "{address} serves clients without users, so every client can read and change all data: add users and run `cfgctl auth enable`"
-        ))
+        Some(format!("{address} {NO_USERS}"))
     }
 
     fn exposed_to_clients(&self) -> impl Iterator<Item = &ListenAddress> {
@@ -61,5 +78,7 @@ mod tests {
         assert_eq!(config.transport_warnings().len(), 3);
         config.peer_tls.settings.ca_file = Some("ca.crt".into());
         assert_eq!(config.transport_warnings().len(), 2);
+        config.client_tls = config.peer_tls.clone();
+        assert!(config.transport_warnings()[2].ends_with(SHARED_AUTHORITY));
     }
 }
