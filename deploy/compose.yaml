@@ -1,6 +1,6 @@
 # A three-member cluster on one machine, for trying cfgstore: docker compose up. The image must have cfgstored, cfgctl
 # and curl in /usr/bin. Build one from the output of `make build`, or set CFGSTORE_IMAGE. In production, run each member
-# on its own machine.
+# on its own machine, with TLS and users as in guide.md.
 x-member: &member
   image: ${CFGSTORE_IMAGE:-cfgstore:latest}
   restart: on-failure
