@@ -455,7 +455,7 @@ namespace Cfgstore {
          *
          * @param string $name   Up to 64 letters, digits, `-`, `_` and `.`. Names are cluster-wide and ignore the
          *                       client's prefix.
-         * @param array  $target One of `['webhook' => ['url', 'secret']]`, `['slack' => ['url', 'channel']]` and
+         * @param array  $target One of `['webhook' => ['url', 'secret']]`, `['slack' => ['url', 'channel']]`, `['dogstatsd' => []]` and
          *                       `['email' => ['server', 'from', 'to', 'user', 'password']]`, where `to` is a list of addresses and
          *                       the others are strings; `secret`, `channel`, `user` and `password` may be left out. `secret`,
          *                       `password` and Slack's `url` name the secret's location on each member: `env:NAME` or `file:PATH`.

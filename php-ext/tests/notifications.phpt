@@ -124,9 +124,9 @@ ok - the delivered dead letter is removed
 ok - the other dead letter is discarded
 ok - replaced
 ok - removed
-InvalidArgumentException: invalid notification target: give one of webhook, slack and email
-InvalidArgumentException: invalid notification target: give one of webhook, slack and email
-InvalidArgumentException: invalid notification target: "pager" is not webhook, slack or email
+InvalidArgumentException: invalid notification target: give one of webhook, slack, email and dogstatsd
+InvalidArgumentException: invalid notification target: give one of webhook, slack, email and dogstatsd
+InvalidArgumentException: invalid notification target: "pager" is not webhook, slack, email or dogstatsd
 InvalidArgumentException: invalid notification target: webhook is not an object
 InvalidArgumentException: invalid notification target: webhook.url is missing
 InvalidArgumentException: invalid notification target: webhook has no field "sekret"; expected url, secret

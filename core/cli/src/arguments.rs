@@ -130,6 +130,8 @@ pub enum Command {
     },
     /// Print the server's status
     Status,
+    /// Print the server's metrics in Prometheus' text format
+    Metrics,
     /// Create certificates
     #[command(subcommand)]
     Tls(TlsCommand),
@@ -144,7 +146,7 @@ pub enum Command {
     /// Work with this host's shared-memory copy of the store
     #[command(subcommand)]
     Mirror(MirrorCommand),
-    /// Send changes to a webhook, Slack or e-mail
+    /// Send changes to a webhook, Slack, e-mail or DogStatsD
     #[command(subcommand)]
     Notify(NotifyCommand),
     /// Validate values with JSON Schemas

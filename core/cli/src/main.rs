@@ -65,6 +65,10 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
             let status = connect_running(connection)?.status().await?;
             output.status(&status).map_err(Failure::from)
         }
+        Command::Metrics => {
+            let page = connect_running(connection)?.metrics().await?;
+            output.print(page.trim_end().to_owned(), serde_json::json!({ "metrics": page }))
+        }
         Command::History(command) => return history::run(&connect(connection)?, command, output).await,
         Command::Documents(command) => {
             return documents::run(&connect_with_keyring(connection)?, command, output).await;

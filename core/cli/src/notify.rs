@@ -55,6 +55,7 @@ fn rule(set: SetNotify) -> NotificationRule {
             url,
             channel: set.channel,
         },
+        _ if set.target.dogstatsd => Target::Dogstatsd,
         _ => Target::Email {
             server: set.target.smtp.unwrap_or_default(),
             from: set.from.unwrap_or_default(),
@@ -96,6 +97,7 @@ fn describe_target(target: &Target) -> String {
         Target::Webhook { url, secret } if secret.is_empty() => format!("webhook {url}, not signed"),
         Target::Webhook { url, secret } => format!("webhook {url}, signed with {secret}"),
         Target::Slack { url, channel } => format!("slack {url} {channel}").trim_end().to_owned(),
+        Target::Dogstatsd => "DogStatsD event".to_owned(),
         Target::Email { server, to, .. } => format!("e-mail to {} by {server}", to.join(", ")),
     }
 }

@@ -182,7 +182,32 @@ impl Client {
     /// continue from the last revision.
     pub async fn history(&self, query: &HistoryQuery) -> Result<Vec<HistoryChange>> {
         let span = query.range.span(self.keyspace())?;
-        let request = query.to_wire(&span);
+        let changes = self.changes(query.to_wire(&span), &query.range.start).await?;
+        let wanted = changes.into_iter().filter(|change| span.wants(&change.key));
+        Ok(wanted
+            .map(|change| change_from_wire(self.keyspace(), change))
+            .collect())
+    }
+
+    /// Returns the time at which `revision` changed `key`, or `None` if the history has no such change. No
+    /// value is transferred.
+    pub async fn change_time_unix_ms(&self, key: &[u8], revision: i64) -> Result<Option<i64>> {
+        let request = pb::ChangesRequest {
+            key: self.keyspace().key(key)?,
+            from_revision: revision,
+            to_revision: revision,
+            limit: 1,
+            keys_only: true,
+            ..Default::default()
+        };
+        Ok(self
+            .changes(request, key)
+            .await?
+            .first()
+            .map(|change| change.time_unix_ms))
+    }
+
+    async fn changes(&self, request: pb::ChangesRequest, about: &[u8]) -> Result<Vec<pb::Change>> {
         let attempt = |connection: Connection| {
             let request = request.clone();
             async move {
@@ -195,12 +220,7 @@ impl Client {
                 Ok(Response::new(changes))
             }
         };
-        let call = Call::read("history", &query.range.start);
-        let changes = self.call(call, attempt).await?;
-        let wanted = changes.into_iter().filter(|change| span.wants(&change.key));
-        Ok(wanted
-            .map(|change| change_from_wire(self.keyspace(), change))
-            .collect())
+        self.call(Call::read("history", about), attempt).await
     }
 
     /// Returns the keys of a range at a past revision, in key order and without leased keys. Fails with

@@ -47,6 +47,7 @@ mod leases;
 mod lock;
 mod login;
 mod maintenance;
+mod metrics;
 mod notification_target;
 mod notifications;
 mod options;

@@ -35,10 +35,12 @@ pub enum NotificationTarget {
         /// Reference to the SMTP password.
         password: String,
     },
+    /// An event for the DogStatsD server that the leader's `--dogstatsd-url` names.
+    Dogstatsd,
 }
 
 impl NotificationTarget {
-    /// Returns `{"webhook": {"url", "secret"}}`, `{"slack": {"url", "channel"}}` or
+    /// Returns `{"webhook": {"url", "secret"}}`, `{"slack": {"url", "channel"}}`, `{"dogstatsd": {}}` or
     /// `{"email": {"server", "from", "to", "user", "password"}}`.
     pub fn to_json(&self) -> Value {
         match self {
@@ -48,6 +50,7 @@ impl NotificationTarget {
             NotificationTarget::Slack { url, channel } => {
                 json!({ "slack": { "url": url, "channel": channel } })
             }
+            NotificationTarget::Dogstatsd => json!({ "dogstatsd": {} }),
             NotificationTarget::Email {
                 server,
                 from,
@@ -69,8 +72,15 @@ impl NotificationTarget {
     pub fn from_json(json: &Value) -> Result<NotificationTarget> {
         let mut kinds = json.as_object().into_iter().flatten();
         let (Some((kind, fields)), None) = (kinds.next(), kinds.next()) else {
-            return Err(invalid("give one of webhook, slack and email"));
+            return Err(invalid("give one of webhook, slack, email and dogstatsd"));
         };
+        if kind == "dogstatsd" {
+            // PHP encodes an empty array as a list.
+            let is_empty = *fields == json!({}) || *fields == json!([]);
+            return is_empty
+                .then_some(NotificationTarget::Dogstatsd)
+                .ok_or_else(|| invalid("dogstatsd takes no fields"));
+        }
         let Some(object) = fields.as_object() else {
             return Err(invalid(&format!("{kind} is not an object")));
         };
@@ -100,7 +110,9 @@ impl NotificationTarget {
                     password: fields.text_or_empty("password")?,
                 })
             }
-            other => Err(invalid(&format!("{other:?} is not webhook, slack or email"))),
+            other => Err(invalid(&format!(
+                "{other:?} is not webhook, slack, email or dogstatsd"
+            ))),
         }
     }
 }
@@ -200,12 +212,12 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_field() {
-        let none = "give one of webhook, slack and email";
+        let none = "give one of webhook, slack, email and dogstatsd";
         assert_eq!(error_message(&json!([])), none);
         assert_eq!(error_message(&json!({ "webhook": {}, "slack": {} })), none);
         assert_eq!(
             error_message(&json!({ "pager": {} })),
-            r#""pager" is not webhook, slack or email"#
+            r#""pager" is not webhook, slack, email or dogstatsd"#
         );
         assert_eq!(
             error_message(&json!({ "webhook": "http://a" })),

@@ -149,6 +149,7 @@ fn to_wire(rule: &NotificationRule, key: Bytes, range_end: Bytes) -> pb::Notific
     let target = match rule.target.clone() {
         NotificationTarget::Webhook { url, secret } => WireTarget::Webhook(pb::Webhook { url, secret }),
         NotificationTarget::Slack { url, channel } => WireTarget::Slack(pb::Slack { url, channel }),
+        NotificationTarget::Dogstatsd => WireTarget::Dogstatsd(pb::Dogstatsd {}),
         NotificationTarget::Email {
             server,
             from,
@@ -181,6 +182,7 @@ fn from_wire(wire: pb::Notification) -> Option<NotificationRule> {
     let target = match wire.target? {
         WireTarget::Webhook(pb::Webhook { url, secret }) => NotificationTarget::Webhook { url, secret },
         WireTarget::Slack(pb::Slack { url, channel }) => NotificationTarget::Slack { url, channel },
+        WireTarget::Dogstatsd(_) => NotificationTarget::Dogstatsd,
         WireTarget::Email(email) => NotificationTarget::Email {
             server: email.server,
             from: email.from,

@@ -54,7 +54,7 @@ pub struct Watch {
     backoff: Duration,
     /// Deadline for the first connection. Later reconnects are retried indefinitely.
     connect_deadline: Option<Instant>,
-    has_been_open: bool,
+    times_opened: u64,
     /// Latest connection error. Cleared when the watch opens.
     last_error: Option<String>,
     queue: Backlog,
@@ -121,7 +121,7 @@ impl Watch {
             state: State::Idle,
             backoff: Duration::ZERO,
             connect_deadline: None,
-            has_been_open: false,
+            times_opened: 0,
             last_error: None,
             queue: Backlog::default(),
             failed: None,
@@ -158,7 +158,7 @@ impl Watch {
     /// See [`Watch::next`].
     pub async fn opened(&mut self) -> Result<()> {
         std::future::poll_fn(|cx| {
-            while !self.has_been_open {
+            while self.times_opened == 0 {
                 // Before the watch opens, the only possible result is an error.
                 if let Some(failed) = self.take_received() {
                     return Poll::Ready(failed.map(drop));
@@ -212,12 +212,17 @@ impl Watch {
 
     /// Returns whether the watch is connected and confirmed by the server.
     pub fn is_open(&self) -> bool {
-        matches!(self.state, State::Open(_)) && self.has_been_open
+        matches!(self.state, State::Open(_)) && self.times_opened > 0
     }
 
     /// Returns the latest connection error while the watch is not open.
     pub fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()
+    }
+
+    /// Returns how often a server has accepted the watch, which it does again after each reconnect.
+    pub fn times_opened(&self) -> u64 {
+        self.times_opened
     }
 
     /// Returns a buffered batch or error without waiting.
@@ -338,7 +343,7 @@ impl Watch {
     }
 
     fn start_connecting(&mut self) {
-        let bound = if self.has_been_open {
+        let bound = if self.times_opened > 0 {
             self.client.deadline()
         } else {
             *self
@@ -356,7 +361,7 @@ impl Watch {
         if error.kind == ErrorKind::Timeout {
             error.kind = ErrorKind::Unavailable;
         }
-        if self.has_been_open && error.retryable() {
+        if self.times_opened > 0 && error.retryable() {
             self.wait();
         } else {
             self.state = State::Idle;
@@ -425,7 +430,7 @@ impl Watch {
                 self.compare(connection);
             }
             self.cluster_id = now.cluster_id;
-            self.has_been_open = true;
+            self.times_opened += 1;
             self.last_error = None;
             self.backoff = Duration::ZERO;
             if self.next_revision == 0 {
@@ -523,7 +528,7 @@ impl Watch {
             let error = call.error(connection, failure);
             return self.fail(error);
         }
-        if !self.has_been_open && self.connect_deadline.is_some_and(|at| Instant::now() >= at) {
+        if self.times_opened == 0 && self.connect_deadline.is_some_and(|at| Instant::now() >= at) {
             let call = Call::read(&self.what, b"");
             let mut error = call.error(connection, failure);
             error.kind = ErrorKind::Unavailable;

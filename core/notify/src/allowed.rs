@@ -76,6 +76,8 @@ impl AllowedTargets {
             Target::Webhook(webhook) => of_url(&webhook.url),
             Target::Slack(slack) => of_url(&slack.url),
             Target::Email(email) => smtp_server(&email.server).map(|server| (server.host, server.port)),
+            // The member's own flags name this server.
+            Target::Dogstatsd => return Ok(()),
         };
         literal.map_or(Ok(()), |(host, port)| self.check_host(&host, port))
     }

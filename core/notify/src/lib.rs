@@ -1,4 +1,4 @@
-//! Change notifications for webhooks, Slack and e-mail.
+//! Change notifications for webhooks, Slack, e-mail and DogStatsD.
 //!
 //! An operator configures a [`Rule`]. A [`Message`] contains the changes of one revision that match it.
 //! [`Sender`] makes one delivery attempt, and [`Schedule`] orders and retries the attempts.
@@ -12,6 +12,7 @@
 //! host's own command line. [`AllowedTargets`] limits where a member connects.
 
 mod allowed;
+mod dogstatsd;
 mod email;
 mod failure;
 mod http;
@@ -30,6 +31,7 @@ mod validate;
 mod webhook;
 
 pub use allowed::{AllowedTargets, InvalidEntry, TargetNotAllowed};
+pub use dogstatsd::{Dogstatsd, DogstatsdAddress, Dropped};
 pub use failure::Failure;
 pub use message::{Author, Change, MAX_CHANGES, Message};
 pub use redact::RedactedValue;

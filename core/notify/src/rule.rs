@@ -42,6 +42,8 @@ pub enum Target {
     Slack(Slack),
     /// An e-mail.
     Email(Email),
+    /// An event for the DogStatsD server of the sending member.
+    Dogstatsd,
 }
 
 /// A POST of JSON, signed if there is a secret.
@@ -93,7 +95,7 @@ impl Target {
                 let host = host.as_ref().and_then(url::Url::host_str).unwrap_or_default();
                 slack.url = format!("https://{host}/…");
             }
-            Target::Slack(_) | Target::Email(_) => {}
+            Target::Slack(_) | Target::Email(_) | Target::Dogstatsd => {}
         }
         shown
     }

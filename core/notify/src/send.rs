@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::allowed::AllowedTargets;
+use crate::dogstatsd::Dogstatsd;
 use crate::email;
 use crate::failure::Failure;
 use crate::http::{self, Tls};
@@ -23,6 +24,7 @@ pub struct Sender {
     secrets: Secrets,
     allowed: AllowedTargets,
     tls: Tls,
+    dogstatsd: Option<Dogstatsd>,
 }
 
 impl fmt::Debug for Sender {
@@ -38,12 +40,18 @@ impl Sender {
             secrets,
             allowed,
             tls: Tls::default(),
+            dogstatsd: None,
         }
     }
 
     /// Returns the targets that this sender connects to.
     pub fn allowed_targets(&self) -> &AllowedTargets {
         &self.allowed
+    }
+
+    /// Sets the server for rules with [`Target::Dogstatsd`].
+    pub fn with_dogstatsd(self, dogstatsd: Option<Dogstatsd>) -> Sender {
+        Sender { dogstatsd, ..self }
     }
 
     /// Makes one attempt, which succeeds if the target acknowledges the message. Requires a tokio runtime
@@ -57,6 +65,7 @@ impl Sender {
             Target::Email(email) => {
                 with_timeout(3 * SEND_TIMEOUT, self.email(email, message, now_unix_ms)).await
             }
+            Target::Dogstatsd => self.dogstatsd(message).await,
         }
     }
 
@@ -104,6 +113,16 @@ impl Sender {
             .as_deref()
             .map(|password| (target.user.as_str(), password));
         smtp::send(&self.allowed, &server, login, email, SEND_TIMEOUT).await
+    }
+
+    async fn dogstatsd(&self, message: &Message) -> Result<(), Failure> {
+        let Some(server) = &self.dogstatsd else {
+            return Err(Failure::transient(
+                "this member has no DogStatsD server: start every member with --dogstatsd-url",
+            ));
+        };
+        let sent = server.send(&[server.event(message)]).await;
+        sent.map_err(|error| Failure::transient(error.to_string()))
     }
 
     /// Resolves a secret. Failures are transient because the member is at fault, not the message.

@@ -62,6 +62,10 @@ impl Rule {
             Target::Webhook(webhook) => check_webhook(webhook)?,
             Target::Slack(slack) => check_slack(slack)?,
             Target::Email(email) => check_email(email)?,
+            Target::Dogstatsd if self.values => {
+                return Err(invalid("target", "DogStatsD events contain no values"));
+            }
+            Target::Dogstatsd => {}
         }
         let size = self.to_bytes().len();
         if size > MAX_RULE_BYTES {

@@ -71,5 +71,5 @@ pub use leadership::Mandate;
 pub use member::{Applied, Member};
 pub use raft::network::ALREADY_LOGGED;
 pub use restore::{RestoredMember, restore};
-pub use stats::{Histogram, MemberStats, PeerStats, TransferStats};
+pub use stats::{Histogram, MemberStats, PeerStats, Recorder, TransferStats};
 pub use status::{DiskUsage, MemberStatus};

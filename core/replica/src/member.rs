@@ -303,6 +303,12 @@ impl Member {
         self.0.changes.lead.full_voters()
     }
 
+    /// Returns the id of each other member and the number of log entries that it has not confirmed to this
+    /// leader. The list is empty unless this member leads.
+    pub fn unreplicated_entries(&self) -> Vec<(u64, u64)> {
+        self.0.changes.lead.unreplicated_entries()
+    }
+
     /// Renews a lease. Returns its TTL in seconds, or 0 if the lease does not exist.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<i64, ReadError> {
         let receiver = self.0.lease_requests.request(LeaseOperation::Renew, vec![id])?;

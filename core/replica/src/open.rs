@@ -486,6 +486,7 @@ impl Parts {
                 self.lessor.clone(),
                 self.published.clone(),
                 self.proposer.clone(),
+                member.counters.clone(),
             )),
             tokio::spawn(member.maintenance.clone().run(member.raft.clone())),
             tokio::spawn(monitor::watch_raft(

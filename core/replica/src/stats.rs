@@ -10,12 +10,19 @@ use cfgstore_common::IgnorePoison;
 /// A Prometheus-style histogram. The extra last element of `counts` is for values above the last bound.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Histogram {
-    /// Upper bounds, ascending, in seconds.
-    pub bounds_secs: &'static [f64],
+    /// Upper bounds, ascending. Durations are in seconds.
+    pub bounds: &'static [f64],
     /// Number of observations in each bucket (not cumulative).
     pub counts: Vec<u64>,
-    /// Sum of all observations, in seconds.
-    pub sum_secs: f64,
+    /// Sum of all observations.
+    pub sum: f64,
+}
+
+impl Histogram {
+    /// Returns the number of observations.
+    pub fn count(&self) -> u64 {
+        self.counts.iter().sum()
+    }
 }
 
 /// Counters of one member since it was opened.
@@ -37,6 +44,8 @@ pub struct MemberStats {
     pub heartbeat_send_failures: u64,
     /// Learners promoted while this member led.
     pub learner_promotions: u64,
+    /// Promotions of learners that failed while this member led.
+    pub learner_promotions_failed: u64,
     /// Snapshots being installed now.
     pub snapshot_installs_in_progress: u64,
     /// Number of snapshots installed from a leader.
@@ -47,6 +56,12 @@ pub struct MemberStats {
     pub leases_revoked: u64,
     /// Number of leases renewed while this member led.
     pub leases_renewed: u64,
+    /// Number of leases that expired while this member led.
+    pub leases_expired: u64,
+    /// Time of the last compaction that was applied, or 0.
+    pub last_compaction_unix_ms: u64,
+    /// TTLs of the granted leases.
+    pub lease_ttl: Histogram,
     /// Duration of log syncs.
     pub wal_fsync: Histogram,
     /// Time to apply an entry and publish the state, in the buckets of etcd's backend commit metric.
@@ -76,6 +91,10 @@ pub struct PeerStats {
     pub received_bytes: u64,
     /// Calls that failed.
     pub sent_failures: u64,
+    /// Messages from the peer that were cut off by an error.
+    pub received_failures: u64,
+    /// Number of times that the peer stopped responding.
+    pub disconnects: u64,
     /// Snapshots sent to the peer.
     pub snapshots_sent: TransferStats,
     /// Snapshots received from the peer.
@@ -115,39 +134,44 @@ pub(crate) static APPLY_BOUNDS: [f64; 20] = doubling(0.0001);
 
 /// Buckets for sending a snapshot: 0.1 s to 51.2 s.
 pub(crate) static TRANSFER_BOUNDS: [f64; 10] = doubling(0.1);
+/// Buckets for the TTLs of leases: 1 s to 97 days.
+static TTL_BOUNDS: [f64; 24] = doubling(1.0);
 
-/// Records a histogram from any thread.
+/// Records a histogram of durations from any thread.
 #[derive(Debug)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     bounds: &'static [f64],
     counts: Box<[AtomicU64]>,
-    sum_nanos: AtomicU64,
+    /// The bits of an `f64`. A sum of nanoseconds would overflow with long TTLs.
+    sum_secs: AtomicU64,
 }
 
 impl Recorder {
     /// Creates an empty histogram. `bounds` are in seconds, ascending.
-    pub(crate) fn new(bounds: &'static [f64]) -> Self {
+    pub fn new(bounds: &'static [f64]) -> Self {
         Self {
             bounds,
             counts: (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect(),
-            sum_nanos: AtomicU64::new(0),
+            sum_secs: AtomicU64::new(0),
         }
     }
 
     /// Counts one observation.
-    pub(crate) fn record(&self, took: Duration) {
+    pub fn record(&self, took: Duration) {
         let secs = took.as_secs_f64();
         let bucket = self.bounds.partition_point(|bound| *bound < secs);
         self.counts[bucket].fetch_add(1, Relaxed);
-        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.sum_nanos.fetch_add(nanos, Relaxed);
+        let add = |sum| Some((f64::from_bits(sum) + secs).to_bits());
+        // The update cannot fail, because `add` always returns a value.
+        let _ = self.sum_secs.fetch_update(Relaxed, Relaxed, add);
     }
 
-    pub(crate) fn read(&self) -> Histogram {
+    /// Returns the observations so far.
+    pub fn read(&self) -> Histogram {
         Histogram {
-            bounds_secs: self.bounds,
+            bounds: self.bounds,
             counts: self.counts.iter().map(|count| count.load(Relaxed)).collect(),
-            sum_secs: Duration::from_nanos(self.sum_nanos.load(Relaxed)).as_secs_f64(),
+            sum: f64::from_bits(self.sum_secs.load(Relaxed)),
         }
     }
 }
@@ -163,6 +187,8 @@ pub(crate) struct PeerCounters {
     pub(crate) sent_bytes: AtomicU64,
     pub(crate) received_bytes: AtomicU64,
     pub(crate) sent_failures: AtomicU64,
+    pub(crate) received_failures: AtomicU64,
+    pub(crate) disconnects: AtomicU64,
     pub(crate) snapshots_sent: TransferCounters,
     pub(crate) snapshots_received: TransferCounters,
 }
@@ -199,7 +225,7 @@ impl TransferCounters {
     fn read(&self) -> TransferStats {
         let took = self.took.read();
         TransferStats {
-            succeeded: took.counts.iter().sum(),
+            succeeded: took.count(),
             failed: self.failed.load(Relaxed),
             in_progress: self.in_progress.load(Relaxed),
             took,
@@ -240,6 +266,8 @@ impl Default for PeerCounters {
             sent_bytes: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
             sent_failures: AtomicU64::new(0),
+            received_failures: AtomicU64::new(0),
+            disconnects: AtomicU64::new(0),
             snapshots_sent: TransferCounters::default(),
             snapshots_received: TransferCounters::default(),
         }
@@ -254,7 +282,9 @@ impl PeerCounters {
 
     /// Counts a call that failed.
     pub(crate) fn failed(&self) {
-        self.active.store(false, Relaxed);
+        if self.active.swap(false, Relaxed) {
+            self.disconnects.fetch_add(1, Relaxed);
+        }
         self.sent_failures.fetch_add(1, Relaxed);
     }
 
@@ -266,6 +296,8 @@ impl PeerCounters {
             sent_bytes: self.sent_bytes.load(Relaxed),
             received_bytes: self.received_bytes.load(Relaxed),
             sent_failures: self.sent_failures.load(Relaxed),
+            received_failures: self.received_failures.load(Relaxed),
+            disconnects: self.disconnects.load(Relaxed),
             snapshots_sent: self.snapshots_sent.read(),
             snapshots_received: self.snapshots_received.read(),
         }
@@ -283,11 +315,15 @@ pub(crate) struct Counters {
     pub(crate) slow_applies: AtomicU64,
     pub(crate) heartbeat_send_failures: AtomicU64,
     pub(crate) learner_promotions: AtomicU64,
+    pub(crate) learner_promotions_failed: AtomicU64,
     pub(crate) snapshot_installs_in_progress: AtomicU64,
     pub(crate) snapshots_installed: AtomicU64,
     pub(crate) leases_granted: AtomicU64,
     pub(crate) leases_revoked: AtomicU64,
     pub(crate) leases_renewed: AtomicU64,
+    pub(crate) leases_expired: AtomicU64,
+    pub(crate) last_compaction_unix_ms: AtomicU64,
+    pub(crate) lease_ttl: Recorder,
     pub(crate) wal_fsync: Recorder,
     pub(crate) backend_commit: Recorder,
     pub(crate) checkpoint: Recorder,
@@ -307,11 +343,15 @@ impl Default for Counters {
             slow_applies: AtomicU64::new(0),
             heartbeat_send_failures: AtomicU64::new(0),
             learner_promotions: AtomicU64::new(0),
+            learner_promotions_failed: AtomicU64::new(0),
             snapshot_installs_in_progress: AtomicU64::new(0),
             snapshots_installed: AtomicU64::new(0),
             leases_granted: AtomicU64::new(0),
             leases_revoked: AtomicU64::new(0),
             leases_renewed: AtomicU64::new(0),
+            leases_expired: AtomicU64::new(0),
+            last_compaction_unix_ms: AtomicU64::new(0),
+            lease_ttl: Recorder::new(&TTL_BOUNDS),
             wal_fsync: Recorder::new(&DISK_BOUNDS),
             backend_commit: Recorder::new(&DISK_BOUNDS),
             checkpoint: Recorder::new(&DISK_BOUNDS),
@@ -391,11 +431,15 @@ impl Counters {
             slow_applies: get(&self.slow_applies),
             heartbeat_send_failures: get(&self.heartbeat_send_failures),
             learner_promotions: get(&self.learner_promotions),
+            learner_promotions_failed: get(&self.learner_promotions_failed),
             snapshot_installs_in_progress: get(&self.snapshot_installs_in_progress),
             snapshots_installed: get(&self.snapshots_installed),
             leases_granted: get(&self.leases_granted),
             leases_revoked: get(&self.leases_revoked),
             leases_renewed: get(&self.leases_renewed),
+            leases_expired: get(&self.leases_expired),
+            last_compaction_unix_ms: get(&self.last_compaction_unix_ms),
+            lease_ttl: self.lease_ttl.read(),
             wal_fsync: self.wal_fsync.read(),
             backend_commit: self.backend_commit.read(),
             checkpoint: self.checkpoint.read(),
@@ -419,12 +463,8 @@ mod tests {
             assert_eq!(recorder.read().counts[bucket], before + 1, "{millis} ms");
         }
         let histogram = recorder.read();
-        assert_eq!(histogram.counts.len(), histogram.bounds_secs.len() + 1);
-        assert!(
-            (histogram.sum_secs - 16.391).abs() < 1e-9,
-            "{}",
-            histogram.sum_secs
-        );
+        assert_eq!(histogram.counts.len(), histogram.bounds.len() + 1);
+        assert!((histogram.sum - 16.391).abs() < 1e-9, "{}", histogram.sum);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_replica::{Member, ProposeError};
@@ -86,7 +87,7 @@ impl Context {
             audit: AuditLog::default(),
             hub,
             stop: Stop::default(),
-            metrics: Metrics::new(),
+            metrics: Metrics::new(&config),
             leader_loss: LeaderLoss::default(),
             notifier: Notifier::new(&config),
             config,
@@ -238,6 +239,9 @@ impl Context {
             .propose(caller, command)
             .await
             .map_err(|error| self.refusal(error))?;
+        if matches!(applied.result, Err(CommandError::SchemaViolation { .. })) {
+            self.metrics.schema_refusals.fetch_add(1, Relaxed);
+        }
         Ok(applied.result.map(|outcome| Done {
             outcome,
             header: self.header_of_term(applied.revision, applied.term),

@@ -8,11 +8,11 @@
 //!
 //! - `flags`, `config`: the command line and the settings.
 //! - `server`, `context`: startup, shutdown and the state that the services share.
-//! - `net`: sockets, connections and their limits.
+//! - `net`, `role`: sockets, connections and their limits.
 //! - `rpc`: the table of RPC properties.
 //! - `auth`, `audit`: logins, the identity of callers, and the audit log.
 //! - `service`, `watch`: the gRPC services.
-//! - `http`, `metrics`: the JSON gateway, health checks and Prometheus metrics.
+//! - `http`, `metrics`: the JSON gateway, health checks and metrics.
 //! - `host`: the mirror, the data directory and lock streams.
 //! - `agent`: following remote members and forwarding calls to them.
 //! - `tasks`: compaction, alarms and notifications in the background.
@@ -33,6 +33,7 @@ mod http;
 mod metrics;
 mod net;
 mod otlp;
+mod role;
 mod rpc;
 mod runtime;
 mod server;
@@ -50,6 +51,7 @@ pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfi
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};
 pub use hooks::{Hook, Hooks, MAX_HOOKS};
+pub use metrics::{MetricsConfig, Registry};
 pub use net::open_files::raise_open_files_limit;
 pub use otlp::OtlpConfig;
 pub use runtime::runtime;

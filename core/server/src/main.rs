@@ -61,7 +61,7 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
         server = Server::start(config) => server?,
         name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
-    let _hooks = Hooks::start(hooks, server.socket(), server.data_dir())?;
+    let _hooks = Hooks::start(hooks, server.socket(), server.data_dir(), server.registry())?;
     let serving = async {
         server.ready().await;
         announce(server.data_dir(), server.socket(), ("urls", server.urls()));
@@ -90,7 +90,7 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
         agent = Agent::start(config) => agent?,
         name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
-    let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir())?;
+    let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir(), agent.registry())?;
     let serving = async {
         announce(agent.data_dir(), agent.socket(), ("endpoints", agent.endpoints()));
         signals.next().await

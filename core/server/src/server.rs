@@ -14,7 +14,7 @@ use crate::host::data_dir::{self, DataDirLock};
 use crate::host::member_source;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
-use crate::net::port::Port;
+use crate::metrics::{self, Pushing, Registry};
 use crate::net::routes::{Listeners, Serving};
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
@@ -39,12 +39,14 @@ pub struct Server {
     urls: Vec<String>,
     http_urls: Vec<String>,
     metrics_urls: Vec<String>,
+    registry: Registry,
 }
 
 struct Running {
     ctx: Arc<Context>,
     mirror: MirrorThread,
     serving: Serving,
+    pushing: Pushing,
     tasks: Vec<JoinHandle<()>>,
     _lock: DataDirLock,
 }
@@ -76,32 +78,14 @@ impl Server {
         Server::open(config).boxed()
     }
 
-    async fn open(config: Config) -> Result<Server, StartError> {
+    async fn open(mut config: Config) -> Result<Server, StartError> {
         config.validate()?;
         let lock = data_dir::open(&config.paths())?;
+        let rules = Rules::load(&config.local_access, &config.paths())?;
         // Bind before opening the member, so that an address in use is reported immediately.
-        let mut listeners = Listeners {
-            clients: Port::bind_all(&config.listen).await?,
-            http: Port::bind_all(&config.listen_http).await?,
-            metrics: Port::bind_all(&config.listen_metrics).await?,
-            tls: config.start_client_tls()?,
-        };
-        for port in &listeners.metrics {
-            port.listener.allow_all_users()?;
-        }
-        let mut config = config;
-        // Record the ports that the system chose.
-        config.listen = addresses(&listeners.clients);
-        config.listen_http = addresses(&listeners.http);
-        config.listen_metrics = addresses(&listeners.metrics);
+        let listeners = Listeners::bind(&mut config, &rules).await?;
         for warning in config.transport_warnings() {
             tracing::warn!("{warning}");
-        }
-        // The host's socket is added afterwards, because it must not be advertised.
-        let rules = Rules::load(&config.local_access, &config.paths())?;
-        for mut port in Port::bind_all(&[ListenAddress::Unix(config.socket_path())]).await? {
-            port.listener.admit(&rules, &config.data_dir)?;
-            listeners.clients.push(port);
         }
 
         let mut member_config = config.member_config();
@@ -134,7 +118,9 @@ impl Server {
                 urls: urls(&ctx.config.listen),
                 http_urls: urls(&ctx.config.listen_http),
                 metrics_urls: urls(&ctx.config.listen_metrics),
+                registry: ctx.metrics.registry.clone(),
                 running: Some(Running {
+                    pushing: Pushing::start(&ctx.metrics.registry, &ctx.config.metrics, &ctx.config.otlp),
                     ctx,
                     mirror,
                     serving,
@@ -158,18 +144,15 @@ impl Server {
         mut listeners: Listeners,
     ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
         let mirror = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
-        // This is the only call of `set`, so it cannot fail.
-        let _ = ctx.metrics.mirror.set(mirror.mirror().progress().clone());
-        let mut published = Ok(());
-        for listener in listeners.all() {
-            published = published.and_then(|()| listener.publish());
-        }
-        if let Err(error) = published {
+        ctx.metrics.registry.register(ctx);
+        mirror.mirror().register(&ctx.metrics.registry);
+        if let Err(error) = listeners.publish() {
             mirror.stop().await;
             return Err(error);
         }
         let serving = Serving::start(ctx, listeners, mirror.mirror());
         let tasks = vec![
+            tokio::spawn(metrics::count_prefixes(ctx)),
             tokio::spawn(watch::run(ctx.clone())),
             tokio::spawn(leader_loss::watch(ctx.clone())),
             tokio::spawn(notify::run(ctx.clone())),
@@ -211,6 +194,11 @@ impl Server {
         &self.metrics_urls
     }
 
+    /// The server's metrics.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
     /// Waits until the member can serve requests. In a cluster, that requires a leader and peers that know
     /// this member.
     pub async fn ready(&self) {
@@ -243,27 +231,19 @@ fn urls(addresses: &[ListenAddress]) -> Vec<String> {
     addresses.iter().map(ToString::to_string).collect()
 }
 
-fn addresses(ports: &[Port]) -> Vec<ListenAddress> {
-    ports.iter().flat_map(|port| port.urls.clone()).collect()
-}
-
 impl Running {
     async fn end(self) {
         let Running {
             ctx,
             mirror,
             mut serving,
+            pushing,
             tasks,
             _lock,
         } = self;
         ctx.stop.stop();
-        if tokio::time::timeout(ctx.config.shutdown_grace, serving.ended())
-            .await
-            .is_err()
-        {
-            tracing::info!("aborting the calls that are still open after the grace period");
-            serving.abort().await;
-        }
+        serving.finish(ctx.config.shutdown_grace).await;
+        pushing.finish().await;
         tasks.iter().for_each(JoinHandle::abort);
         mirror.stop().await;
         if let Err(error) = ctx.member.shutdown().await {

@@ -49,7 +49,8 @@ impl Workers {
         Workers::new((cores() / 2).clamp(1, 8))
     }
 
-    fn new(threads: usize) -> Workers {
+    /// Creates a pool that runs at most `threads` pieces of work at a time.
+    pub fn new(threads: usize) -> Workers {
         Workers {
             threads: Arc::new(Semaphore::new(threads)),
         }

@@ -143,6 +143,11 @@ impl State {
         self.leases.get(&id)
     }
 
+    /// Returns the number of leases.
+    pub fn lease_count(&self) -> usize {
+        self.leases.len()
+    }
+
     /// Returns all leases, in order of their ids.
     pub fn leases(&self) -> impl Iterator<Item = &Lease> {
         self.leases.iter().map(|(_, lease)| lease)

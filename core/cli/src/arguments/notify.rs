@@ -56,6 +56,9 @@ pub struct TargetArguments {
     /// Send e-mail through this server: smtps://HOST, smtp+starttls://HOST or unencrypted smtp://HOST
     #[arg(long, value_name = "URL", requires = "from", requires = "to")]
     pub smtp: Option<String>,
+    /// Send an event to the DogStatsD server that the leader's --dogstatsd-url names
+    #[arg(long)]
+    pub dogstatsd: bool,
 }
 
 #[derive(Debug, Args)]
@@ -77,28 +80,28 @@ pub struct SetNotify {
     #[arg(
         long,
         value_name = "env:NAME|file:PATH",
-        conflicts_with_all = ["slack", "smtp"],
+        conflicts_with_all = ["dogstatsd", "slack", "smtp"],
         default_value = ""
     )]
     #[arg(hide_default_value = true)]
     pub secret: String,
     /// Slack channel [default: the webhook's channel]
-    #[arg(long, conflicts_with_all = ["webhook", "smtp"], default_value = "", hide_default_value = true)]
+    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "smtp"], default_value = "", hide_default_value = true)]
     pub channel: String,
     /// The sender's address
-    #[arg(long, conflicts_with_all = ["webhook", "slack"], value_name = "ADDRESS")]
+    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], value_name = "ADDRESS")]
     pub from: Option<String>,
     /// The recipients' addresses, separated by commas
-    #[arg(long, conflicts_with_all = ["webhook", "slack"], value_delimiter = ',', value_name = "ADDRESSES")]
+    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], value_delimiter = ',', value_name = "ADDRESSES")]
     pub to: Vec<String>,
     /// SMTP user name [default: no authentication]
-    #[arg(long, conflicts_with_all = ["webhook", "slack"], default_value = "", hide_default_value = true)]
+    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], default_value = "", hide_default_value = true)]
     pub smtp_user: String,
     /// Reference to the SMTP password
     #[arg(
         long,
         requires = "smtp_user",
-        conflicts_with_all = ["webhook", "slack"],
+        conflicts_with_all = ["dogstatsd", "webhook", "slack"],
         value_name = "env:NAME|file:PATH",
         default_value = ""
     )]

@@ -1,17 +1,21 @@
 //! Revokes expired leases.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
 use cfgstore_store::{AlarmKind, Caller, Command, CommandError, LeaseRevoke};
 
 use crate::lease::lessor::{Lessor, RETRY};
 use crate::proposal::queue::{Origin, Proposer};
 use crate::raft::state_machine::Published;
+use crate::stats::Counters;
 
 /// Proposes the revocation of each expired lease until it succeeds or this member loses leadership. Runs as a
 /// task.
 ///
 /// Only one batch from [`Lessor::expired`] is in flight at a time, so a mass expiry delays neither other
 /// writes nor heartbeats.
-pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer) {
+pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer, counters: Arc<Counters>) {
     loop {
         let (leader, ids) = lessor.expired().await;
         // Revocations are refused while the corruption alarm is raised, so each attempt would only grow the
@@ -36,6 +40,9 @@ pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer
             let is_gone = match outcome {
                 Ok(outcome) => match outcome.await {
                     Ok(Ok(applied)) => {
+                        counters
+                            .leases_expired
+                            .fetch_add(applied.result.is_ok().into(), Relaxed);
                         matches!(applied.result, Ok(_) | Err(CommandError::LeaseNotFound { .. }))
                     }
                     Ok(Err(_)) | Err(_) => false,
@@ -83,7 +90,7 @@ mod tests {
         };
         let proposer = Proposer::new(limits, Clock::default());
         let published = Published::new(Position::initial(state));
-        tokio::spawn(run(lessor, published, proposer.clone()));
+        tokio::spawn(run(lessor, published, proposer.clone(), Arc::default()));
         tokio::time::sleep(Duration::from_secs(5)).await;
         let (proposal, _in_flight) = proposer.take().expect("some revocations are proposed");
         assert!(proposal.len() < 1000, "{} are queued", proposal.len());

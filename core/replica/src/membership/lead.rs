@@ -115,10 +115,30 @@ impl Coordinator {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         };
-        match tokio::time::timeout(self.timeout, making).await {
+        let result = match tokio::time::timeout(self.timeout, making).await {
             Ok(made) => made,
             Err(_) => Err(last.unwrap_or(timeout)),
+        };
+        if matches!(change, Change::Promote { .. })
+            && !matches!(result, Ok(_) | Err(MembershipError::NotLeader))
+        {
+            self.counters.learner_promotions_failed.fetch_add(1, Relaxed);
         }
+        result
+    }
+
+    /// See [`Member::unreplicated_entries`](crate::Member::unreplicated_entries).
+    pub(crate) fn unreplicated_entries(&self) -> Vec<(u64, u64)> {
+        let metrics = self.metrics();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let peers = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(id, _)| **id != metrics.id);
+        peers
+            .map(|(id, matched)| (*id, last.saturating_sub(index(matched))))
+            .collect()
     }
 
     /// Returns whether a voter has not yet responded to this leader, as is normal just after an election.

@@ -2,17 +2,16 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use http_body::{Frame, SizeHint};
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::codegen::{Body as HttpBody, BoxFuture, Bytes, Service};
 use tonic::server::NamedService;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::peer::handshake::CallerId;
 use crate::stats::{Counters, PeerCounters};
@@ -41,11 +40,11 @@ impl Service<Request<Body>> for PeerChannel {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let counters = self.counters.clone();
-        let request = request.map(|body| counted(body, &counters, |peer| &peer.sent_bytes));
+        let request = request.map(|body| counted(body, &counters, Direction::Sent));
         let response = self.channel.call(request);
         Box::pin(async move {
             let response = response.await?;
-            Ok(response.map(|body| counted(body, &counters, |peer| &peer.received_bytes)))
+            Ok(response.map(|body| counted(body, &counters, Direction::Received)))
         })
     }
 }
@@ -86,22 +85,26 @@ where
             return Box::pin(self.service.call(request));
         };
         let counters = self.counters.calling_peer(member);
-        let request = request.map(|body| counted(body, &counters, |peer| &peer.received_bytes));
+        let request = request.map(|body| counted(body, &counters, Direction::Received));
         let response = self.service.call(request);
         Box::pin(async move {
             let response = response.await?;
-            Ok(response.map(|body| counted(body, &counters, |peer| &peer.sent_bytes)))
+            Ok(response.map(|body| counted(body, &counters, Direction::Sent)))
         })
     }
 }
 
-type Counter = fn(&PeerCounters) -> &AtomicU64;
+#[derive(Clone, Copy)]
+enum Direction {
+    Sent,
+    Received,
+}
 
-fn counted(body: Body, peer: &Arc<PeerCounters>, counter: Counter) -> Body {
+fn counted(body: Body, peer: &Arc<PeerCounters>, direction: Direction) -> Body {
     Body::new(Counted {
         body,
         peer: peer.clone(),
-        counter,
+        direction,
     })
 }
 
@@ -109,7 +112,7 @@ fn counted(body: Body, peer: &Arc<PeerCounters>, counter: Counter) -> Body {
 struct Counted {
     body: Body,
     peer: Arc<PeerCounters>,
-    counter: Counter,
+    direction: Direction,
 }
 
 impl HttpBody for Counted {
@@ -121,11 +124,17 @@ impl HttpBody for Counted {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if let Some(Ok(frame)) = &frame
-            && let Some(data) = frame.data_ref()
-        {
-            (self.counter)(&self.peer).fetch_add(data.len() as u64, Relaxed);
-        }
+        let bytes = |frame: &Frame<Bytes>| frame.data_ref().map_or(0, Bytes::len) as u64;
+        let (counter, amount) = match (&frame, self.direction) {
+            (Some(Ok(frame)), Direction::Sent) => (&self.peer.sent_bytes, bytes(frame)),
+            (Some(Ok(frame)), Direction::Received) => (&self.peer.received_bytes, bytes(frame)),
+            // A leader cancels its streams in normal operation.
+            (Some(Err(status)), Direction::Received) if status.code() != Code::Cancelled => {
+                (&self.peer.received_failures, 1)
+            }
+            _ => return Poll::Ready(frame),
+        };
+        counter.fetch_add(amount, Relaxed);
         Poll::Ready(frame)
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cfgstore_store::{Command, Outcome, Store};
 use openraft::EntryPayload;
@@ -161,7 +161,7 @@ impl Applying {
         };
         self.observers.lessor.follow(leader, || self.store.state());
         for (batch, reply) in batches.iter().zip(&replies) {
-            self.update_lessor(batch, reply);
+            self.notify_observers(batch, reply);
         }
         self.observers.published.publish(self.position());
         self.observers.counters.applied(started.elapsed());
@@ -206,17 +206,24 @@ impl Applying {
         BatchReply { outcomes }
     }
 
-    fn update_lessor(&self, batch: &Batch, reply: &BatchReply) {
+    fn notify_observers(&self, batch: &Batch, reply: &BatchReply) {
         let Observers { lessor, counters, .. } = &self.observers;
         for ((_, command), (result, _)) in batch.0.commands.iter().zip(&reply.outcomes) {
             match (command, result) {
                 (_, Ok(Outcome::LeaseGrant { id, ttl_secs })) => {
                     counters.leases_granted.fetch_add(1, Relaxed);
+                    counters
+                        .lease_ttl
+                        .record(Duration::from_secs(ttl_secs.unsigned_abs()));
                     lessor.granted(*id, *ttl_secs);
                 }
                 (Command::LeaseRevoke(revoke), Ok(_)) => {
                     counters.leases_revoked.fetch_add(1, Relaxed);
                     lessor.revoked(revoke.id);
+                }
+                (Command::Compact(_), Ok(_)) => {
+                    let time = u64::try_from(batch.0.time_unix_ms).unwrap_or(0);
+                    counters.last_compaction_unix_ms.store(time, Relaxed);
                 }
                 _ => {}
             }

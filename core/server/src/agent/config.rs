@@ -6,8 +6,10 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Client, ClusterPin, Credentials, MemberAddress, Options, TlsOptions};
 
+use crate::config::{Config, ListenAddress, TlsConfig};
+use crate::metrics::MetricsConfig;
 use crate::otlp::OtlpConfig;
-use crate::start_error::{StartError, check_socket_path};
+use crate::start_error::StartError;
 
 /// Files that exist in the data directory of a member but not of an agent.
 const MEMBER_FILES: [&str; 2] = ["identity", "wal"];
@@ -45,6 +47,14 @@ pub struct AgentConfig {
     pub max_connections: usize,
     /// How long a clean shutdown waits for calls in flight. Default 5 s.
     pub shutdown_grace: Duration,
+    /// Addresses that serve metrics and health checks, as the host's socket does. Empty by default.
+    pub listen_metrics: Vec<ListenAddress>,
+    /// TLS for `listen_metrics`.
+    pub metrics_tls: TlsConfig,
+    /// See [`Config::host_whitelist`].
+    pub host_whitelist: Vec<String>,
+    /// Optional metrics, and where metrics are pushed.
+    pub metrics: MetricsConfig,
 }
 
 impl AgentConfig {
@@ -64,6 +74,10 @@ impl AgentConfig {
             first_copy_timeout: Duration::from_secs(2),
             max_connections: 10_000,
             shutdown_grace: Duration::from_secs(5),
+            listen_metrics: Vec::new(),
+            metrics_tls: TlsConfig::default(),
+            host_whitelist: Vec::new(),
+            metrics: MetricsConfig::default(),
         }
     }
 
@@ -103,7 +117,27 @@ impl AgentConfig {
                 reason: error.to_string(),
             })?;
         }
-        check_socket_path(self.socket_path())
+        if !self.metrics.prefixes.is_empty() {
+            return Err(StartError::Config {
+                setting: "--metrics-prefixes",
+                reason: "applies only to members: set it there".to_owned(),
+            });
+        }
+        self.listening().validate()
+    }
+
+    /// Returns the settings of a member with the same sockets. An agent accepts connections and serves HTTP with
+    /// the code of a member, and with its default limits.
+    pub(super) fn listening(&self) -> Config {
+        Config {
+            socket: self.socket.clone(),
+            listen_metrics: self.listen_metrics.clone(),
+            client_tls: self.metrics_tls.clone(),
+            host_whitelist: self.host_whitelist.clone(),
+            metrics: self.metrics.clone(),
+            max_connections: self.max_connections,
+            ..Config::new(&self.data_dir)
+        }
     }
 
     /// Rejects a member's data directory, whose socket and mirror would otherwise serve a different cluster

@@ -78,7 +78,11 @@ impl agent_server::Agent for Holds {
             admission,
             lock: None,
         };
-        Ok(hold::serve(request.into_inner(), holder))
+        Ok(hold::serve(
+            request.into_inner(),
+            holder,
+            self.mirror.metrics().clone(),
+        ))
     }
 }
 

@@ -5,6 +5,7 @@
 //! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
+//! - [`monitor`] reports its health and metrics.
 //!
 //! The mirror never mixes revisions of two stores. The agent checks the cluster id of every connection and
 //! treats members of another cluster as unreachable. Only a cluster that lists the current one among its
@@ -13,47 +14,44 @@
 
 mod backlog;
 mod callers;
+mod change_lag;
 mod config;
 mod holds;
 mod load;
 mod lock_keys;
+mod monitor;
 mod proxy;
 mod remote_source;
 mod rights;
 mod stored_copy;
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
 use cfgstore_client::{Credentials, Password};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
 pub use config::AgentConfig;
+pub(crate) use monitor::Monitor;
 
-use crate::config::ListenAddress;
 use crate::host::data_dir::{self, DataDirLock};
-use crate::host::mirror::{Mirror, MirrorThread};
+use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
+use crate::http::{self, HttpService};
+use crate::metrics::{CallMetricsLayer, Pushing, Registry};
 use crate::net::budget::MemoryBudget;
-use crate::net::listen::{Listener, UnixSocket};
-use crate::net::open_files;
-use crate::net::slots::ConnectionSlots;
+use crate::net::routes::{Listeners, Serving};
+use crate::role::Role;
 use crate::start_error::StartError;
-use crate::stop::Stop;
 use callers::Callers;
 use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
-
-/// Maximum number of new connections whose process is being identified.
-const MAX_UNIDENTIFIED: usize = 64;
 
 /// A running agent. It runs on the tokio runtime that started it.
 ///
@@ -65,16 +63,17 @@ pub struct Agent {
     data_dir: PathBuf,
     socket: PathBuf,
     endpoints: Vec<String>,
+    metrics_urls: Vec<String>,
+    registry: Registry,
     /// `None` if the agent can recover from refused credentials.
     sync_state: Option<watch::Receiver<SyncState>>,
 }
 
 struct Running {
-    stop: Arc<Stop>,
+    monitor: Arc<Monitor>,
     mirror_thread: MirrorThread,
-    serving: JoinHandle<Result<(), tonic::transport::Error>>,
-    /// Dropping this removes the socket file.
-    socket: Option<UnixSocket>,
+    serving: Serving,
+    pushing: Pushing,
     grace: std::time::Duration,
     _lock: DataDirLock,
 }
@@ -97,9 +96,9 @@ impl Agent {
         config.validate()?;
         let lock = data_dir::open(&config.paths())?;
         config.check_data_dir()?;
-        let mut listener = Listener::bind(&ListenAddress::Unix(config.socket_path())).await?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
-        listener.admit(&rules, &config.data_dir)?;
+        let mut listening = config.listening();
+        let mut listeners = Listeners::bind(&mut listening, &rules).await?;
         let shared = Shared::default();
         let mut sync_state = shared.sync_state.subscribe();
         let mirror_thread = remote_source::start(&config, &rules, shared.clone()).await?;
@@ -107,24 +106,16 @@ impl Agent {
         // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
 
-        let started = Agent::services(&config, mirror_thread.mirror(), shared)
-            .and_then(|services| listener.publish().map(|()| services));
-        let (stop, routes) = match started {
-            Ok(started) => started,
+        let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
+        let started =
+            Agent::services(&config, &monitor).and_then(|routes| listeners.publish().map(|()| routes));
+        let routes = match started {
+            Ok(routes) => routes,
             Err(error) => {
                 mirror_thread.stop().await;
                 return Err(error);
             }
         };
-        let (acceptor, socket) = listener.into_acceptor();
-        let slots = ConnectionSlots::without_reserve(open_files::max_connections(config.max_connections));
-        let arrivals = stream::unfold((acceptor, slots), |(acceptor, slots)| async {
-            let arrived = acceptor.accept(&slots).await;
-            Some((arrived, (acceptor, slots)))
-        });
-        let arrivals = arrivals
-            .map(move |arrived| arrived.identified(rules.clone()).map(Ok::<_, Infallible>))
-            .buffer_unordered(MAX_UNIDENTIFIED);
         let has_fixed_password = matches!(
             config.credentials,
             Some(Credentials {
@@ -132,36 +123,45 @@ impl Agent {
                 ..
             })
         );
-        let serving = tonic::transport::Server::builder()
-            .add_routes(routes)
-            .serve_with_incoming_shutdown(arrivals, stop.stopped());
+        let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, |arrivals| {
+            tonic::transport::Server::builder()
+                .layer(CallMetricsLayer(monitor.calls.clone()))
+                .add_routes(routes)
+                .serve_with_incoming_shutdown(arrivals, monitor.stop.stopped())
+        });
         Ok(Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
             endpoints: config.upstream.urls(),
             sync_state: has_fixed_password.then_some(sync_state),
+            metrics_urls: monitor
+                .listening
+                .listen_metrics
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            registry: monitor.registry.clone(),
             running: Some(Running {
-                stop,
+                pushing: Pushing::start(&monitor.registry, &config.metrics, &config.otlp),
+                monitor,
                 mirror_thread,
-                serving: tokio::spawn(serving),
-                socket,
+                serving,
                 grace: config.shutdown_grace,
                 _lock: lock,
             }),
         })
     }
 
-    fn services(
-        config: &AgentConfig,
-        mirror: &Mirror,
-        shared: Shared,
-    ) -> Result<(Arc<Stop>, Routes), StartError> {
-        let stop = Arc::new(Stop::default());
+    fn services(config: &AgentConfig, monitor: &Arc<Monitor>) -> Result<Routes, StartError> {
+        let Monitor {
+            stop, mirror, shared, ..
+        } = &**monitor;
         let client = config.client(&shared.cluster)?;
         let callers = Callers {
             standing: shared.standing.subscribe(),
             audit: Arc::default(),
         };
+        monitor.registry.register(&callers.audit);
         let holds = Holds {
             client,
             callers: callers.clone(),
@@ -173,15 +173,16 @@ impl Agent {
         let proxy = Proxy {
             forwarder: Forwarder::new(&config.options(), &shared.cluster),
             callers,
-            catch_up: shared.catch_up,
-            mirror: mirror.progress().clone(),
+            catch_up: shared.catch_up.clone(),
+            mirror: mirror.clone(),
             stop: stop.clone(),
             request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
         };
         let mut own = Routes::builder();
         own.add_service(AgentServer::new(holds));
         let routes = own.routes().into_axum_router().fallback_service(proxy);
-        Ok((stop, routes.into()))
+        let page = HttpService::for_monitoring(Role::Agent(monitor.clone()));
+        Ok(routes.route_service(http::METRICS, page).into())
     }
 
     /// The data directory.
@@ -202,6 +203,16 @@ impl Agent {
     /// The URLs of the servers that the agent follows.
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
+    }
+
+    /// The addresses that serve metrics and health checks, with the ports that the system chose.
+    pub fn metrics_urls(&self) -> &[String] {
+        &self.metrics_urls
+    }
+
+    /// The agent's metrics.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
     }
 
     /// Waits until the members refuse a password that the agent cannot read again, and returns the reason.
@@ -239,26 +250,19 @@ impl Drop for Agent {
 impl Running {
     async fn end(self) {
         let Running {
-            stop,
+            monitor,
             mirror_thread,
             mut serving,
-            socket,
+            pushing,
             grace,
             _lock,
         } = self;
-        stop.stop();
-        match tokio::time::timeout(grace, &mut serving).await {
-            Ok(Ok(Ok(()))) => {}
-            Ok(Ok(Err(error))) => tracing::warn!(%error, "the gRPC server failed"),
-            Ok(Err(error)) => tracing::warn!(%error, "a serving task panicked"),
-            Err(_) => {
-                tracing::info!("aborting the calls that are still open after the grace period");
-                serving.abort();
-            }
-        }
+        monitor.stop.stop();
+        serving.finish(grace).await;
+        pushing.finish().await;
         mirror_thread.stop().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next
         // process.
-        drop(socket);
+        drop(serving);
     }
 }

@@ -11,7 +11,7 @@ use cfgstore_proto::etcdserverpb::ResponseHeader;
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -21,7 +21,7 @@ use tower::Service;
 
 use super::callers::Callers;
 use crate::errors;
-use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
+use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
 use crate::net::interruptible::Interruptible;
 use crate::net::request_body::Counted;
@@ -41,7 +41,7 @@ pub(super) struct Proxy {
     pub forwarder: Forwarder,
     pub callers: Callers,
     pub catch_up: Arc<Notify>,
-    pub mirror: watch::Receiver<MirrorProgress>,
+    pub mirror: Mirror,
     pub stop: Arc<Stop>,
     /// Memory budget shared by the requests of all processes.
     pub request_budget: MemoryBudget,
@@ -147,7 +147,7 @@ struct Written {
 }
 
 /// Delays a response until the host's mirror shows its revision.
-async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<MirrorProgress>) -> Response<Body> {
+async fn once_mirrored(response: Response<Body>, mirror: &Mirror) -> Response<Body> {
     // An error response has no message and must remain trailers-only.
     if response.headers().contains_key(Status::GRPC_STATUS) {
         return response;
@@ -164,7 +164,7 @@ async fn once_mirrored(response: Response<Body>, mirror: &watch::Receiver<Mirror
         }
     };
     if let Some(header) = written_header(&message) {
-        wait_until_mirrored(mirror, &header).await;
+        mirror.wait_for_write(&header).await;
     }
     let body = Full::new(message).with_trailers(async move { trailers.map(Ok) });
     Response::from_parts(head, Body::new(body))

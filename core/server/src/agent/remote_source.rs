@@ -12,6 +12,7 @@ use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,12 +26,14 @@ use tokio::time::{Instant, sleep_until};
 
 use super::AgentConfig;
 use super::backlog::{Backlog, publish_changes, publish_copy};
+use super::change_lag::ChangeLag;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
+use super::monitor::Upstream;
 use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
 use crate::host::mirror::{MirrorThread, Source};
-use crate::host::mirror_writer::MirrorWriter;
+use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Layout, Mirrors, Rights};
 use crate::host::rules::Rules;
 use crate::start_error::StartError;
@@ -64,6 +67,7 @@ pub(super) struct Shared {
     pub standing: watch::Sender<Standing>,
     /// Signals that a process may wait for a revision that changed no readable key.
     pub catch_up: Arc<Notify>,
+    pub upstream: Arc<Upstream>,
 }
 
 impl Default for Shared {
@@ -74,6 +78,7 @@ impl Default for Shared {
             sync_state: watch::Sender::new(SyncState::Starting),
             standing: watch::Sender::new(Standing::Unknown),
             catch_up: Arc::default(),
+            upstream: Arc::default(),
         }
     }
 }
@@ -100,12 +105,13 @@ pub(super) async fn start(
         let rights = Arc::new(rights::load(&rights_path));
         mirrors.set_rights(&rights, true);
         mirrors.main.progress().send_modify(|progress| {
-            progress.failing = true;
             if let Some(published) = mirrors.main.current() {
-                progress.generation = published.generation();
-                progress.revision = published.revision();
-                progress.cluster_id = published.cluster_id();
+                *progress = MirrorProgress {
+                    publish_failed: progress.publish_failed,
+                    ..MirrorProgress::of(published)
+                };
             }
+            progress.failing = true;
         });
         let standing = shared.standing.subscribe();
         tokio::spawn(rights::follow(client.clone(), roles, shared.standing.clone()));
@@ -118,6 +124,8 @@ pub(super) async fn start(
             rights,
             rights_path,
             is_paused: true,
+            earlier_connections: 0,
+            change_lag: ChangeLag::new(),
             client,
             stored,
             shared,
@@ -150,6 +158,9 @@ struct RemoteSource {
     rights_path: PathBuf,
     /// Set while the rights are unconfirmed or empty. The phase then makes no progress.
     is_paused: bool,
+    /// How often the watches before the current one were opened.
+    earlier_connections: u64,
+    change_lag: ChangeLag,
     client: Client,
     stored: StoredCopies,
     shared: Shared,
@@ -238,6 +249,7 @@ impl Source for RemoteSource {
         if let Err(reason) = self.try_handle(event, mirrors) {
             self.schedule_reload(reason, mirrors);
         }
+        self.report_upstream();
     }
 
     fn is_current(&self) -> bool {
@@ -247,6 +259,7 @@ impl Source for RemoteSource {
     }
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
+        self.report_upstream();
         self.stored.last_copy.save_if_due(mirrors.main.current());
         // A backlog was received under confirmed rights, so it is published even during a pause.
         if self.is_paused && self.backlog.is_empty() {
@@ -308,6 +321,8 @@ impl RemoteSource {
                     .keys
                     .keep_only(copy.revision, &held_before, |key| copy.has(key));
                 self.phase = Phase::Following(watch);
+                self.earlier_connections = self.shared.upstream.connections.load(Relaxed);
+                self.report_upstream();
                 self.backlog.copy = Some(copy);
                 self.publish_backlog(mirrors)
             }
@@ -317,6 +332,8 @@ impl RemoteSource {
                 for deleted in changes.filter(|change| change.kind == ChangeKind::Delete) {
                     self.shared.keys.deleted(&deleted.key, deleted.revision);
                 }
+                let newest = batches.last().map_or(0, |batch| batch.revision);
+                mirrors.metrics.known_revision.fetch_max(newest, Relaxed);
                 if !self.backlog.add(batches) {
                     return Err(mirrors.main.last_error().unwrap_or_default());
                 }
@@ -415,6 +432,8 @@ impl RemoteSource {
         if copy.is_none_or(|copy| publish_copy(mirrors, copy)) {
             let is_new = self.backlog.copy.take().is_some();
             if publish_changes(mirrors, &self.backlog.changes) {
+                self.change_lag
+                    .sample(&self.backlog.changes, &self.client, &mirrors.metrics);
                 self.backlog = Backlog::default();
                 self.report_following(mirrors);
                 if is_new {
@@ -430,6 +449,18 @@ impl RemoteSource {
         }
         self.report_failure(mirrors.main.last_error().unwrap_or_default(), mirrors);
         Ok(())
+    }
+
+    fn report_upstream(&self) {
+        let upstream = &self.shared.upstream;
+        let mut is_connected = false;
+        if let Phase::Following(watch) = &self.phase {
+            is_connected = watch.is_open() && !self.is_paused;
+            upstream
+                .connections
+                .store(self.earlier_connections + watch.times_opened(), Relaxed);
+        }
+        upstream.is_connected.store(is_connected, Relaxed);
     }
 
     fn report_following(&self, mirrors: &Mirrors) {

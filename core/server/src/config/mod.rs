@@ -19,6 +19,7 @@ use cfgstore_replica::{Bootstrap, MemberConfig};
 use tokio::sync::Semaphore;
 
 use crate::auth::AuthSettings;
+use crate::metrics::MetricsConfig;
 use crate::otlp::OtlpConfig;
 use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
@@ -78,8 +79,8 @@ pub struct Config {
     /// Host names accepted in HTTP requests without TLS; `*` allows all. If it is empty, as by default, a
     /// loopback address refuses foreign domain names and other addresses accept every name.
     pub host_whitelist: Vec<String>,
-    /// Whether the metrics include a latency histogram for each method.
-    pub extensive_metrics: bool,
+    /// Optional metrics, and where metrics are pushed.
+    pub metrics: MetricsConfig,
     /// TLS for `listen`, `listen_http` and `listen_metrics`.
     pub client_tls: TlsConfig,
 
@@ -188,7 +189,7 @@ impl Config {
             listen_http: Vec::new(),
             cors: Vec::new(),
             host_whitelist: Vec::new(),
-            extensive_metrics: false,
+            metrics: MetricsConfig::default(),
             client_tls: TlsConfig::default(),
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
@@ -230,6 +231,7 @@ impl Config {
 
     /// Refuses settings that are out of range or contradict each other.
     pub fn validate(&self) -> Result<(), StartError> {
+        self.metrics.validate()?;
         let refuse = |setting, reason: String| Err(StartError::Config { setting, reason });
         if self.max_request_bytes == 0 || self.max_request_bytes > 256 << 20 {
             return refuse(

@@ -9,6 +9,7 @@ mod discovery;
 mod etcd_only;
 mod limits;
 mod logs;
+mod metrics;
 mod notifications;
 mod otlp;
 mod peers;
@@ -81,9 +82,6 @@ pub struct Flags {
     /// names on a loopback address]
     #[arg(long, value_delimiter = ',', value_name = "HOSTS")]
     host_whitelist: Vec<String>,
-    /// Level of detail of the metrics: basic, or extensive (adds latency histograms per method)
-    #[arg(long, default_value = "basic", value_name = "DETAIL")]
-    metrics: String,
     /// The host's unix socket [default: cfgstore.sock in the data directory]
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
@@ -156,6 +154,9 @@ pub struct Flags {
 
     #[command(flatten)]
     logs: logs::Logs,
+
+    #[command(flatten)]
+    metrics: metrics::MetricsFlags,
 
     #[command(flatten)]
     otlp: otlp::OtlpFlags,
@@ -232,7 +233,6 @@ impl Flags {
             ("--listen-client-urls", &self.listen_client_urls),
             ("--advertise-client-urls", &self.advertise_client_urls),
             ("--listen-client-http-urls", &self.listen_client_http_urls),
-            ("--listen-metrics-urls", &self.listen_metrics_urls),
             ("--listen-peer-urls", &self.listen_peer_urls),
         ];
         if let Some((setting, _)) = of_members
@@ -250,13 +250,16 @@ impl Flags {
                     .to_owned(),
             });
         }
-        self.tls.check_unset()?;
         let data_dir = match &self.data_dir {
             Some(data_dir) => data_dir.clone(),
             None => host::agent_dir(&host::default_data_dir(), &members),
         };
         let mut config = AgentConfig::new(data_dir, members);
-        config.otlp = self.otlp.read(&config.data_dir, &[])?;
+        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        config.metrics_tls = self.tls.for_agent(&config.listen_metrics)?;
+        config.host_whitelist = listed(&self.host_whitelist);
+        config.metrics = self.metrics.read()?;
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.upstream = socket.unwrap_or(config.upstream);
         config.local_access = self.local_access.clone();
         config.tls = tls;
@@ -281,9 +284,6 @@ impl Flags {
         let default_dir = self.data_dir.is_none();
         let mut config = Config::new(self.data_dir.unwrap_or_else(host::default_data_dir));
         config.name = self.name;
-        let addresses = |setting, urls: &[String]| -> Result<Vec<ListenAddress>, StartError> {
-            ListenAddress::parse_all(urls.iter().filter(|url| !url.is_empty())).map_err(refuse(setting))
-        };
         config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
         config.listen_http = addresses("--listen-client-http-urls", &self.listen_client_http_urls)?;
@@ -292,14 +292,7 @@ impl Flags {
         config.client_tls = self.tls.for_clients()?;
         config.peer_tls = self.tls.for_peers()?;
         self.limits.set(&mut config)?;
-        config.extensive_metrics = match self.metrics.as_str() {
-            "basic" => false,
-            "extensive" => true,
-            other => {
-                let reason = format!("is {other:?}; use basic or extensive");
-                return Err(refuse("--metrics")(reason));
-            }
-        };
+        config.metrics = self.metrics.read()?;
         // A server that is configured like etcd uses etcd's defaults.
         let is_etcd = cluster.is_some() || !config.listen.is_empty();
         if is_etcd && default_dir {
@@ -318,7 +311,7 @@ impl Flags {
             config.bootstrap = cluster.bootstrap;
             config.mirror_use = MirrorUse::OnDemand;
         }
-        config.otlp = self.otlp.read(&config.data_dir, &[])?;
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.force_new_cluster = self.force_new_cluster;
         config.strict_reconfig_check = self.strict_reconfig_check;
         config.max_learners = self.max_learners;
@@ -356,4 +349,9 @@ impl Flags {
         config.validate()?;
         Ok(config)
     }
+}
+
+fn addresses(setting: &'static str, urls: &[String]) -> Result<Vec<ListenAddress>, StartError> {
+    ListenAddress::parse_all(urls.iter().filter(|url| !url.is_empty()))
+        .map_err(|reason| StartError::Config { setting, reason })
 }

@@ -79,6 +79,15 @@ fn invalid_values_are_rejected_with_the_flag_name() {
         ("--watch-progress-notify-interval=1", "not a duration"),
         ("--max-txn-ops=many", "--max-txn-ops"),
         ("--metrics=all", "basic or extensive"),
+        ("--dogstatsd-url=localhost:8125", "udp://HOST:PORT"),
+        ("--metrics-tags=env:prod", "NAME=VALUE"),
+        ("--metrics-tags=a=1,a=2", "twice"),
+        ("--metrics-prefixes=a,a", "twice"),
+        (
+            "--metrics-prefixes=a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q,r,s,t,u",
+            "the limit is 20",
+        ),
+        ("--metrics-push-interval=1ms", "at least 100ms"),
         ("--listen-metrics-urls=x", "--listen-metrics-urls"),
         ("--frobnicate", "--frobnicate"),
     ] {
@@ -296,11 +305,7 @@ fn logs() {
 
 #[test]
 fn an_agent_refuses_the_addresses_of_members() {
-    for flag in [
-        "--listen-metrics-urls",
-        "--listen-client-http-urls",
-        "--listen-client-urls",
-    ] {
+    for flag in ["--listen-client-http-urls", "--listen-client-urls"] {
         let arguments = [
             "cfgstored",
             "--endpoints=http://a:1",
@@ -443,7 +448,7 @@ fn addresses_for_http_and_metrics() {
     assert_eq!((config.listen_metrics.len(), config.listen_http.len()), (2, 1));
     assert_eq!(config.cors, ["http://a", "http://b"]);
     assert_eq!(config.host_whitelist, ["a"]);
-    assert!(config.extensive_metrics);
+    assert!(config.metrics.extensive);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use cfgstore_tls::{AllowedNames, KeyFiles, Protocol, ServerSettings, SettingsErr
 use clap::Args;
 
 use super::values::{Switch, given, listed};
-use crate::config::TlsConfig;
+use crate::config::{ListenAddress, TlsConfig};
 use crate::start_error::StartError;
 
 #[derive(Debug, Args)]
@@ -133,15 +133,17 @@ impl TlsFlags {
         })
     }
 
-    /// Fails if an agent is given a member's certificates, which it would not use.
-    pub fn check_unset(&self) -> Result<(), StartError> {
-        if self.for_clients()?.is_set() || self.for_peers()?.is_set() {
+    /// Returns the settings for the metrics addresses of an agent. Fails for flags that would have no effect.
+    pub fn for_agent(&self, listen_metrics: &[ListenAddress]) -> Result<TlsConfig, StartError> {
+        let config = self.for_clients()?;
+        let is_unused = config.is_set() && !listen_metrics.iter().any(ListenAddress::is_tls);
+        if is_unused || self.for_peers()?.is_set() {
             return Err(refuse(
                 "--endpoints",
                 "starts an agent, which takes --cacert, --cert and --key instead of a member's TLS flags",
             ));
         }
-        Ok(())
+        Ok(config)
     }
 
     fn protocol(&self) -> Result<Protocol, StartError> {

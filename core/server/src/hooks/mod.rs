@@ -5,17 +5,21 @@
 
 mod command;
 mod position;
+mod runs;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::{Address, Change, Client, ErrorKind, Options, Watch, WatchOptions};
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 
+use crate::metrics::Registry;
 use command::{Run, run};
 use position::Position;
+use runs::Runs;
 
 /// Maximum number of hooks per process.
 pub const MAX_HOOKS: usize = 100;
@@ -69,7 +73,14 @@ impl Hooks {
     ///
     /// # Errors
     /// Fails if the socket path is invalid.
-    pub fn start(hooks: Vec<Hook>, socket: &Path, data_dir: &Path) -> Result<Hooks, cfgstore_client::Error> {
+    pub fn start(
+        hooks: Vec<Hook>,
+        socket: &Path,
+        data_dir: &Path,
+        registry: &Registry,
+    ) -> Result<Hooks, cfgstore_client::Error> {
+        let runs = Arc::new(Runs::of(&hooks));
+        registry.register(&runs);
         let mut tasks = Hooks(Vec::new());
         for hook in hooks {
             let client = Client::new(Options {
@@ -79,9 +90,13 @@ impl Hooks {
                 ..Options::default()
             })?;
             let path = position::path(data_dir, &hook);
-            tasks
-                .0
-                .push(tokio::spawn(Follower { hook, client, path }.follow()));
+            let follower = Follower {
+                hook,
+                client,
+                path,
+                runs: runs.clone(),
+            };
+            tasks.0.push(tokio::spawn(follower.follow()));
         }
         Ok(tasks)
     }
@@ -97,6 +112,7 @@ struct Follower {
     hook: Hook,
     client: Client,
     path: PathBuf,
+    runs: Arc<Runs>,
 }
 
 impl Follower {
@@ -186,7 +202,9 @@ impl Follower {
         };
         let mut pause = MIN_BACKOFF;
         for attempt in 1..=MAX_RUNS {
-            match run(&invocation).await {
+            let result = run(&invocation).await;
+            self.runs.count(&self.hook, result.is_ok());
+            match result {
                 Ok(()) => return,
                 Err(reason) if attempt == MAX_RUNS => {
                     tracing::error!(prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed too often; skipping these changes");

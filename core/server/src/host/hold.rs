@@ -3,6 +3,9 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::{Stream, StreamExt};
@@ -12,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
+use super::metrics::HostMetrics;
 use crate::errors;
 
 pub(crate) type HoldResponses =
@@ -49,13 +53,27 @@ pub(crate) trait Holder: Send + 'static {
 pub(crate) struct HoldStream {
     requests: Streaming<pb::HoldRequest>,
     responses: mpsc::Sender<Result<pb::HoldResponse, Status>>,
+    metrics: Arc<HostMetrics>,
+    opened: Instant,
+    is_held: bool,
 }
 
 /// Serves a stream in a task of its own.
-pub(crate) fn serve(requests: Streaming<pb::HoldRequest>, holder: impl Holder) -> Response<HoldResponses> {
+pub(crate) fn serve(
+    requests: Streaming<pb::HoldRequest>,
+    holder: impl Holder,
+    metrics: Arc<HostMetrics>,
+) -> Response<HoldResponses> {
     // At most three responses are sent, so the holder never waits for the channel.
     let (responses, stream) = mpsc::channel(4);
-    tokio::spawn(HoldStream { requests, responses }.run(holder));
+    let hold = HoldStream {
+        requests,
+        responses,
+        metrics,
+        opened: Instant::now(),
+        is_held: false,
+    };
+    tokio::spawn(hold.run(holder));
     Response::new(Box::pin(ReceiverStream::new(stream)))
 }
 
@@ -65,6 +83,7 @@ impl HoldStream {
             Ok(acquire) => holder.hold(acquire, &mut self).await,
             Err(end) => end,
         };
+        self.count(&end);
         if matches!(end, HoldEnd::Lost(_)) {
             // Another client may get the lock at any moment, so notify this client first.
             self.end(end).await;
@@ -75,6 +94,17 @@ impl HoldStream {
         match (end, holder.release().await) {
             (HoldEnd::Released, Err(status)) => self.end(HoldEnd::Failed(status)).await,
             (end, _) => self.end(end).await,
+        }
+    }
+
+    fn count(&self, end: &HoldEnd) {
+        if self.is_held {
+            let is_lost = matches!(end, HoldEnd::Lost(_) | HoldEnd::Failed(_));
+            self.metrics.locks_lost.fetch_add(is_lost.into(), Relaxed);
+            self.metrics.locks_held.fetch_sub(1, Relaxed);
+        } else if matches!(end, HoldEnd::TimedOut) {
+            self.metrics.locks_timed_out.fetch_add(1, Relaxed);
+            self.metrics.lock_wait.record(self.opened.elapsed());
         }
     }
 
@@ -99,7 +129,11 @@ impl HoldStream {
     }
 
     /// Notifies the client that it holds the lock.
-    pub async fn acquired(&self, acquired: pb::Acquired) {
+    pub async fn acquired(&mut self, acquired: pb::Acquired) {
+        self.is_held = true;
+        self.metrics.locks_held.fetch_add(1, Relaxed);
+        self.metrics.locks_acquired.fetch_add(1, Relaxed);
+        self.metrics.lock_wait.record(self.opened.elapsed());
         self.respond(Ok(HoldResponse::Acquired(acquired))).await;
     }
 
@@ -193,7 +227,10 @@ mod tests {
         let requests = stream::iter([Ok::<_, Infallible>(Frame::data(bytes::Bytes::from(framed)))]);
         let requests = Streaming::new_request(RequestDecoder, StreamBody::new(requests), None, None);
         let (release, on_release) = oneshot::channel();
-        (serve(requests, FakeHolder(end, on_release)).into_inner(), release)
+        (
+            serve(requests, FakeHolder(end, on_release), Arc::default()).into_inner(),
+            release,
+        )
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,6 +2,8 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::SystemTime;
 
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
 use cfgstore_replica::Member;
@@ -72,6 +74,10 @@ impl Source for MemberSource {
     }
 
     fn handle(&mut self, event: Event, mirrors: &mut Mirrors) {
+        mirrors
+            .metrics
+            .known_revision
+            .fetch_max(*self.applied.borrow(), Relaxed);
         match event {
             // Respect the backoff: a failed attempt costs as much as a successful one.
             Event::Applied if !mirrors.main.may_try() => self.update_rights(&self.member.state(), mirrors),
@@ -193,7 +199,15 @@ fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
             return;
         }
         let changes: Vec<Change<'_>> = records.iter().map(change).collect();
-        if mirrors.publish_changes(state.revision(), &changes) || !mirrors.main.needs_full_copy() {
+        if mirrors.publish_changes(state.revision(), &changes) {
+            if let Some(oldest) = state.logged_changes_after((published, u32::MAX)).next() {
+                mirrors
+                    .metrics
+                    .record_change(oldest.commit.time_unix_ms, SystemTime::now());
+            }
+            return;
+        }
+        if !mirrors.main.needs_full_copy() {
             return;
         }
     }

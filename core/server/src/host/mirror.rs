@@ -6,17 +6,21 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use cfgstore_mirror::PublishError;
 use cfgstore_proto::cfgstore::v1::StatusResponse;
+use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::{Layout, Mirrors};
 use super::rules::{LocalAccess, NO_RULE};
+use crate::metrics::Registry;
 use crate::start_error::StartError;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,8 +63,43 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    pub fn progress(&self) -> &watch::Receiver<MirrorProgress> {
-        &self.progress
+    pub fn metrics(&self) -> &Arc<HostMetrics> {
+        &self.layout.metrics
+    }
+
+    /// Adds the metrics of the host to `registry`.
+    pub fn register(&self, registry: &Registry) {
+        registry.register(&self.layout);
+    }
+
+    /// Returns the published revision, or 0 before the first.
+    pub fn revision(&self) -> i64 {
+        self.progress.borrow().revision
+    }
+
+    /// Returns whether any of the host's mirrors cannot be published.
+    pub fn is_failing(&self) -> bool {
+        self.layout.progress().any(|mirror| mirror.publish_failed)
+    }
+
+    /// Waits until the mirror shows the revision in `written`, the response header of a write. Waits at most a
+    /// second, and not at all if the mirror is failing or has not been opened.
+    pub async fn wait_for_write(&self, written: &ResponseHeader) {
+        const WAIT_MAX: Duration = Duration::from_secs(1);
+        let (began, mut progress) = (Instant::now(), self.progress.clone());
+        let is_idle = |progress: &MirrorProgress| progress.failing || progress.generation == 0;
+        let is_shown = |progress: &MirrorProgress| {
+            progress.cluster_id == written.cluster_id && progress.revision >= written.revision
+        };
+        // The write has succeeded even if the mirror is late.
+        let _ = tokio::time::timeout(WAIT_MAX, progress.wait_for(|now| is_shown(now) || is_idle(now))).await;
+        let now = *progress.borrow();
+        if now.cluster_id == written.cluster_id {
+            self.metrics().known_revision.fetch_max(written.revision, Relaxed);
+        }
+        if !is_idle(&now) {
+            self.metrics().write_visible.record(began.elapsed());
+        }
     }
 
     /// Returns the mirror directory, or `None` if it has not been created yet. The path can change if the

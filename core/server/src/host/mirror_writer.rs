@@ -10,7 +10,6 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };
-use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::sync::watch;
 
 /// Bounds of the exponential backoff after a failed publish.
@@ -43,8 +42,10 @@ pub(crate) struct MirrorProgress {
     pub revision: i64,
     /// The cluster to which the revision belongs.
     pub cluster_id: u64,
-    /// How long the last generation took to publish.
-    pub last_publish: Duration,
+    pub keys: usize,
+    pub size_bytes: u64,
+    /// The data is a stored copy or a seed.
+    pub is_restored: bool,
     /// The mirror is not being updated, because publishing fails or an agent cannot reach its members.
     pub failing: bool,
     /// The last publish failed for a reason that the next full copy will not fix, such as lack of space.
@@ -52,6 +53,20 @@ pub(crate) struct MirrorProgress {
 }
 
 impl MirrorProgress {
+    /// Describes a generation that was published without a failure.
+    pub fn of(published: &Snapshot) -> MirrorProgress {
+        MirrorProgress {
+            generation: published.generation(),
+            revision: published.revision(),
+            cluster_id: published.cluster_id(),
+            keys: published.len(),
+            size_bytes: published.size_bytes(),
+            is_restored: published.is_restored(),
+            failing: false,
+            publish_failed: false,
+        }
+    }
+
     /// Returns an explanation for readers if the mirror is not being updated.
     pub fn last_error(&self) -> Option<String> {
         self.failing.then(|| {
@@ -59,22 +74,6 @@ impl MirrorProgress {
                 .to_owned()
         })
     }
-}
-
-/// Waits until the mirror shows the revision in `written`, the response header of a write. Waits at most a
-/// second, and not at all if the mirror is failing or has not been opened.
-pub(crate) async fn wait_until_mirrored(
-    progress: &watch::Receiver<MirrorProgress>,
-    written: &ResponseHeader,
-) {
-    const WAIT_MAX: Duration = Duration::from_secs(1);
-    let mut progress = progress.clone();
-    let mirrored = progress.wait_for(|progress| {
-        let holds = progress.cluster_id == written.cluster_id && progress.revision >= written.revision;
-        holds || progress.failing || progress.generation == 0
-    });
-    // The write has succeeded even if the mirror is late.
-    let _ = tokio::time::timeout(WAIT_MAX, mirrored).await;
 }
 
 /// Returns the options for a mirror in `mirror_dir`, or else in a private directory in shared memory.
@@ -274,19 +273,12 @@ impl MirrorWriter {
         let Some(publisher) = &mut self.publisher else {
             unreachable!("it was opened above")
         };
-        let began = Instant::now();
         let done = write(publisher)?;
         if done.rewrite_deferred {
             tracing::warn!("the mirror's file system is short of space, only a delta was published");
         }
-        self.reports.progress.send_replace(MirrorProgress {
-            generation: done.generation,
-            revision: publisher.current().map_or(0, |published| published.revision()),
-            cluster_id: publisher.current().map_or(0, |published| published.cluster_id()),
-            last_publish: began.elapsed(),
-            failing: false,
-            publish_failed: false,
-        });
+        let progress = publisher.current().map(|published| MirrorProgress::of(published));
+        self.reports.progress.send_replace(progress.unwrap_or_default());
         Ok(())
     }
 

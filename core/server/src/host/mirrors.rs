@@ -6,13 +6,17 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_mirror::{
-    Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, acl,
+    Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
+    boot_ms,
 };
 
-use super::mirror_writer::{self, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
+use super::metrics::HostMetrics;
+use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
 use super::rules::{Rule, Rules};
 
 /// What the readers of a host may read. By default, that is nothing.
@@ -46,6 +50,7 @@ pub(crate) struct Layout {
     admits_group: bool,
     pub main: Reports,
     pub rules: Vec<(Arc<Rule>, Reports)>,
+    pub metrics: Arc<HostMetrics>,
 }
 
 impl Layout {
@@ -57,11 +62,24 @@ impl Layout {
                 && (acl::group_may_search(&socket.with_file_name("."))
                     || mirror_dir.is_some_and(acl::group_may_search)),
             main: Reports::default(),
+            metrics: Arc::default(),
             rules: rules
                 .iter()
                 .map(|rule| (rule.clone(), Reports::default()))
                 .collect(),
         }
+    }
+
+    /// Returns the progress of every mirror.
+    pub fn progress(&self) -> impl Iterator<Item = MirrorProgress> {
+        let all = self.rules.iter().map(|(_, reports)| reports).chain([&self.main]);
+        all.map(|reports| *reports.progress.borrow())
+    }
+
+    /// Returns when a process last confirmed the main mirror, so that a restart does not reset its age.
+    fn confirmed_boot_ms(&self) -> Option<u64> {
+        let reader = Reader::open(self.main.directory.borrow().as_ref()?).ok()?;
+        Some(reader.heartbeat_boot_ms()).filter(|time| (1..=boot_ms()).contains(time))
     }
 
     fn main_options(&self) -> PublisherOptions {
@@ -97,6 +115,7 @@ impl Layout {
 /// The write side of all mirrors. Only the mirror thread uses it.
 pub(crate) struct Mirrors {
     pub main: MirrorWriter,
+    pub metrics: Arc<HostMetrics>,
     rules: Vec<RuleMirror>,
     admits_group: bool,
 }
@@ -129,8 +148,11 @@ impl Mirrors {
         for link in obsolete {
             Publisher::open(layout.rule_options(link, None))?.remove()?;
         }
+        let confirmed_boot_ms = layout.confirmed_boot_ms().unwrap_or_else(boot_ms);
+        layout.metrics.confirmed_boot_ms.store(confirmed_boot_ms, Relaxed);
         Ok(Mirrors {
             main,
+            metrics: layout.metrics.clone(),
             rules,
             admits_group: layout.admits_group,
         })
@@ -159,6 +181,8 @@ impl Mirrors {
 
     /// Publishes a full copy of `ranges`. Returns whether that succeeded for the main mirror.
     pub fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
+        let began = Instant::now();
+        self.metrics.known_revision.store(origin.revision, Relaxed);
         let publish = |writer: &mut MirrorWriter, ranges: &KeyRanges| {
             writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries.iter().copied()))
         };
@@ -167,15 +191,23 @@ impl Mirrors {
                 mirror.is_synced = publish(&mut mirror.writer, &readable.intersection(ranges));
             }
         }
-        publish(&mut self.main, ranges)
+        let is_published = publish(&mut self.main, ranges);
+        self.metrics.publish.record(began.elapsed());
+        self.metrics
+            .reloads
+            .fetch_add((is_published && !origin.restored).into(), Relaxed);
+        is_published
     }
 
     /// Publishes the changes since the main mirror's revision. Returns whether that succeeded for it.
     pub fn publish_changes(&mut self, revision: i64, changes: &[Change<'_>]) -> bool {
+        let began = Instant::now();
         for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
             mirror.is_synced = mirror.writer.publish_changes(revision, changes);
         }
-        self.main.publish_changes(revision, changes)
+        let is_published = self.main.publish_changes(revision, changes);
+        self.metrics.publish.record(began.elapsed());
+        is_published
     }
 
     /// Copies the main mirror into those that have missed changes.
@@ -200,6 +232,9 @@ impl Mirrors {
     /// See [`MirrorWriter::heartbeat`]. The result is that of the main mirror.
     pub fn heartbeat(&mut self, is_current: bool) -> bool {
         let is_current = is_current && !self.main.is_failing();
+        if is_current {
+            self.metrics.confirmed_boot_ms.store(boot_ms(), Relaxed);
+        }
         for mirror in &mut self.rules {
             mirror.is_synced &= mirror.writer.heartbeat(is_current && mirror.is_synced);
         }

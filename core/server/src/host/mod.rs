@@ -14,6 +14,7 @@ pub(crate) mod data_dir;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
 pub(crate) mod member_source;
+pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod mirror_writer;
 pub(crate) mod mirrors;

@@ -7,6 +7,7 @@ use tonic::body::Body;
 use tonic::codegen::http::{Response, StatusCode};
 
 use super::response::{text, with_type};
+use crate::agent::Monitor;
 use crate::context::Context;
 
 /// The name of etcd's alarm for diverged members.
@@ -121,6 +122,19 @@ impl Probe {
         }
     }
 
+    /// An agent with an old copy is ready. Otherwise an outage of the members would take the applications, which
+    /// can still read, out of their load balancers.
+    pub fn respond_for_agent(self, agent: &Monitor) -> Response<Body> {
+        match self {
+            Probe::Health => health_response(agent.fault()),
+            Probe::Checks(Kind::Readyz, _) if !agent.has_copy() => text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "[-]mirror failed: it has no data\n\n",
+            ),
+            Probe::Checks(..) => text(StatusCode::OK, "ok\n"),
+        }
+    }
+
     /// Runs the probe with the options in `query`.
     pub async fn respond(self, ctx: &Context, query: &str) -> Response<Body> {
         let excluded: HashSet<&str> = values(query, "exclude").filter(|name| !name.is_empty()).collect();
@@ -148,13 +162,19 @@ async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> 
         },
     };
     ctx.metrics.health.count(fault.is_none());
+    if let Some(reason) = &fault {
+        tracing::warn!(%reason, "/health reports a failure");
+    }
+    health_response(fault.as_deref())
+}
+
+fn health_response(fault: Option<&str>) -> Response<Body> {
     match fault {
         None => {
             let body = r#"{"health":"true","reason":""}"#;
             with_type(StatusCode::OK, "text/plain; charset=utf-8", body)
         }
         Some(reason) => {
-            tracing::warn!(%reason, "/health reports a failure");
             let body = serde_json::json!({"health": "false", "reason": reason});
             text(StatusCode::SERVICE_UNAVAILABLE, format!("{body}\n"))
         }

@@ -1,4 +1,4 @@
-//! The plain HTTP endpoints: [`health`] checks, version and metrics ([`vars`]), and the JSON [`gateway`].
+//! The plain HTTP endpoints: [`health`] checks, [`metrics`], the version ([`vars`]), and the JSON [`gateway`].
 //!
 //! They share the port with gRPC, and every request first passes the checks in [`access`]. Paths, responses
 //! and status codes match etcd.
@@ -6,6 +6,7 @@
 mod access;
 mod gateway;
 mod health;
+mod metrics;
 mod response;
 mod vars;
 
@@ -24,13 +25,14 @@ use tower::Service;
 use crate::context::Context;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
+use crate::role::Role;
 pub(crate) use access::refuse_origin;
 use gateway::Gateway;
 pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};
 use response::{json, not_get, text};
 
-const METRICS: &str = "/metrics";
+pub(crate) const METRICS: &str = "/metrics";
 
 /// etcd's response to a client of the gateway that may expect its certificate to identify it.
 const COMMON_NAME_IGNORED: &str =
@@ -73,7 +75,7 @@ pub(crate) fn close_after(response: &mut Response<Body>) {
 pub(crate) struct HttpService(Arc<Inner>);
 
 struct Inner {
-    ctx: Arc<Context>,
+    role: Role,
     /// `None` on addresses that serve only monitoring.
     gateway: Option<Gateway>,
 }
@@ -82,12 +84,15 @@ impl HttpService {
     /// Creates a service with all endpoints. The gateway calls `grpc`.
     pub fn new(ctx: Arc<Context>, request_budget: MemoryBudget, grpc: GrpcStack) -> HttpService {
         let gateway = Some(Gateway::new(grpc, request_budget, &ctx));
-        HttpService(Arc::new(Inner { ctx, gateway }))
+        HttpService(Arc::new(Inner {
+            role: Role::Member(ctx),
+            gateway,
+        }))
     }
 
-    /// Creates a service with only health checks and metrics, for `--listen-metrics-urls`.
-    pub fn for_monitoring(ctx: Arc<Context>) -> HttpService {
-        HttpService(Arc::new(Inner { ctx, gateway: None }))
+    /// Creates a service with only health checks and metrics, for agents and `--listen-metrics-urls`.
+    pub fn for_monitoring(role: Role) -> HttpService {
+        HttpService(Arc::new(Inner { role, gateway: None }))
     }
 
     /// Handles one request. Errors are returned as HTTP responses.
@@ -97,7 +102,7 @@ impl HttpService {
         B::Error: Into<StdError>,
     {
         let (mut head, body) = request.into_parts();
-        let config = &self.0.ctx.config;
+        let config = self.0.role.config();
         if let Some(refusal) =
             access::refuse_host(&head, config).or_else(|| refuse_origin(&head.headers, &config.cors))
         {
@@ -117,33 +122,36 @@ impl HttpService {
 impl Inner {
     async fn route(&self, head: &request::Parts, body: Body) -> Response<Body> {
         let path = head.uri.path();
-        if let Some(gateway) = self.gateway.as_ref().filter(|_| path.starts_with("/v3/")) {
+        let is_get = head.method == Method::GET;
+        if path == METRICS {
+            return metrics::respond(self.role.registry(), head).await;
+        }
+        if let Some(probe) = health::Probe::of(path) {
+            return match &self.role {
+                _ if !is_get => not_get(),
+                Role::Member(ctx) => probe.respond(ctx, head.uri.query().unwrap_or_default()).await,
+                Role::Agent(agent) => probe.respond_for_agent(agent),
+            };
+        }
+        let not_found = || text(StatusCode::NOT_FOUND, "404 page not found\n");
+        let (Role::Member(ctx), Some(gateway)) = (&self.role, &self.gateway) else {
+            return not_found();
+        };
+        if path.starts_with("/v3/") {
             let has_name = head
                 .extensions
                 .get::<Peer>()
                 .is_some_and(|peer| peer.common_name.is_some());
-            if has_name && self.ctx.member.state().auth().is_enabled() {
+            if has_name && ctx.member.state().auth().is_enabled() {
                 return text(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
             }
             return gateway.respond(head, body).await;
         }
-        let is_get = head.method == Method::GET;
         match path {
-            METRICS => vars::metrics(&self.ctx),
-            "/version" if self.gateway.is_some() => match is_get {
-                true => json(StatusCode::OK, vars::version()),
-                false => not_get(),
-            },
-            "/debug/vars" if self.gateway.is_some() => json(StatusCode::OK, vars::debug(&self.ctx)),
-            _ => match health::Probe::of(path) {
-                Some(_) if !is_get => not_get(),
-                Some(probe) => {
-                    probe
-                        .respond(&self.ctx, head.uri.query().unwrap_or_default())
-                        .await
-                }
-                None => text(StatusCode::NOT_FOUND, "404 page not found\n"),
-            },
+            "/version" if is_get => json(StatusCode::OK, vars::version()),
+            "/version" => not_get(),
+            "/debug/vars" => json(StatusCode::OK, vars::debug(ctx)),
+            _ => not_found(),
         }
     }
 }

@@ -1,10 +1,7 @@
-//! The endpoints `/version`, `/debug/vars` and `/metrics`.
+//! The endpoints `/version` and `/debug/vars`.
 
 use serde_json::json;
-use tonic::body::Body;
-use tonic::codegen::http::{Response, StatusCode};
 
-use super::response;
 use crate::context::Context;
 use crate::service::ETCD_API_VERSION;
 
@@ -32,10 +29,4 @@ pub(super) fn debug(ctx: &Context) -> String {
         },
     })
     .to_string()
-}
-
-/// The response to `/metrics`.
-pub(super) fn metrics(ctx: &Context) -> Response<Body> {
-    let page = crate::metrics::page(ctx);
-    response::with_type(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", page)
 }

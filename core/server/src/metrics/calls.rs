@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use cfgstore_replica::Histogram;
+use cfgstore_replica::{Histogram, Recorder};
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
@@ -67,14 +67,8 @@ pub(crate) struct Counts {
     pub(super) received: AtomicU64,
     pub(super) sent: AtomicU64,
     /// Latencies of successful and of failed calls. Streams are not included.
-    succeeded: Durations,
-    failed: Durations,
-}
-
-#[derive(Debug, Default)]
-struct Durations {
-    counts: [AtomicU64; BOUNDS_SECS.len() + 1],
-    sum_nanos: AtomicU64,
+    succeeded: Recorder,
+    failed: Recorder,
 }
 
 impl Calls {
@@ -90,8 +84,8 @@ impl Calls {
                 handled: Default::default(),
                 received: AtomicU64::default(),
                 sent: AtomicU64::default(),
-                succeeded: Durations::default(),
-                failed: Durations::default(),
+                succeeded: Recorder::new(&BOUNDS_SECS),
+                failed: Recorder::new(&BOUNDS_SECS),
             })
             .collect();
         methods.sort_by(|a, b| a.path.cmp(&b.path));
@@ -161,21 +155,7 @@ impl Counts {
 
     pub fn durations(&self, success: bool) -> Histogram {
         let durations = if success { &self.succeeded } else { &self.failed };
-        Histogram {
-            bounds_secs: &BOUNDS_SECS,
-            counts: durations.counts.iter().map(|count| count.load(Relaxed)).collect(),
-            sum_secs: Duration::from_nanos(durations.sum_nanos.load(Relaxed)).as_secs_f64(),
-        }
-    }
-}
-
-impl Durations {
-    fn observe(&self, took: Duration) {
-        let secs = took.as_secs_f64();
-        let bucket = BOUNDS_SECS.iter().take_while(|bound| secs > **bound).count();
-        self.counts[bucket].fetch_add(1, Relaxed);
-        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.sum_nanos.fetch_add(nanos, Relaxed);
+        durations.read()
     }
 }
 
@@ -208,7 +188,7 @@ impl Drop for Running {
                 Code::Ok => &counts.succeeded,
                 _ => &counts.failed,
             };
-            durations.observe(self.since.elapsed());
+            durations.record(self.since.elapsed());
         }
     }
 }

@@ -1,25 +1,38 @@
-//! Prometheus metrics, compatible with etcd's dashboards and alerts.
+//! Metrics for Prometheus, DogStatsD and OTLP.
 //!
-//! [`Metrics`] holds the counters that the server updates while it runs. At each scrape, [`collect`] combines
-//! them with the statistics of the member, the store and the process.
+//! The [`catalog`] declares each metric once. The parts of a process keep their own counters, and register a
+//! [`Collector`] with its [`Registry`]. For each scrape or push, a worker thread gathers [`Samples`] from the
+//! collectors, which [`page`] and [`push`] render. The page also has the metrics of [`etcd`].
 
 mod body;
 mod calls;
+pub(crate) mod catalog;
 mod collect;
-mod notifications;
+mod config;
+mod etcd;
+mod metric;
 mod page;
 mod process;
+mod push;
+mod registry;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock};
 
 pub(crate) use calls::{CallMetrics, CallMetricsLayer, Calls};
-pub(crate) use collect::page;
+pub(crate) use collect::prefixes::count as count_prefixes;
+pub use config::MetricsConfig;
+pub(crate) use etcd::grpc::calls as write_calls;
+pub(crate) use metric::{Durations, Samples};
+pub(crate) use page::Page;
+pub(crate) use push::Pushing;
+pub(crate) use registry::Collector;
+pub use registry::Registry;
 
-use tokio::sync::watch;
+use cfgstore_replica::Bootstrap;
 
-use crate::host::mirror_writer::MirrorProgress;
+use crate::config::Config;
 use crate::http::{Check, Kind};
 
 /// The counters of one server. The member keeps its own statistics.
@@ -28,17 +41,21 @@ pub(crate) struct Metrics {
     pub calls: Arc<Calls>,
     pub traffic: Arc<Traffic>,
     pub health: Health,
-    /// The progress of the host's mirror. Set when the mirror thread has started.
-    pub mirror: OnceLock<watch::Receiver<MirrorProgress>>,
+    pub schema_refusals: AtomicU64,
+    pub registry: Registry,
 }
 
 impl Metrics {
-    pub fn new() -> Metrics {
+    pub fn new(config: &Config) -> Metrics {
         Metrics {
             calls: Arc::new(Calls::new()),
             traffic: Arc::default(),
             health: Health::default(),
-            mirror: OnceLock::new(),
+            schema_refusals: AtomicU64::default(),
+            registry: Registry::new(match config.bootstrap {
+                Bootstrap::Alone => "embedded",
+                _ => "member",
+            }),
         }
     }
 }

@@ -4,16 +4,32 @@ use std::fmt::{Display, Write};
 
 use cfgstore_replica::Histogram;
 
+use super::metric::{Samples, Value};
+
 /// A page being written. Every name is written once, with all its samples.
 #[derive(Debug, Default)]
-pub(super) struct Page(String);
+pub(crate) struct Page(String);
 
 /// A pair of a label's name and value.
-pub(super) type Label<'a> = (&'a str, &'a str);
+pub(crate) type Label<'a> = (&'a str, &'a str);
 
 impl Page {
     pub fn into_text(self) -> String {
         self.0
+    }
+
+    /// Writes the metrics of the catalog.
+    pub fn samples(&mut self, samples: &Samples) {
+        for family in samples.families() {
+            let name = family.metric.prometheus_name();
+            self.family(&name, family.metric.kind.name(), family.metric.help);
+            for series in &family.series {
+                match &series.value {
+                    Value::Number(number) => self.sample(&name, &series.labels(), number),
+                    Value::Histogram(histogram) => self.histogram_sample(&name, &series.labels(), histogram),
+                }
+            }
+        }
     }
 
     /// Begins the samples of `name`.
@@ -63,20 +79,16 @@ impl Page {
         let bucket = format!("{name}_bucket");
         let mut labels = labels.to_vec();
         let mut total = 0;
-        for (at, bound) in histogram.bounds_secs.iter().enumerate() {
+        for (at, bound) in histogram.bounds.iter().enumerate() {
             total += histogram.counts.get(at).copied().unwrap_or(0);
             let bound = bound.to_string();
             self.sample(&bucket, &[&labels[..], &[("le", &bound)]].concat(), total);
         }
-        total += histogram
-            .counts
-            .get(histogram.bounds_secs.len())
-            .copied()
-            .unwrap_or(0);
+        total += histogram.counts.get(histogram.bounds.len()).copied().unwrap_or(0);
         labels.push(("le", "+Inf"));
         self.sample(&bucket, &labels, total);
         labels.pop();
-        self.sample(&format!("{name}_sum"), &labels, histogram.sum_secs);
+        self.sample(&format!("{name}_sum"), &labels, histogram.sum);
         self.sample(&format!("{name}_count"), &labels, total);
     }
 }
@@ -98,9 +110,9 @@ mod tests {
         page.family("a", "gauge", "What it is.");
         page.sample("a", &[("y", ""), ("x", "\"\\\n")], 1.5);
         let histogram = Histogram {
-            bounds_secs: &[0.001, 2.0],
+            bounds: &[0.001, 2.0],
             counts: vec![1, 2, 3],
-            sum_secs: 7.25,
+            sum: 7.25,
         };
         page.family("h", "histogram", "How long.");
         page.histogram_sample("h", &[("to", "b"), ("from", "a")], &histogram);

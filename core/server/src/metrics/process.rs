@@ -2,21 +2,22 @@
 
 use std::fs;
 
+use super::page::Page;
 use crate::sys;
 
 /// A sample of the resource usage. Values that cannot be read are 0.
 #[derive(Debug, Default)]
-pub(super) struct Process {
-    pub cpu_secs: f64,
-    pub resident_bytes: u64,
-    pub virtual_bytes: u64,
-    pub start_unix_secs: f64,
-    pub open_fds: u64,
-    pub max_fds: u64,
+struct Process {
+    cpu_secs: f64,
+    resident_bytes: u64,
+    virtual_bytes: u64,
+    start_unix_secs: f64,
+    open_fds: u64,
+    max_fds: u64,
 }
 
 impl Process {
-    pub fn now() -> Process {
+    fn now() -> Process {
         let mut process = Process {
             open_fds: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
             max_fds: sys::max_open_files(),
@@ -39,6 +40,47 @@ impl Process {
         process.start_unix_secs = boot_unix_secs() + field(22) as f64 / ticks_per_sec;
         process
     }
+}
+
+/// Writes the metrics that Prometheus' libraries report for every process.
+pub(super) fn write(page: &mut Page) {
+    let process = Process::now();
+    page.counter(
+        "process_cpu_seconds_total",
+        "User and system CPU time in seconds.",
+        process.cpu_secs,
+    );
+    page.gauge(
+        "process_open_fds",
+        "Number of open file descriptors.",
+        process.open_fds,
+    );
+    page.gauge(
+        "process_max_fds",
+        "Maximum number of open file descriptors.",
+        process.max_fds,
+    );
+    page.gauge(
+        "process_resident_memory_bytes",
+        "Resident memory size in bytes.",
+        process.resident_bytes,
+    );
+    page.gauge(
+        "process_virtual_memory_bytes",
+        "Virtual memory size in bytes.",
+        process.virtual_bytes,
+    );
+    page.gauge(
+        "process_start_time_seconds",
+        "Start time of the process in seconds since the Unix epoch.",
+        process.start_unix_secs,
+    );
+    page.gauge("os_fd_used", "Number of open file descriptors.", process.open_fds);
+    page.gauge(
+        "os_fd_limit",
+        "Maximum number of open file descriptors.",
+        process.max_fds,
+    );
 }
 
 fn boot_unix_secs() -> f64 {

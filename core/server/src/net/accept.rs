@@ -20,7 +20,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::transport::server::Connected;
 
-use crate::context::Context;
 use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
 use crate::net::authority::Protocol;
@@ -28,6 +27,7 @@ use crate::net::connection::Connection;
 use crate::net::listen::Acceptor;
 use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
+use crate::role::Role;
 
 /// Limits the handshake and the headers in reserve slots, which are scarce.
 const TIMEOUT_IN_RESERVE: Duration = Duration::from_secs(3);
@@ -58,13 +58,34 @@ pub(crate) struct ListenerServices {
     pub is_loopback: bool,
     /// The rules for local processes, if this is the host's socket.
     pub rules: Option<Rules>,
-    pub ctx: Arc<Context>,
+    pub role: Role,
+}
+
+impl ListenerServices {
+    /// Offers only metrics and health checks, without TLS.
+    pub fn for_monitoring(
+        role: &Role,
+        slots: &Arc<ConnectionSlots>,
+        addresses: &Arc<AddressLimits>,
+    ) -> ListenerServices {
+        ListenerServices {
+            http2: None,
+            http1: Some(HttpService::for_monitoring(role.clone())),
+            slots: slots.clone(),
+            addresses: addresses.clone(),
+            tls: None,
+            serves_plain_text: true,
+            is_loopback: false,
+            rules: None,
+            role: role.clone(),
+        }
+    }
 }
 
 /// Accepts connections until the server stops, and then waits for the remaining HTTP/1 requests.
 pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     let mut open = JoinSet::new();
-    let mut stopped = pin!(services.ctx.stop.stopped());
+    let mut stopped = pin!(services.role.stop().stopped());
     loop {
         tokio::select! {
             () = &mut stopped => break,
@@ -92,8 +113,8 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
             time
         }
     };
-    let head_timeout = limit(services.ctx.config.header_timeout);
-    let handshake_timeout = limit(services.ctx.config.handshake_timeout);
+    let head_timeout = limit(services.role.config().header_timeout);
+    let handshake_timeout = limit(services.role.config().handshake_timeout);
     let detected = async {
         let (mut connection, protocol) = open(connection, &services, handshake_timeout, head_timeout).await?;
         // Over HTTP/1, the path of each request determines whether it needs a client slot.
@@ -105,7 +126,7 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     };
     let detected = tokio::select! {
         detected = detected => detected,
-        () = services.ctx.stop.stopped() => return,
+        () = services.role.stop().stopped() => return,
     };
     let Some((connection, protocol)) = detected else {
         return;
@@ -113,11 +134,14 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     match (protocol, services.http2, services.http1) {
         // Sending fails only during shutdown.
         (Protocol::Http2, Some(grpc), _) => {
-            let connection = connection.batch_writes(services.ctx.metrics.traffic.clone());
+            let connection = match &services.role {
+                Role::Member(ctx) => connection.batch_writes(ctx.metrics.traffic.clone()),
+                Role::Agent(_) => connection,
+            };
             drop(grpc.send(Ok(connection)).await);
         }
         (Protocol::Http1, _, Some(service)) => {
-            serve_http1(connection, service, head_timeout, &services.ctx).await;
+            serve_http1(connection, service, head_timeout, &services.role).await;
         }
         (Protocol::Http2, None, _) | (Protocol::Http1, _, None) => {
             tracing::debug!(?protocol, "this socket does not serve the client's protocol");
@@ -132,7 +156,7 @@ async fn open(
     handshake_timeout: Duration,
     head_timeout: Duration,
 ) -> Option<(Connection, Protocol)> {
-    let config = &services.ctx.config;
+    let config = services.role.config();
     connection.limit_header_time(config.header_timeout);
     if let Some(tls) = &services.tls {
         let alpn = if services.http2.is_some() {
@@ -169,14 +193,9 @@ async fn refuse_http2(connection: &mut Connection) {
     let _ = timeout(REFUSAL_TIMEOUT, refusal).await;
 }
 
-async fn serve_http1(
-    connection: Connection,
-    service: HttpService,
-    head_timeout: Duration,
-    ctx: &Arc<Context>,
-) {
-    let connection = connection.with_write_timeout(ctx.config.unread_response_timeout);
-    let (slot, server) = (connection.slot().clone(), ctx.clone());
+async fn serve_http1(connection: Connection, service: HttpService, head_timeout: Duration, role: &Role) {
+    let connection = connection.with_write_timeout(role.config().unread_response_timeout);
+    let (slot, server) = (connection.slot().clone(), role.clone());
     let peer = connection.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
@@ -187,7 +206,7 @@ async fn serve_http1(
                 let has_slot = tokio::select! {
                     biased;
                     has_slot = slot.wait_for_client_slot() => has_slot,
-                    () = server.stop.stopped() => false,
+                    () = server.stop().stopped() => false,
                 };
                 if !has_slot {
                     return Ok(http::too_many_connections());
@@ -210,7 +229,7 @@ async fn serve_http1(
     let mut serving = pin!(serving);
     let ended = tokio::select! {
         ended = &mut serving => ended,
-        () = ctx.stop.stopped() => {
+        () = role.stop().stopped() => {
             serving.as_mut().graceful_shutdown();
             serving.await
         }

@@ -5,28 +5,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_tls::ServerTls;
-use futures_util::Stream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tower::Layer;
 
+use crate::config::{Config, ListenAddress};
 use crate::context::Context;
 use crate::host::mirror::Mirror;
+use crate::host::rules::Rules;
 use crate::http::HttpService;
 use crate::metrics::CallMetricsLayer;
 use crate::net::accept::{ARRIVALS, ListenerServices, serve};
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::Connection;
-use crate::net::listen::{Acceptor, Listener, UnixSocket};
+use crate::net::listen::{Listener, UnixSocket};
 use crate::net::open_files;
 use crate::net::oversize::OversizeLayer;
 use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
 use crate::net::streams::AdmissionLayer;
+use crate::role::Role;
 use crate::service;
+use crate::start_error::StartError;
 
 /// Maximum number of connections to the addresses for metrics and health checks.
 const MAX_MONITORS: usize = 64;
@@ -45,12 +48,36 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    pub fn all(&mut self) -> impl Iterator<Item = &mut Listener> {
+    /// Binds the addresses of `config`, and records in it the ports that the system chose. The host's socket is not
+    /// recorded, because it must not be advertised. The data directory must be locked.
+    pub async fn bind(config: &mut Config, rules: &Rules) -> Result<Listeners, StartError> {
+        let mut listeners = Listeners {
+            clients: Port::bind_all(&config.listen).await?,
+            http: Port::bind_all(&config.listen_http).await?,
+            metrics: Port::bind_all(&config.listen_metrics).await?,
+            tls: config.start_client_tls()?,
+        };
+        for port in &listeners.metrics {
+            port.listener.allow_all_users()?;
+        }
+        let addresses = |ports: &[Port]| ports.iter().flat_map(|port| port.urls.clone()).collect();
+        config.listen = addresses(&listeners.clients);
+        config.listen_http = addresses(&listeners.http);
+        config.listen_metrics = addresses(&listeners.metrics);
+        for mut port in Port::bind_all(&[ListenAddress::Unix(config.socket_path())]).await? {
+            port.listener.admit(rules, &config.data_dir)?;
+            listeners.clients.push(port);
+        }
+        Ok(listeners)
+    }
+
+    /// Makes the unix sockets visible to clients.
+    pub fn publish(&mut self) -> Result<(), StartError> {
         self.clients
             .iter_mut()
             .chain(&mut self.http)
             .chain(&mut self.metrics)
-            .map(|port| &mut port.listener)
+            .try_for_each(|port| port.listener.publish())
     }
 }
 
@@ -70,51 +97,85 @@ impl Serving {
             ConnectionSlots::new(max_connections),
             ConnectionSlots::new(max_connections),
         );
-        let monitoring_slots = ConnectionSlots::without_reserve(MAX_MONITORS);
         let client_addresses = AddressLimits::new(&ctx.config, max_connections);
-        let monitoring_addresses = AddressLimits::new(&ctx.config, MAX_MONITORS);
         // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
         // acknowledge pings between calls, so they would lose their connections and locks.
         let tcp = serving.handlers(ctx, mirror, false, Some(ctx.config.grpc_keepalive_interval));
         let unix = serving.handlers(ctx, mirror, true, None);
         let split = !listeners.http.is_empty();
-        let mut open = |ports: Vec<Port>, http2: bool, http1: bool, monitoring: bool| {
+        let role = Role::Member(ctx.clone());
+        for (ports, http2, http1) in [(listeners.clients, true, !split), (listeners.http, false, true)] {
             for port in ports {
-                let tls = listeners.tls.clone().filter(|_| port.serves_tls());
-                let (serves_plain_text, is_loopback) = (port.serves_plain_text(), port.is_loopback());
-                let (acceptor, socket) = port.listener.into_acceptor();
-                let rules = socket.as_ref().and_then(|socket| socket.rules.clone());
-                serving.sockets.extend(socket);
-                let (handlers, slots) = match acceptor {
-                    Acceptor::Tcp(_) => (&tcp, &tcp_slots),
-                    Acceptor::Unix(_) => (&unix, &unix_slots),
-                };
-                let (slots, addresses) = match monitoring {
-                    true => (&monitoring_slots, &monitoring_addresses),
-                    false => (slots, &client_addresses),
-                };
-                let http = match monitoring {
-                    true => HttpService::for_monitoring(ctx.clone()),
-                    false => handlers.http.clone(),
+                let (handlers, slots) = match port.listener {
+                    Listener::Tcp(_) => (&tcp, &tcp_slots),
+                    Listener::Unix(_) => (&unix, &unix_slots),
                 };
                 let services = ListenerServices {
                     http2: http2.then(|| handlers.grpc.clone()),
-                    http1: http1.then_some(http),
-                    slots: slots.clone(),
-                    addresses: addresses.clone(),
-                    tls,
-                    serves_plain_text,
-                    is_loopback,
-                    rules,
-                    ctx: ctx.clone(),
+                    http1: http1.then(|| handlers.http.clone()),
+                    ..ListenerServices::for_monitoring(&role, slots, &client_addresses)
                 };
-                serving.tasks.spawn(serve(acceptor, services));
+                serving.open(port, listeners.tls.as_ref(), services);
             }
-        };
-        open(listeners.clients, true, !split, false);
-        open(listeners.http, false, true, false);
-        open(listeners.metrics, false, true, true);
+        }
+        serving.open_monitoring(&role, listeners.metrics, listeners.tls.as_ref());
         serving
+    }
+
+    /// Starts serving the sockets of an agent. `grpc` turns the HTTP/2 connections into its gRPC server.
+    pub fn start_agent<F>(role: &Role, listeners: Listeners, grpc: impl FnOnce(Arrivals) -> F) -> Serving
+    where
+        F: Future<Output = Result<(), tonic::transport::Error>> + Send + 'static,
+    {
+        let mut serving = Serving::default();
+        let max_connections = open_files::max_connections(role.config().max_connections);
+        let slots = ConnectionSlots::without_reserve(max_connections);
+        let addresses = AddressLimits::new(role.config(), max_connections);
+        let (http2, arrivals) = mpsc::channel(ARRIVALS);
+        serving.spawn_grpc(grpc(Arrivals::new(arrivals)));
+        for port in listeners.clients {
+            let services = ListenerServices {
+                http2: Some(http2.clone()),
+                ..ListenerServices::for_monitoring(role, &slots, &addresses)
+            };
+            serving.open(port, None, services);
+        }
+        serving.open_monitoring(role, listeners.metrics, listeners.tls.as_ref());
+        serving
+    }
+
+    fn open_monitoring(&mut self, role: &Role, ports: Vec<Port>, tls: Option<&ServerTls>) {
+        let slots = ConnectionSlots::without_reserve(MAX_MONITORS);
+        let addresses = AddressLimits::new(role.config(), MAX_MONITORS);
+        for port in ports {
+            self.open(
+                port,
+                tls,
+                ListenerServices::for_monitoring(role, &slots, &addresses),
+            );
+        }
+    }
+
+    /// Completes `services` with the properties of `port`, and starts its accept loop.
+    fn open(&mut self, port: Port, tls: Option<&ServerTls>, mut services: ListenerServices) {
+        services.tls = tls.filter(|_| port.serves_tls()).cloned();
+        services.serves_plain_text = port.serves_plain_text();
+        services.is_loopback = port.is_loopback();
+        let (acceptor, socket) = port.listener.into_acceptor();
+        services.rules = socket.as_ref().and_then(|socket| socket.rules.clone());
+        self.sockets.extend(socket);
+        self.tasks.spawn(serve(acceptor, services));
+    }
+
+    fn spawn_grpc(
+        &mut self,
+        server: impl Future<Output = Result<(), tonic::transport::Error>> + Send + 'static,
+    ) {
+        self.tasks.spawn(async {
+            if let Err(error) = server.await {
+                tracing::warn!(%error, "the gRPC server failed");
+            }
+        });
     }
 
     /// Starts a gRPC server for either local or remote clients.
@@ -144,27 +205,25 @@ impl Serving {
             .layer(OversizeLayer)
             .layer(AdmissionLayer(ctx.clone()))
             .add_routes(with_http)
-            .serve_with_incoming_shutdown(incoming(arrivals), ctx.stop.stopped());
-        self.tasks.spawn(async {
-            if let Err(error) = server.await {
-                tracing::warn!(%error, "the gRPC server failed");
-            }
-        });
+            .serve_with_incoming_shutdown(Arrivals::new(arrivals), ctx.stop.stopped());
+        self.spawn_grpc(server);
         Handlers { grpc, http }
     }
 
-    /// Waits until every call has ended.
-    pub async fn ended(&mut self) {
+    /// Waits up to `grace` for the calls in flight, and then aborts them.
+    pub async fn finish(&mut self, grace: Duration) {
+        if tokio::time::timeout(grace, self.ended()).await.is_err() {
+            tracing::info!("aborting the calls that are still open after the grace period");
+            self.tasks.shutdown().await;
+        }
+    }
+
+    async fn ended(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
             if let Err(error) = ended {
                 tracing::warn!(%error, "a serving task panicked");
             }
         }
-    }
-
-    /// Aborts the serving tasks.
-    pub async fn abort(&mut self) {
-        self.tasks.shutdown().await;
     }
 }
 
@@ -174,8 +233,5 @@ struct Handlers {
     http: HttpService,
 }
 
-fn incoming(
-    arrivals: mpsc::Receiver<Result<Connection, Infallible>>,
-) -> impl Stream<Item = Result<Connection, Infallible>> {
-    ReceiverStream::new(arrivals)
-}
+/// The HTTP/2 connections that the accept loops pass to a gRPC server.
+pub(crate) type Arrivals = ReceiverStream<Result<Connection, Infallible>>;

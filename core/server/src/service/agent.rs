@@ -69,7 +69,11 @@ impl agent_server::Agent for AgentService {
             call: Call::of(&request),
             lease: None,
         };
-        Ok(hold::serve(request.into_inner(), holder))
+        Ok(hold::serve(
+            request.into_inner(),
+            holder,
+            self.mirror.metrics().clone(),
+        ))
     }
 }
 

@@ -6,7 +6,6 @@ use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_server;
 use cfgstore_store::{Caller, Command, KeyRange, Outcome, Txn, TxnOp};
 use prost::Message;
-use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::range_stream::{self, RangeStream};
@@ -14,14 +13,14 @@ use super::{INLINE_KEYS, bounded, build_write_response};
 use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
-use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
+use crate::host::mirror::Mirror;
 use crate::net::caller;
 use crate::service::convert;
 
 pub(super) struct Kv {
     pub ctx: Arc<Context>,
     /// Set for local clients, whose writes return only once the mirror shows them.
-    pub mirror: Option<watch::Receiver<MirrorProgress>>,
+    pub mirror: Option<Mirror>,
 }
 
 impl Kv {
@@ -32,7 +31,7 @@ impl Kv {
             .propose_authorized(self.ctx.limits(), caller, command)
             .await?;
         if let Some(mirror) = &self.mirror {
-            wait_until_mirrored(mirror, &done.header).await;
+            mirror.wait_for_write(&done.header).await;
         }
         Ok(done)
     }

@@ -110,7 +110,7 @@ pub(crate) fn routes(
     let limit = ctx.config.max_wire_bytes();
     let kv = kv::Kv {
         ctx: ctx.clone(),
-        mirror: local.then(|| mirror.progress().clone()),
+        mirror: local.then(|| mirror.clone()),
     };
     let history = history::HistoryService {
         ctx: ctx.clone(),

@@ -233,6 +233,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
             url: slack.url,
             channel: slack.channel,
         }),
+        Some(WireTarget::Dogstatsd(_)) => Target::Dogstatsd,
         Some(WireTarget::Email(email)) => Target::Email(Email {
             server: email.server,
             from: email.from,
@@ -242,7 +243,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
         }),
         None => {
             return Err(Status::invalid_argument(
-                "the notification has no target; specify a webhook, Slack or e-mail",
+                "the notification has no target; specify a webhook, Slack, e-mail or DogStatsD",
             ));
         }
     };
@@ -266,6 +267,7 @@ fn to_wire(rule: Rule) -> pb::Notification {
     let target = match shown {
         Target::Webhook(Webhook { url, secret }) => WireTarget::Webhook(pb::Webhook { url, secret }),
         Target::Slack(Slack { url, channel }) => WireTarget::Slack(pb::Slack { url, channel }),
+        Target::Dogstatsd => WireTarget::Dogstatsd(pb::Dogstatsd {}),
         Target::Email(email) => WireTarget::Email(pb::Email {
             server: email.server,
             from: email.from,

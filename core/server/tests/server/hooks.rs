@@ -17,7 +17,13 @@ fn start(server: &TestServer) -> Hooks {
             .to_vec(),
         timeout: Duration::from_secs(20),
     };
-    Hooks::start(vec![hook], server.server.socket(), server.server.data_dir()).unwrap()
+    Hooks::start(
+        vec![hook],
+        server.server.socket(),
+        server.server.data_dir(),
+        server.server.registry(),
+    )
+    .unwrap()
 }
 
 fn hook_log(server: &TestServer) -> PathBuf {
@@ -80,4 +86,10 @@ async fn nothing_is_missed_when_only_the_history_of_other_keys_is_gone() {
     server.put("app/a", "1").await;
     eventually("the command is run", async || !runs(&server).is_empty()).await;
     assert_eq!(runs(&server)[0]["missed"], false);
+    let client = crate::members::client(&server.server.urls()[0]);
+    let counted = r#"cfgstore_hook_runs_total{hook="app/",result="success"} 1"#;
+    eventually(counted, async || {
+        client.metrics().await.unwrap().contains(counted)
+    })
+    .await;
 }

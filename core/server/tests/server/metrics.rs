@@ -1,10 +1,18 @@
 //! `/metrics` uses etcd's names and types, and the values track the server's activity.
 
+mod hosts;
+mod push;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cfgstore_client::{BoundSchema, Client};
+use http_body_util::BodyExt;
+use hyper::Request;
 
 use crate::common::{TestServer, eventually, get, put, watch_prefix};
 use crate::etcd::Etcd;
 use crate::http_client::HttpClient;
+use crate::members::client;
 
 /// A metrics page, parsed as strictly as Prometheus does.
 #[derive(Debug)]
@@ -76,6 +84,19 @@ async fn page(http: &mut HttpClient) -> Page {
     Page::parse(&response.body)
 }
 
+/// Waits until the server of `client` reports the given values, and returns that page.
+async fn reports(client: &Client, expected: &[(&str, f64)]) -> Page {
+    let mut last = None;
+    eventually(&format!("{expected:?}"), async || {
+        let page = last.insert(Page::parse(&client.metrics().await.unwrap()));
+        expected
+            .iter()
+            .all(|(name, value)| page.samples.get(*name) == Some(value))
+    })
+    .await;
+    last.unwrap()
+}
+
 /// The expected metrics. Dashboards and alerts written for etcd depend on these names.
 const NAMES: &str = "
     etcd_cluster_version etcd_server_version etcd_server_id etcd_server_go_version
@@ -116,21 +137,28 @@ const NAMES: &str = "
     etcd_debugging_auth_revision cfgstore_auth_enabled cfgstore_audit_events_total cfgstore_audit_omitted_total
     os_fd_used os_fd_limit process_cpu_seconds_total process_open_fds process_max_fds
     process_resident_memory_bytes process_virtual_memory_bytes process_start_time_seconds
-    cfgstore_build_info cfgstore_checkpoint_duration_seconds cfgstore_disk_bytes cfgstore_mirror_generation cfgstore_mirror_revision cfgstore_mirror_publish_seconds
-    cfgstore_mirror_failing cfgstore_snapshots_installed_total";
+    etcd_network_disconnected_peers_total etcd_network_peer_received_failures_total
+    etcd_server_lease_expired_total etcd_debugging_server_lease_expired_total etcd_debugging_lease_ttl_total
+    etcd_server_learner_promote_failures etcd_server_feature_enabled etcd_debugging_auth_revision
+    etcd_debugging_mvcc_db_compaction_last";
 
 #[tokio::test]
-async fn every_name_is_there_and_nothing_else() {
+async fn every_etcd_name_is_there_and_nothing_else() {
     let server = TestServer::start().await;
     let page = page(&mut HttpClient::connect(&server).await).await;
     let expected: BTreeSet<&str> = NAMES.split_whitespace().collect();
-    let found: BTreeSet<&str> = page.types.keys().map(String::as_str).collect();
+    let found: BTreeSet<&str> = page
+        .types
+        .keys()
+        .map(String::as_str)
+        .filter(|name| !name.starts_with("cfgstore_"))
+        .collect();
     assert_eq!(found, expected);
 }
 
 #[tokio::test]
 async fn extensive_metrics_can_be_enabled() {
-    let server = TestServer::start_with(|config| config.extensive_metrics = true).await;
+    let server = TestServer::start_with(|config| config.metrics.extensive = true).await;
     server.put("k", "v").await;
     let page = page(&mut HttpClient::connect(&server).await).await;
     let labels = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
@@ -209,6 +237,10 @@ async fn metrics_track_requests() {
         ("etcd_debugging_mvcc_watcher_total", 2.0),
         ("etcd_debugging_mvcc_watch_stream_total", 1.0),
         ("etcd_debugging_lease_granted_total", 1.0),
+        ("etcd_debugging_lease_ttl_total_sum", 60.0),
+        ("etcd_server_lease_expired_total", 0.0),
+        ("cfgstore_store_keys", 3.0),
+        ("cfgstore_store_revision", 5.0),
         ("etcd_debugging_lease_revoked_total", 1.0),
         ("etcd_debugging_mvcc_db_compaction_keys_total", 1.0),
         (
@@ -241,6 +273,9 @@ async fn metrics_track_requests() {
         "etcd_server_proposals_applied_total",
         "etcd_disk_wal_fsync_duration_seconds_count",
         "etcd_disk_wal_write_bytes_total",
+        "etcd_debugging_mvcc_db_compaction_last",
+        "cfgstore_store_live_bytes",
+        "cfgstore_last_change_timestamp_seconds",
         "etcd_server_apply_duration_seconds_count{op=\"Entry\",success=\"true\",version=\"v3\"}",
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "etcd_network_client_grpc_sent_bytes_total",
@@ -300,4 +335,54 @@ async fn metrics_track_requests() {
         page(&mut http).await.of("cfgstore_mirror_revision") == 6.0
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_page_is_compressed_on_request() {
+    let server = TestServer::start().await;
+    let request = Request::get("/metrics").header("accept-encoding", "gzip");
+    let response = HttpClient::connect(&server).await.send(request, "").await;
+    assert_eq!(response.headers()["content-encoding"], "gzip");
+    let body = response.collect().await.unwrap().to_bytes();
+    let text = std::io::read_to_string(flate2::read::GzDecoder::new(&body[..])).unwrap();
+    assert!(4 * body.len() < text.len());
+    // Each peer adds some 55 samples, and a page must stay below 1,000 in a cluster of five.
+    let samples = Page::parse(&text).samples.len();
+    assert!(samples <= 750, "{samples}");
+}
+
+#[tokio::test]
+async fn prefixes_schemas_leases_and_alarms_are_reported() {
+    let server = TestServer::start_with(|config| config.metrics.prefixes = vec!["a/".into()]).await;
+    let client = client(&server.server.urls()[0]);
+    let schema = BoundSchema {
+        pattern: "n".into(),
+        schema: "false".into(),
+        sealed: false,
+    };
+    client.bind_schema(&schema, false).await.unwrap();
+    server.kv().put(put("n", "1")).await.unwrap_err();
+    server.grant(1).await;
+    server.grant(600).await;
+    for (key, value) in [("a/1", "x"), ("a/2", "x"), ("a/1", "four"), ("b", "x")] {
+        server.put(key, value).await;
+    }
+    server.delete("a/2").await;
+    let expected = [
+        (r#"cfgstore_prefix_keys{prefix="a/"}"#, 1.0),
+        (r#"cfgstore_prefix_bytes{prefix="a/"}"#, 7.0),
+        (r#"cfgstore_prefix_changes_total{prefix="a/"}"#, 4.0),
+        ("cfgstore_schema_refusals_total", 1.0),
+        ("etcd_server_lease_expired_total", 1.0),
+        ("cfgstore_store_leases", 1.0),
+    ];
+    reports(&client, &expected).await;
+    server
+        .corrupt(cfgstore_proto::etcdserverpb::alarm_request::AlarmAction::Activate)
+        .await;
+    let expected = [
+        (r#"cfgstore_alarm{kind="corrupt"}"#, 1.0),
+        (r#"cfgstore_alarm{kind="nospace"}"#, 0.0),
+    ];
+    reports(&client, &expected).await;
 }

@@ -41,6 +41,14 @@ async fn heartbeats_to_a_member_that_is_down_are_not_late() {
         (peer.sent_failures >= 20).then_some((stats.heartbeat_send_failures, peer.sent_failures))
     })
     .await;
+    write(cluster.member(leader), "k", "v").await;
+    wait_for("the member to be reported as behind", || async {
+        let behind = cluster.member(leader).unreplicated_entries();
+        behind
+            .into_iter()
+            .find(|&(peer, entries)| peer == id && entries > 0)
+    })
+    .await;
     assert!(late < failed, "{late} of {failed}");
     cluster.shutdown().await;
 }

@@ -1,210 +1,63 @@
-//! Metrics about the member: its role, Raft, leases and the disk.
+//! Metrics of a member and its store.
 
-use cfgstore_replica::{Bootstrap, Histogram, MemberStats, MemberStatus};
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::{MAINTENANCE, durations};
+use cfgstore_store::{AlarmKind, ChangeFilter, KeyRange, State};
+
+use super::notifications;
 use crate::context::Context;
-use crate::metrics::page::Page;
-use crate::service::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
+use crate::metrics::{Collector, Page, Samples, catalog, etcd};
 
-pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &MemberStats) {
-    let id = format!("{:x}", status.member_id);
-    page.info(
-        "etcd_server_version",
-        "Version of the etcd API that this member serves.",
-        "server_version",
-        ETCD_API_VERSION,
-    );
-    page.info(
-        "etcd_cluster_version",
-        "Version of the etcd API that the cluster serves.",
-        "cluster_version",
-        ETCD_CLUSTER_VERSION,
-    );
-    page.info("etcd_server_id", "Id of this member.", "server_id", &id);
-    page.info(
-        "etcd_server_go_version",
-        "Placeholder for compatibility with etcd; cfgstored does not use Go.",
-        "server_go_version",
-        "none",
-    );
-    let name = "cfgstore_build_info";
-    let role = match ctx.config.bootstrap {
-        Bootstrap::Alone => "embedded",
-        _ => "member",
-    };
-    page.family(name, "gauge", "Version and role of this cfgstored process.");
-    // The label is not named "version", which monitoring systems use for the application's version.
-    let labels = [("cfgstore_version", env!("CARGO_PKG_VERSION")), ("role", role)];
-    page.sample(name, &labels, 1);
-    let mut flag = |name, help, on: bool| page.gauge(name, help, u8::from(on));
-    flag(
-        "etcd_server_has_leader",
-        "Whether this member knows a leader.",
-        status.leader_id.is_some(),
-    );
-    flag(
-        "etcd_server_is_leader",
-        "Whether this member is the leader.",
-        status.is_leader,
-    );
-    flag(
-        "etcd_server_is_learner",
-        "Whether this member is a learner.",
-        status.is_learner,
-    );
-    let mut counter = |name, help, value: u64| page.counter(name, help, value);
-    counter(
-        "etcd_server_leader_changes_seen_total",
-        "Number of leader changes seen.",
-        stats.leader_changes,
-    );
-    counter(
-        "etcd_server_proposals_failed_total",
-        "Number of failed proposals.",
-        stats.proposals_failed,
-    );
-    counter(
-        "etcd_server_slow_apply_total",
-        "Number of log entries that were slow to apply.",
-        stats.slow_applies,
-    );
-    counter(
-        "etcd_server_slow_read_indexes_total",
-        "Number of slow read index requests.",
-        stats.read_indexes_slow,
-    );
-    counter(
-        "etcd_server_read_indexes_failed_total",
-        "Number of failed read index requests.",
-        stats.read_indexes_failed,
-    );
-    counter(
-        "etcd_server_heartbeat_send_failures_total",
-        "Number of heartbeats that this member sent late.",
-        stats.heartbeat_send_failures,
-    );
-    counter(
-        "etcd_server_learner_promote_successes",
-        "Number of learners promoted while this member was the leader.",
-        stats.learner_promotions,
-    );
-    counter(
-        "etcd_debugging_lease_granted_total",
-        "Number of leases granted.",
-        stats.leases_granted,
-    );
-    counter(
-        "etcd_debugging_lease_revoked_total",
-        "Number of leases revoked or expired.",
-        stats.leases_revoked,
-    );
-    counter(
-        "etcd_debugging_lease_renewed_total",
-        "Number of lease renewals handled as the leader.",
-        stats.leases_renewed,
-    );
-    // These are gauges in etcd too, despite their names.
-    let mut gauge = |name, help, value: u64| page.gauge(name, help, value);
-    gauge(
-        "etcd_server_proposals_committed_total",
-        "Index of the last entry committed.",
-        status.committed_index,
-    );
-    gauge(
-        "etcd_server_proposals_applied_total",
-        "Index of the last entry applied.",
-        status.applied_index,
-    );
-    gauge(
-        "etcd_server_proposals_pending",
-        "Number of pending proposals.",
-        stats.proposals_pending,
-    );
-    gauge(
-        "etcd_server_quota_backend_bytes",
-        "Data size in bytes above which puts are rejected.",
-        ctx.config.quota_backend_bytes,
-    );
-    gauge(
-        "etcd_server_snapshot_apply_in_progress_total",
-        "Number of snapshots being installed.",
-        stats.snapshot_installs_in_progress,
-    );
-    // etcd has no counter for completed installations.
-    page.counter(
-        "cfgstore_snapshots_installed_total",
-        "Number of snapshots received from a leader and installed.",
-        stats.snapshots_installed,
-    );
-    let labels = [("version", "v3"), ("op", "Entry"), ("success", "true")];
-    page.family(
-        "etcd_server_apply_duration_seconds",
-        "histogram",
-        "Latency of applying a log entry.",
-    );
-    page.histogram_sample("etcd_server_apply_duration_seconds", &labels, &stats.apply);
+impl Collector for Context {
+    fn collect(&self, samples: &mut Samples) {
+        let (state, status, stats) = (self.member.state(), self.member.status(), self.member.stats());
+        store(samples, &state);
+        let no_space =
+            status.no_space || state.has_alarm(AlarmKind::NoSpace) || state.has_alarm(AlarmKind::DiskFull);
+        samples.add(&catalog::ALARM, &["nospace"], no_space);
+        samples.add(&catalog::ALARM, &["corrupt"], state.has_alarm(AlarmKind::Corrupt));
+        samples.add(
+            &catalog::DISK,
+            &["checkpoint"],
+            status.disk_usage.checkpoint_bytes,
+        );
+        samples.add(&catalog::DISK, &["log"], status.disk_usage.log_bytes);
+        samples.add(&catalog::DISK, &["snapshot"], status.disk_usage.snapshot_bytes);
+        if let Some(bytes) = status.disk_free_bytes {
+            samples.add(&catalog::DISK_FREE, &[], bytes);
+        }
+        samples.add(&catalog::CHECKPOINT, &[], stats.checkpoint);
+        samples.add(&catalog::SNAPSHOTS_INSTALLED, &[], stats.snapshots_installed);
+        for (id, entries) in self.member.unreplicated_entries() {
+            samples.add(&catalog::PEER_BEHIND, &[&format!("{id:x}")], entries);
+        }
+        samples.add(
+            &catalog::SCHEMA_REFUSALS,
+            &[],
+            self.metrics.schema_refusals.load(Relaxed),
+        );
+        samples.add(&catalog::AUTH_ENABLED, &[], state.auth().is_enabled());
+        self.audit.collect(samples);
+        notifications::collect(samples, &self.notifier, &state, status.is_leader);
+    }
+
+    fn collect_etcd(&self, page: &mut Page) {
+        etcd::write(page, self);
+    }
 }
 
-pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &MemberStats) {
-    let mut histogram = |name, help, histogram: &Histogram| page.histogram(name, help, histogram);
-    histogram(
-        "etcd_disk_wal_fsync_duration_seconds",
-        "Latency of writing and syncing the write-ahead log.",
-        &stats.wal_fsync,
+fn store(samples: &mut Samples, state: &State) {
+    samples.add(&catalog::STORE_REVISION, &[], state.revision());
+    samples.add(&catalog::STORE_KEYS, &[], state.key_count());
+    samples.add(&catalog::STORE_LEASES, &[], state.lease_count());
+    samples.add(
+        &catalog::STORE_LIVE,
+        &[],
+        state.size_bytes() - state.history_bytes(),
     );
-    histogram(
-        "etcd_disk_backend_commit_duration_seconds",
-        "Time for which applying a log entry delays the next one.",
-        &stats.backend_commit,
-    );
-    histogram(
-        "cfgstore_checkpoint_duration_seconds",
-        "Duration of writing a checkpoint.",
-        &stats.checkpoint,
-    );
-    for name in [
-        "etcd_disk_backend_snapshot_duration_seconds",
-        "etcd_snap_db_save_total_duration_seconds",
-        "etcd_snap_db_fsync_duration_seconds",
-        "etcd_snap_fsync_duration_seconds",
-    ] {
-        histogram(
-            name,
-            "Duration of writing and syncing a snapshot file.",
-            &stats.snapshot_save,
-        );
-    }
-    // The log is written and synced in one step, which is timed as the sync.
-    histogram(
-        "etcd_disk_wal_write_duration_seconds",
-        "Always empty; writes are included in the fsync latency.",
-        &Histogram::default(),
-    );
-    histogram(
-        "etcd_disk_backend_defrag_duration_seconds",
-        "Latency of Defragment calls.",
-        &durations(ctx, MAINTENANCE, "Defragment", true),
-    );
-    let defragment = ctx.metrics.calls.of(&format!("{MAINTENANCE}Defragment"));
-    page.gauge(
-        "etcd_disk_defrag_inflight",
-        "Whether a Defragment call is in progress.",
-        u8::from(defragment.is_some_and(|counts| counts.open() > 0)),
-    );
-    let name = "cfgstore_disk_bytes";
-    page.family(name, "gauge", "Disk usage in bytes, by kind of file.");
-    let usage = &status.disk_usage;
-    for (part, bytes) in [
-        ("checkpoint", usage.checkpoint_bytes),
-        ("log", usage.log_bytes),
-        ("snapshot", usage.snapshot_bytes),
-    ] {
-        page.sample(name, &[("part", part)], bytes);
-    }
-    page.gauge(
-        "etcd_disk_wal_write_bytes_total",
-        "Bytes written to the log.",
-        status.log_bytes_written,
-    );
+    samples.add(&catalog::STORE_HISTORY, &[], state.history_bytes());
+    let all = ChangeFilter::of(KeyRange::new(b"\0", b"\0"));
+    let newest = state.logged_changes(all, true).next();
+    let unix_ms = newest.map_or(0, |change| change.commit.time_unix_ms);
+    samples.add(&catalog::LAST_CHANGE, &[], unix_ms as f64 / 1e3);
 }

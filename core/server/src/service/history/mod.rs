@@ -12,14 +12,13 @@ use cfgstore_store::{
     Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
     SetRetention, State, prefix_range_end,
 };
-use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};
 
 use super::{MAX_RESPONSE_BYTES, bounded};
 use crate::auth::{self, Call, Guard};
 use crate::context::Context;
 use crate::errors;
-use crate::host::mirror_writer::{MirrorProgress, wait_until_mirrored};
+use crate::host::mirror::Mirror;
 use crate::net::caller;
 use changes::ChangeStream;
 use edit::{Edit, MAX_ENTRIES};
@@ -27,7 +26,7 @@ use edit::{Edit, MAX_ENTRIES};
 pub(super) struct HistoryService {
     pub ctx: Arc<Context>,
     /// Set for local clients, whose writes return only once the mirror shows them.
-    pub mirror: Option<watch::Receiver<MirrorProgress>>,
+    pub mirror: Option<Mirror>,
 }
 
 /// Converts a change to its protobuf form.
@@ -145,7 +144,7 @@ impl HistoryService {
             };
             if edit::was_applied(&done.outcome)? {
                 if let Some(mirror) = &self.mirror {
-                    wait_until_mirrored(mirror, &done.header).await;
+                    mirror.wait_for_write(&done.header).await;
                 }
                 let keys = edit.len();
                 // `state` may be the last owner of the replaced index nodes, so the worker frees it too.

@@ -18,7 +18,7 @@ use cfgstore_replica::Mandate;
 use tokio::task::JoinHandle;
 
 pub(crate) use history::messages_between;
-pub(crate) use stats::{RuleStats, Stats};
+pub(crate) use stats::Stats;
 
 use crate::config::Config;
 use crate::context::Context;
@@ -39,7 +39,8 @@ impl Notifier {
     pub fn new(config: &Config) -> Notifier {
         let secrets = Secrets::new(&config.notify_secrets_dir);
         Notifier {
-            sender: Sender::new(secrets, config.notify_allowed_targets.clone()),
+            sender: Sender::new(secrets, config.notify_allowed_targets.clone())
+                .with_dogstatsd(config.metrics.dogstatsd_client()),
             stats: Stats::default(),
             policy: Policy {
                 give_up_after: config.notify_give_up_after,

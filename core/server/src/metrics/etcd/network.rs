@@ -48,6 +48,11 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
             1,
         )
     });
+    let name = "etcd_network_disconnected_peers_total";
+    page.family(name, "counter", "Number of times that a peer stopped responding.");
+    for (id, peer) in &peers {
+        page.sample(name, &[("Local", &local), ("Remote", id)], peer.disconnects);
+    }
     for (name, help, label, value) in [
         (
             "etcd_network_peer_sent_bytes_total",
@@ -66,6 +71,12 @@ pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, sta
             "Number of failed calls to a peer.",
             "To",
             |peer| peer.sent_failures,
+        ),
+        (
+            "etcd_network_peer_received_failures_total",
+            "Number of messages from a peer that were cut off by an error.",
+            "From",
+            |peer| peer.received_failures,
         ),
     ] {
         page.family(name, "counter", help);

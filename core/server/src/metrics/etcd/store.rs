@@ -1,6 +1,6 @@
 //! Metrics about keys, compactions and watches.
 
-use cfgstore_replica::{Histogram, MemberStatus};
+use cfgstore_replica::{Histogram, MemberStats, MemberStatus};
 use cfgstore_store::State;
 use tonic::Code;
 
@@ -9,7 +9,13 @@ use crate::context::Context;
 use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
 use crate::metrics::page::Page;
 
-pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &MemberStatus) {
+pub(super) fn store(
+    page: &mut Page,
+    ctx: &Context,
+    state: &State,
+    status: &MemberStatus,
+    stats: &MemberStats,
+) {
     let ok = |method: &str| {
         let counts = ctx.metrics.calls.of(&format!("{KV}{method}"));
         counts.map_or(0, |counts| counts.handled(Code::Ok))
@@ -78,6 +84,16 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
         "Revision of the last compaction, or -1 before the first.",
         state.compact_revision(),
     );
+    gauge(
+        "etcd_debugging_auth_revision",
+        "Revision of the users and roles.",
+        number(state.auth().revision()),
+    );
+    gauge(
+        "etcd_debugging_mvcc_db_compaction_last",
+        "Unix time of the last compaction since this member started, or 0.",
+        number(stats.last_compaction_unix_ms / 1000),
+    );
     for (name, method) in [
         ("etcd_mvcc_hash_duration_seconds", "Hash"),
         ("etcd_mvcc_hash_rev_duration_seconds", "HashKV"),
@@ -137,8 +153,8 @@ pub(super) fn watches(page: &mut Page, ctx: &Context) {
 /// Converts a histogram of call latencies from seconds to milliseconds.
 fn in_milliseconds(histogram: Histogram) -> Histogram {
     Histogram {
-        bounds_secs: &BOUNDS_MILLIS,
-        sum_secs: histogram.sum_secs * 1_000.0,
+        bounds: &BOUNDS_MILLIS,
+        sum: histogram.sum * 1_000.0,
         ..histogram
     }
 }

@@ -1,0 +1,79 @@
+//! What an agent reports about itself: its health, and the metrics that members do not have.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use super::remote_source::{Shared, SyncState};
+use crate::config::Config;
+use crate::host::mirror::Mirror;
+use crate::metrics::{self, Calls, Collector, Page, Registry, Samples, catalog};
+use crate::stop::Stop;
+
+/// The state of the watch on the members.
+#[derive(Default)]
+pub(super) struct Upstream {
+    pub is_connected: AtomicBool,
+    pub connections: AtomicU64,
+}
+
+pub(crate) struct Monitor {
+    /// See [`AgentConfig::listening`](super::AgentConfig::listening).
+    pub listening: Config,
+    pub stop: Arc<Stop>,
+    pub registry: Registry,
+    pub(super) calls: Arc<Calls>,
+    pub(super) mirror: Mirror,
+    pub(super) shared: Shared,
+}
+
+impl Monitor {
+    pub(super) fn new(listening: Config, mirror: &Mirror, shared: Shared) -> Arc<Monitor> {
+        let monitor = Arc::new(Monitor {
+            listening,
+            stop: Arc::default(),
+            registry: Registry::new("agent"),
+            calls: Arc::new(Calls::new()),
+            mirror: mirror.clone(),
+            shared,
+        });
+        monitor.registry.register(&monitor);
+        mirror.register(&monitor.registry);
+        monitor
+    }
+
+    /// Returns why the mirror is not up to date. Anybody may ask, so the text names no address, user or path.
+    pub fn fault(&self) -> Option<&'static str> {
+        if self.mirror.is_failing() {
+            return Some("MIRROR NOT PUBLISHED");
+        }
+        match *self.shared.sync_state.borrow() {
+            SyncState::Following => None,
+            SyncState::Refused(_) => Some("LOGIN REFUSED"),
+            SyncState::Starting | SyncState::Failed(_) => Some("NOT FOLLOWING"),
+        }
+    }
+
+    /// Returns whether local processes have something to read, however old it is.
+    pub fn has_copy(&self) -> bool {
+        let is_refused = matches!(*self.shared.sync_state.borrow(), SyncState::Refused(_));
+        !is_refused && self.mirror.revision() > 0
+    }
+}
+
+impl Collector for Monitor {
+    fn collect(&self, samples: &mut Samples) {
+        let upstream = &self.shared.upstream;
+        let reconnects = upstream.connections.load(Relaxed).saturating_sub(1);
+        samples.add(
+            &catalog::UPSTREAM_CONNECTED,
+            &[],
+            upstream.is_connected.load(Relaxed),
+        );
+        samples.add(&catalog::UPSTREAM_RECONNECTS, &[], reconnects);
+    }
+
+    fn collect_etcd(&self, page: &mut Page) {
+        metrics::write_calls(page, &self.calls, self.listening.metrics.extensive);
+    }
+}

@@ -1,0 +1,136 @@
+//! The endpoint `/metrics`.
+
+use std::io::Write;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http_body_util::Full;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tonic::body::Body;
+use tonic::codegen::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, VARY};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Response, StatusCode, Version, request};
+
+use super::response::text;
+use crate::host::rules::LocalAccess;
+use crate::metrics::Registry;
+use crate::net::caller::Peer;
+
+const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+const CONFINED: &str = "this host has --local-access rules, so its socket shows metrics only to root and to the \
+                        server's user: use an address of --listen-metrics-urls\n";
+
+/// Limits the pages that HTTP/2 clients have requested but not read, because one connection can request
+/// thousands. An HTTP/1 connection has only one page at a time.
+static UNREAD_PAGES: Semaphore = Semaphore::const_new(64);
+
+/// A page that counts as unread until the connection has sent it.
+struct Unread {
+    page: Vec<u8>,
+    _permit: Option<SemaphorePermit<'static>>,
+}
+
+impl AsRef<[u8]> for Unread {
+    fn as_ref(&self) -> &[u8] {
+        &self.page
+    }
+}
+
+pub(super) async fn respond(registry: &Registry, head: &request::Parts) -> Response<Body> {
+    // The page describes all pools of the host.
+    let access = head.extensions.get::<Peer>().and_then(|peer| peer.local.as_ref());
+    if matches!(access, Some(LocalAccess::Rule(_) | LocalAccess::Refused)) {
+        return text(StatusCode::FORBIDDEN, CONFINED);
+    }
+    let busy = || {
+        text(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many scrapes are in progress: try again later\n",
+        )
+    };
+    let permit = (head.version == Version::HTTP_2).then(|| UNREAD_PAGES.try_acquire());
+    let Ok(_permit) = permit.transpose() else {
+        return busy();
+    };
+    let compress = accepts_gzip(&head.headers);
+    let render = move |registry: &Registry| {
+        let page = registry.page().into_bytes();
+        if compress { gzip(&page) } else { page }
+    };
+    let Ok(page) = registry.run(render).await else {
+        return busy();
+    };
+    let mut response = Response::new(Body::new(Full::new(Bytes::from_owner(Unread { page, _permit }))));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
+    headers.insert(VARY, ACCEPT_ENCODING.into());
+    if compress {
+        headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+    response
+}
+
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let lists = headers
+        .get_all(ACCEPT_ENCODING)
+        .iter()
+        .filter_map(|list| list.to_str().ok());
+    lists.flat_map(|list| list.split(',')).any(|entry| {
+        let (coding, weight) = entry.split_once(';').unwrap_or((entry, "q=1"));
+        let weight = weight
+            .split_once('=')
+            .and_then(|(_, weight)| weight.trim().parse::<f32>().ok());
+        coding.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|weight| weight > 0.0)
+    })
+}
+
+fn gzip(page: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = encoder.write_all(page).and_then(|()| encoder.finish());
+    compressed.expect("writing to memory does not fail")
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::codegen::http::Request;
+
+    use super::*;
+
+    #[test]
+    fn gzip_is_used_only_if_it_is_accepted() {
+        let accepts = |list| {
+            accepts_gzip(&HeaderMap::from_iter([(
+                ACCEPT_ENCODING,
+                HeaderValue::from_static(list),
+            )]))
+        };
+        assert!(
+            ["gzip", "br, GZIP", "zstd;q=1, gzip ; q=0.5"]
+                .into_iter()
+                .all(accepts)
+        );
+        assert!(
+            !["", "identity", "gzip;q=0", "gzip;q=0.0, br", "gzipped"]
+                .into_iter()
+                .any(accepts)
+        );
+    }
+
+    #[tokio::test]
+    async fn unread_pages_are_bounded_and_do_not_block_http1() {
+        let registry = Registry::new("member");
+        let get = async |version| {
+            let request = Request::builder().version(version).body(()).unwrap();
+            respond(&registry, &request.into_parts().0).await
+        };
+        let mut unread = Vec::new();
+        for _ in 0..UNREAD_PAGES.available_permits() {
+            unread.push(get(Version::HTTP_2).await);
+        }
+        assert_eq!(get(Version::HTTP_2).await.status(), 503);
+        assert_eq!(get(Version::HTTP_11).await.status(), 200);
+        unread.pop();
+        assert_eq!(get(Version::HTTP_2).await.status(), 200);
+    }
+}

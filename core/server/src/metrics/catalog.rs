@@ -1,0 +1,139 @@
+//! Every metric of cfgstore, except those that imitate etcd.
+//!
+//! The values of a label must come from a closed or configured set. A key, a user, a process or a revision is
+//! never a label. After a change here, a test prints the new table for `docs/monitoring.md`.
+
+use super::metric::{Kind, Metric, Unit};
+
+/// Declares metrics as `STATIC: Kind<Unit> "name" [labels] "help";`.
+macro_rules! catalog {
+    ($($item:ident: $kind:ident<$unit:ident> $name:literal [$($label:ident),*] $help:literal;)*) => {
+        $(pub(crate) static $item: Metric = Metric {
+            name: concat!("cfgstore.", $name),
+            kind: Kind::$kind,
+            unit: Unit::$unit,
+            labels: &[$(stringify!($label)),*],
+            help: $help,
+        };)*
+
+        #[cfg(test)]
+        static ALL: &[&Metric] = &[$(&$item),*];
+    };
+}
+
+catalog! {
+    // Every process
+    BUILD_INFO: Gauge<Number> "build_info" [cfgstore_version, role]
+        "Always 1. The role is member, agent or embedded.";
+    EXPORT_DROPPED: Counter<Number> "export.dropped" [to]
+        "Number of datagrams (to dogstatsd) or of metrics and spans (to otlp) that could not be sent.";
+    HOOK_RUNS: Counter<Number> "hook.runs" [hook, result]
+        "Number of runs of --on-change commands, by key prefix. The result is success or failure.";
+    AUDIT_EVENTS: Counter<Number> "audit.events" [event] "Number of logins, refusals and administrative calls.";
+    AUDIT_OMITTED: Counter<Number> "audit.omitted" [event]
+        "Number of events that exceeded the rate limit of the audit log.";
+
+    // Hosts
+    MIRROR_REVISION: Gauge<Number> "mirror.revision" [] "Revision that the processes of this host read.";
+    MIRROR_GENERATION: Gauge<Number> "mirror.generation" [] "Generation of the mirror.";
+    MIRROR_AGE: Gauge<Seconds> "mirror.age" []
+        "Time since the mirror was last confirmed to be current, which normally happens every second.";
+    MIRROR_LAG: Gauge<Number> "mirror.lag_revisions" []
+        "Number of revisions that this process knows of and the mirror lacks.";
+    MIRROR_FAILING: Gauge<Number> "mirror.failing" [] "Whether a mirror cannot be published.";
+    MIRROR_RESTORED: Gauge<Number> "mirror.restored" [] "Whether the mirror holds a stored copy or a seed.";
+    MIRROR_KEYS: Gauge<Number> "mirror.keys" [] "Number of keys in the mirror.";
+    MIRROR_SIZE: Gauge<Bytes> "mirror.size" [] "Size of the mirror, plus the mirrors of --local-access rules.";
+    MIRROR_PUBLISH: Histogram<Seconds> "mirror.publish.duration" [] "Time to publish one generation.";
+    MIRROR_RELOADS: Counter<Number> "mirror.reloads" []
+        "Number of full copies of the store that the mirror needed, including the first.";
+    WRITE_VISIBLE: Histogram<Seconds> "write.visible.duration" []
+        "Time that a committed write of this host waits for the mirror. The wait ends after one second.";
+    CHANGE_LAG: Histogram<Seconds> "change.lag" []
+        "Time from a change at the leader to its publication here. It is sampled, and depends on both clocks.";
+    UPSTREAM_CONNECTED: Gauge<Number> "upstream.connected" []
+        "Whether the agent's watch on the members is open.";
+    UPSTREAM_RECONNECTS: Counter<Number> "upstream.reconnects" []
+        "Number of times that the agent reopened its watch on the members.";
+    LOCKS_HELD: Gauge<Number> "locks.held" [] "Number of locks that processes of this host hold.";
+    LOCKS_ACQUIRED: Counter<Number> "locks.acquired" [] "Number of locks acquired.";
+    LOCKS_TIMED_OUT: Counter<Number> "locks.timed_out" [] "Number of waits for a lock that timed out.";
+    LOCKS_LOST: Counter<Number> "locks.lost" [] "Number of locks that were lost while they were held.";
+    LOCK_WAIT: Histogram<Seconds> "lock.wait.duration" []
+        "Time until a lock was acquired or the wait for it timed out.";
+
+    // Members
+    STORE_REVISION: Gauge<Number> "store.revision" [] "Revision of the store. Locks also increase it.";
+    STORE_KEYS: Gauge<Number> "store.keys" [] "Number of live keys.";
+    STORE_LEASES: Gauge<Number> "store.leases" [] "Number of leases.";
+    STORE_LIVE: Gauge<Bytes> "store.live_bytes" [] "Part of the quota that live keys and leases use.";
+    STORE_HISTORY: Gauge<Bytes> "store.history_bytes" []
+        "Part of the quota that old revisions use. Compaction frees it.";
+    DISK: Gauge<Bytes> "disk.bytes" [part] "Size of the member's log, checkpoint and snapshot files.";
+    DISK_FREE: Gauge<Bytes> "disk.free_bytes" [] "Free space in the file system of the data directory.";
+    CHECKPOINT: Histogram<Seconds> "checkpoint.duration" [] "Time to write a checkpoint.";
+    SNAPSHOTS_INSTALLED: Counter<Number> "snapshots.installed" []
+        "Number of snapshots received from a leader and installed.";
+    AUTH_ENABLED: Gauge<Number> "auth.enabled" [] "Whether authentication is enabled.";
+    ALARM: Gauge<Number> "alarm" [kind] "Whether the alarm nospace (quota or disk) or corrupt is active.";
+    LAST_CHANGE: Gauge<Seconds> "last_change.timestamp" []
+        "Unix time of the newest change in the history, or 0. Locks and other leased keys do not count.";
+    PEER_BEHIND: Gauge<Number> "peer.behind_entries" [To]
+        "Number of log entries that a member lacks. Only the leader reports it.";
+    SCHEMA_REFUSALS: Counter<Number> "schema.refusals" []
+        "Number of writes to this member that violated a schema.";
+    PREFIX_KEYS: Gauge<Number> "prefix.keys" [prefix] "Number of live keys with a prefix of --metrics-prefixes.";
+    PREFIX_BYTES: Gauge<Bytes> "prefix.bytes" [prefix] "Size of the live keys with the prefix and their values.";
+    PREFIX_CHANGES: Counter<Number> "prefix.changes" [prefix] "Number of puts and deletes of keys with the prefix.";
+    NOTIFICATIONS_DELIVERED: Counter<Number> "notifications.delivered" [rule]
+        "Number of notifications delivered.";
+    NOTIFICATIONS_FAILED: Counter<Number> "notifications.failed" [rule] "Number of failed delivery attempts.";
+    NOTIFICATIONS_FAILING: Gauge<Number> "notifications.failing" [rule]
+        "Whether the last delivery attempt failed.";
+    NOTIFICATIONS_DEAD_LETTERS: Gauge<Number> "notifications.dead_letters" [rule]
+        "Number of abandoned notifications kept as dead letters.";
+    NOTIFICATIONS_LAG: Gauge<Number> "notifications.lag_revisions" [rule]
+        "Number of revisions that the rule has not processed yet.";
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    /// The labels to which Datadog or Prometheus give a meaning of their own.
+    const RESERVED_LABELS: &str = "cluster cluster_name clustername cluster_id clusterid env host hostname \
+                                   host_name service version instance job le";
+
+    #[test]
+    fn names_are_unique_and_no_label_is_reserved() {
+        let mut names = HashSet::new();
+        for metric in ALL {
+            assert!(names.insert(metric.prometheus_name()), "{metric:?}");
+            let mut reserved = RESERVED_LABELS.split(' ');
+            assert!(
+                !reserved.any(|label| metric.labels.contains(&label)),
+                "{metric:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_reference_lists_exactly_these_metrics() {
+        let mut table =
+            "| Prometheus | Datadog | kind | labels | meaning |\n|---|---|---|---|---|\n".to_owned();
+        for metric in ALL {
+            let (name, dotted) = (metric.prometheus_name(), metric.datadog_name());
+            let (kind, labels, help) = (metric.kind.name(), metric.labels.join(", "), metric.help);
+            table += &format!("| `{name}` | `{dotted}` | {kind} | {labels} | {help} |\n");
+        }
+        table.push('\n');
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md");
+        let reference = std::fs::read_to_string(path).unwrap();
+        assert!(
+            reference.contains(&table),
+            "docs/monitoring.md needs this table:\n{table}"
+        );
+    }
+}

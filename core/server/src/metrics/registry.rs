@@ -1,0 +1,90 @@
+//! The list of everything in a process that reports metrics.
+
+use std::sync::{Arc, Mutex, Weak};
+
+use cfgstore_common::IgnorePoison;
+use tonic::Status;
+
+use super::metric::Samples;
+use super::page::Page;
+use super::{catalog, process};
+use crate::workers::Workers;
+
+/// Reports current values. The methods run on a worker thread, one collection at a time, and may block
+/// briefly. Any client can cause a collection, so they must not reset anything.
+pub(crate) trait Collector: Send + Sync + 'static {
+    /// Adds metrics of the [`catalog`].
+    fn collect(&self, samples: &mut Samples);
+
+    /// Adds metrics with etcd's names, which appear only on the page.
+    fn collect_etcd(&self, _: &mut Page) {}
+}
+
+/// The metrics of one [`Server`](crate::Server) or [`Agent`](crate::Agent). Clones share their content.
+#[derive(Clone, Debug)]
+pub struct Registry {
+    role: &'static str,
+    collectors: Arc<Mutex<Vec<Weak<dyn Collector>>>>,
+    /// Scrapes need no login, so they share one thread and cannot occupy those of other calls.
+    worker: Workers,
+}
+
+impl Registry {
+    pub(crate) fn new(role: &'static str) -> Registry {
+        Registry {
+            role,
+            collectors: Arc::default(),
+            worker: Workers::new(1),
+        }
+    }
+
+    /// Reports the metrics of `collector` until its last owner drops it.
+    pub(crate) fn register<C: Collector>(&self, collector: &Arc<C>) {
+        let collector: Weak<C> = Arc::downgrade(collector);
+        self.collectors.lock().ignore_poison().push(collector);
+    }
+
+    /// Runs `work` on the thread for collections. Fails if that thread is overloaded.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let registry = self.clone();
+        self.worker.run(move || work(&registry)).await
+    }
+
+    /// Like [`Registry::run`], but fails only during shutdown.
+    pub(super) async fn run_when_free<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let registry = self.clone();
+        self.worker.run_when_free(move || work(&registry)).await
+    }
+
+    /// Collects the metrics of the [`catalog`]. Call this within [`Registry::run`].
+    pub(super) fn samples(&self) -> Samples {
+        let mut samples = Samples::default();
+        samples.add(&catalog::BUILD_INFO, &[env!("CARGO_PKG_VERSION"), self.role], 1.0);
+        for collector in self.collectors() {
+            collector.collect(&mut samples);
+        }
+        samples
+    }
+
+    /// Renders all metrics in Prometheus' text format. Call this within [`Registry::run`].
+    pub(crate) fn page(&self) -> String {
+        let mut page = Page::default();
+        page.samples(&self.samples());
+        for collector in self.collectors() {
+            collector.collect_etcd(&mut page);
+        }
+        process::write(&mut page);
+        page.into_text()
+    }
+
+    fn collectors(&self) -> Vec<Arc<dyn Collector>> {
+        let collectors = self.collectors.lock().ignore_poison();
+        collectors.iter().filter_map(Weak::upgrade).collect()
+    }
+}
