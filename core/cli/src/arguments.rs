@@ -130,6 +130,8 @@ pub enum Command {
     },
     /// Print the server's status
     Status,
+    /// Print the server's metrics in Prometheus' text format
+    Metrics,
     /// Create certificates
     #[command(subcommand)]
     Tls(TlsCommand),
@@ -144,7 +146,7 @@ pub enum Command {
     /// Work with this host's shared-memory copy of the store
     #[command(subcommand)]
     Mirror(MirrorCommand),
-    /// Send changes to a webhook, Slack or e-mail
+    /// Send changes to a webhook, Slack, e-mail or DogStatsD
     #[command(subcommand)]
     Notify(NotifyCommand),
     /// Validate values with JSON Schemas
@@ -169,7 +171,7 @@ pub enum MirrorCommand {
     ///
     /// A host started with the file (`cfgstored --endpoints … --seed FILE`, or $CFGSTORE_SEED) serves it
     /// until it first reaches a member. To reach members, this command starts an agent on this host and
-    /// leaves it running. The file contains every key and has mode 0640. An older seed is replaced
+    /// leaves it running. The file contains every readable key and has mode 0600. An older seed is replaced
     /// atomically, but other files are not overwritten.
     Save {
         /// The file

@@ -1,6 +1,7 @@
 //! Watches: every change in order, across reconnects, without a gap or a duplicate.
 
 mod events;
+mod merge;
 mod types;
 
 use std::pin::Pin;
@@ -11,12 +12,12 @@ use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_client::WatchClient;
 use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
-use futures_util::Stream as _;
+use futures_util::{Stream as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 use crate::call::{Call, on};
 use crate::client::Client;
@@ -27,6 +28,7 @@ use crate::refusal::{Effect, Failure};
 use crate::replaced::{self, StoreRevision};
 use crate::trace::{self, TraceContext};
 pub(crate) use events::{Backlog, Received};
+pub(crate) use merge::Ranges;
 pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
@@ -39,6 +41,8 @@ const BACKOFF_LAST: Duration = Duration::from_secs(1);
 pub struct Watch {
     client: Client,
     span: Span,
+    /// If set, these ranges are watched instead of `span`.
+    ranges: Option<Ranges>,
     with_previous: bool,
     what: String,
     /// The trace in which the watch was created. Only the first opening belongs to it.
@@ -53,7 +57,7 @@ pub struct Watch {
     backoff: Duration,
     /// Deadline for the first connection. Later reconnects are retried indefinitely.
     connect_deadline: Option<Instant>,
-    has_been_open: bool,
+    times_opened: u64,
     /// Latest connection error. Cleared when the watch opens.
     last_error: Option<String>,
     queue: Backlog,
@@ -78,7 +82,7 @@ type Comparing = Pin<Box<dyn Future<Output = std::result::Result<StoreRevision, 
 
 struct OpenStream {
     connection: Connection,
-    responses: Streaming<pb::WatchResponse>,
+    responses: merge::Responses,
     /// Dropping it would end the stream.
     _requests: mpsc::Sender<pb::WatchRequest>,
 }
@@ -107,6 +111,7 @@ impl Watch {
         Ok(Watch {
             client,
             span,
+            ranges: None,
             with_previous: options.with_previous,
             what: format!("watch of {}", printable(&options.start)),
             trace: trace::current(),
@@ -120,12 +125,24 @@ impl Watch {
             state: State::Idle,
             backoff: Duration::ZERO,
             connect_deadline: None,
-            has_been_open: false,
+            times_opened: 0,
             last_error: None,
             queue: Backlog::default(),
             failed: None,
             failure_reported: false,
         })
+    }
+
+    pub(crate) fn of_ranges(client: Client, ranges: Ranges) -> Result<Watch> {
+        let (first_key, _) = ranges
+            .pairs
+            .first()
+            .ok_or_else(|| Error::invalid("the watch has no range"))?;
+        let mut watch = Watch::new(client, WatchOptions::prefix("").with_reserved())?;
+        // The check for a replaced store reads this key.
+        watch.span.key = first_key.clone();
+        watch.ranges = Some(ranges);
+        Ok(watch)
     }
 
     /// Returns the changes of the next revision. This method is cancel-safe.
@@ -145,7 +162,7 @@ impl Watch {
     /// See [`Watch::next`].
     pub async fn opened(&mut self) -> Result<()> {
         std::future::poll_fn(|cx| {
-            while !self.has_been_open {
+            while self.times_opened == 0 {
                 // Before the watch opens, the only possible result is an error.
                 if let Some(failed) = self.take_received() {
                     return Poll::Ready(failed.map(drop));
@@ -199,12 +216,17 @@ impl Watch {
 
     /// Returns whether the watch is connected and confirmed by the server.
     pub fn is_open(&self) -> bool {
-        matches!(self.state, State::Open(_)) && self.has_been_open
+        matches!(self.state, State::Open(_)) && self.times_opened > 0
     }
 
     /// Returns the latest connection error while the watch is not open.
     pub fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()
+    }
+
+    /// Returns how often a server has accepted the watch, which it does again after each reconnect.
+    pub fn times_opened(&self) -> u64 {
+        self.times_opened
     }
 
     /// Returns a buffered batch or error without waiting.
@@ -325,7 +347,7 @@ impl Watch {
     }
 
     fn start_connecting(&mut self) {
-        let bound = if self.has_been_open {
+        let bound = if self.times_opened > 0 {
             self.client.deadline()
         } else {
             *self
@@ -343,7 +365,7 @@ impl Watch {
         if error.kind == ErrorKind::Timeout {
             error.kind = ErrorKind::Unavailable;
         }
-        if self.has_been_open && error.retryable() {
+        if self.times_opened > 0 && error.retryable() {
             self.wait();
         } else {
             self.state = State::Idle;
@@ -361,14 +383,20 @@ impl Watch {
             prev_kv: self.with_previous,
             ..Default::default()
         };
+        let (ranges, start) = (self.ranges.clone(), self.next_revision);
+        let creates = ranges
+            .as_ref()
+            .map_or(vec![create], |ranges| ranges.requests(start));
         let deadline = self.client.deadline();
         let context = self.trace.clone().filter(|_| !self.has_been_open);
         Box::pin(async move {
-            let (requests, outgoing) = mpsc::channel(1);
-            // The channel is empty, so this cannot fail.
-            let _ = requests.try_send(pb::WatchRequest {
-                request_union: Some(RequestUnion::CreateRequest(create)),
-            });
+            let (requests, outgoing) = mpsc::channel(creates.len());
+            for create in creates {
+                // The channel has room for all of them, so this cannot fail.
+                let _ = requests.try_send(pb::WatchRequest {
+                    request_union: Some(RequestUnion::CreateRequest(create)),
+                });
+            }
             let mut request = Request::new(ReceiverStream::new(outgoing));
             // With this header, a member that has no leader cancels the watch instead of stalling it.
             request
@@ -378,7 +406,10 @@ impl Watch {
             match timeout_at(deadline, trace::scope(context, service.watch(request))).await {
                 Ok(response) => Ok(OpenStream {
                     connection,
-                    responses: response?.into_inner(),
+                    responses: match (ranges, response?.into_inner().boxed()) {
+                        (Some(ranges), responses) => ranges.merge(start, requests.clone(), responses),
+                        (None, responses) => responses,
+                    },
                     _requests: requests,
                 }),
                 Err(_) => Err(Status::unavailable("no response to the request for a watch")),
@@ -404,7 +435,7 @@ impl Watch {
                 self.compare(connection);
             }
             self.cluster_id = now.cluster_id;
-            self.has_been_open = true;
+            self.times_opened += 1;
             self.last_error = None;
             self.backoff = Duration::ZERO;
             if self.next_revision == 0 {
@@ -412,6 +443,9 @@ impl Watch {
             }
         } else if response.events.is_empty() {
             // A progress report: everything up to its revision has been delivered.
+            if self.ranges.is_some() && current >= self.next_revision {
+                self.queue.add_empty(current);
+            }
             self.next_revision = self.next_revision.max(current + 1);
         } else {
             self.handle_events(response.events);
@@ -499,7 +533,7 @@ impl Watch {
             let error = call.error(connection, failure);
             return self.fail(error);
         }
-        if !self.has_been_open && self.connect_deadline.is_some_and(|at| Instant::now() >= at) {
+        if self.times_opened == 0 && self.connect_deadline.is_some_and(|at| Instant::now() >= at) {
             let call = Call::read(&self.what, b"");
             let mut error = call.error(connection, failure);
             error.kind = ErrorKind::Unavailable;

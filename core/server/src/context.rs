@@ -5,6 +5,7 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use cfgstore_proto::etcdserverpb::ResponseHeader;
@@ -90,7 +91,7 @@ impl Context {
             hub,
             tracer: Tracer::start(&config.otlp, SpanKind::Server),
             stop: Stop::default(),
-            metrics: Metrics::new(),
+            metrics: Metrics::new(&config),
             leader_loss: LeaderLoss::default(),
             notifier: Notifier::new(&config),
             config,
@@ -246,6 +247,9 @@ impl Context {
         if let Some(applying) = applied.applying {
             trace::event("committed", || applying.start);
             trace::event("applied", || applying.end);
+        }
+        if matches!(applied.result, Err(CommandError::SchemaViolation { .. })) {
+            self.metrics.schema_refusals.fetch_add(1, Relaxed);
         }
         Ok(applied.result.map(|outcome| Done {
             outcome,

@@ -8,11 +8,11 @@
 //!
 //! - `flags`, `config`: the command line and the settings.
 //! - `server`, `context`: startup, shutdown and the state that the services share.
-//! - `net`: sockets, connections and their limits.
+//! - `net`, `role`: sockets, connections and their limits.
 //! - `rpc`: the table of RPC properties.
 //! - `auth`, `audit`: logins, the identity of callers, and the audit log.
 //! - `service`, `watch`: the gRPC services.
-//! - `http`, `metrics`: the JSON gateway, health checks and Prometheus metrics.
+//! - `http`, `metrics`: the JSON gateway, health checks and metrics.
 //! - `trace`, `otlp`: the spans of calls, and the export to an OpenTelemetry collector.
 //! - `host`: the mirror, the data directory and lock streams.
 //! - `agent`: following remote members and forwarding calls to them.
@@ -34,6 +34,7 @@ mod http;
 mod metrics;
 mod net;
 mod otlp;
+mod role;
 mod rpc;
 mod runtime;
 mod server;
@@ -52,6 +53,7 @@ pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfi
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};
 pub use hooks::{Hook, Hooks, MAX_HOOKS};
+pub use metrics::{MetricsConfig, Registry};
 pub use net::open_files::raise_open_files_limit;
 pub use otlp::OtlpConfig;
 pub use runtime::runtime;

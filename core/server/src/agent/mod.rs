@@ -2,51 +2,57 @@
 //!
 //! - [`remote_source`] keeps the mirror up to date with one watch, regardless of the number of local
 //!   processes.
+//! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
+//! - [`monitor`] reports its health and metrics.
 //!
 //! The mirror never mixes revisions of two stores. The agent checks the cluster id of every connection and
 //! treats members of another cluster as unreachable. Only a cluster that lists the current one among its
 //! ancestors can replace it, and the agent then reloads the whole store. A seed does not bind the agent to
 //! any cluster.
 
+mod backlog;
+mod callers;
+mod change_lag;
 mod config;
 mod holds;
 mod load;
 mod lock_keys;
+mod monitor;
 mod proxy;
 mod remote_source;
+mod rights;
 mod stored_copy;
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_client::{ClusterPin, MemberAddress};
+use cfgstore_client::{Credentials, Password};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, stream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
 pub use config::AgentConfig;
+pub(crate) use monitor::Monitor;
 
-use crate::config::ListenAddress;
 use crate::host::data_dir::{self, DataDirLock};
-use crate::host::mirror::{Mirror, MirrorThread};
+use crate::host::mirror::MirrorThread;
+use crate::host::rules::Rules;
+use crate::http::{self, HttpService};
+use crate::metrics::{CallMetricsLayer, Pushing, Registry};
 use crate::net::budget::MemoryBudget;
-use crate::net::listen::{Listener, UnixSocket};
-use crate::net::open_files;
-use crate::net::slots::ConnectionSlots;
+use crate::net::routes::{Listeners, Serving};
+use crate::role::Role;
 use crate::start_error::StartError;
-use crate::stop::Stop;
 use crate::trace::{SpanKind, Tracer};
+use callers::Callers;
 use holds::Holds;
-use lock_keys::LockKeys;
 use proxy::{MAX_PENDING_BYTES, Proxy};
-use remote_source::SyncState;
+use remote_source::{Shared, SyncState};
 
 /// A running agent. It runs on the tokio runtime that started it.
 ///
@@ -57,16 +63,19 @@ pub struct Agent {
     running: Option<Running>,
     data_dir: PathBuf,
     socket: PathBuf,
-    members: Vec<MemberAddress>,
+    endpoints: Vec<String>,
+    metrics_urls: Vec<String>,
+    registry: Registry,
+    /// `None` if the agent can recover from refused credentials.
+    sync_state: Option<watch::Receiver<SyncState>>,
 }
 
 struct Running {
-    stop: Arc<Stop>,
+    monitor: Arc<Monitor>,
     tracer: Tracer,
     mirror_thread: MirrorThread,
-    serving: JoinHandle<Result<(), tonic::transport::Error>>,
-    /// Dropping this removes the socket file.
-    socket: Option<UnixSocket>,
+    serving: Serving,
+    pushing: Pushing,
     grace: std::time::Duration,
     _lock: DataDirLock,
 }
@@ -89,77 +98,96 @@ impl Agent {
         config.validate()?;
         let lock = data_dir::open(&config.paths())?;
         config.check_data_dir()?;
-        let mut listener = Listener::bind(&ListenAddress::Unix(config.socket_path())).await?;
-        let (cluster, keys) = (ClusterPin::default(), Arc::new(LockKeys::default()));
-        let (sync_sender, mut sync_state) = watch::channel(SyncState::Starting);
-        let mirror_thread = remote_source::start(&config, cluster.clone(), keys.clone(), sync_sender).await?;
+        let rules = Rules::load(&config.local_access, &config.paths())?;
+        let mut listening = config.listening();
+        let mut listeners = Listeners::bind(&mut listening, &rules).await?;
+        let shared = Shared::default();
+        let mut sync_state = shared.sync_state.subscribe();
+        let mirror_thread = remote_source::start(&config, &rules, shared.clone()).await?;
         let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
         // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
 
-        let started = Agent::services(&config, &cluster, mirror_thread.mirror(), sync_state, keys)
-            .and_then(|services| listener.publish().map(|()| services));
-        let (stop, routes) = match started {
-            Ok(started) => started,
+        let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
+        let started =
+            Agent::services(&config, &monitor).and_then(|routes| listeners.publish().map(|()| routes));
+        let routes = match started {
+            Ok(routes) => routes,
             Err(error) => {
                 mirror_thread.stop().await;
                 return Err(error);
             }
         };
-        let (acceptor, socket) = listener.into_acceptor();
-        let slots = ConnectionSlots::without_reserve(open_files::max_connections(config.max_connections));
-        let arrivals = stream::unfold((acceptor, slots), |(acceptor, slots)| async {
-            let arrived = acceptor.accept(&slots).await;
-            Some((Ok::<_, Infallible>(arrived), (acceptor, slots)))
-        });
+        let has_fixed_password = matches!(
+            config.credentials,
+            Some(Credentials {
+                password: Password::Text(_),
+                ..
+            })
+        );
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
-        let serving = tonic::transport::Server::builder()
-            .layer(tracer.clone())
-            .add_routes(routes)
-            .serve_with_incoming_shutdown(arrivals, stop.stopped());
+        let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, |arrivals| {
+            tonic::transport::Server::builder()
+                .layer(CallMetricsLayer(monitor.calls.clone()))
+                .layer(tracer.clone())
+                .add_routes(routes)
+                .serve_with_incoming_shutdown(arrivals, monitor.stop.stopped())
+        });
         Ok(Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
-            members: config.members.clone(),
+            endpoints: config.upstream.urls(),
+            sync_state: has_fixed_password.then_some(sync_state),
+            metrics_urls: monitor
+                .listening
+                .listen_metrics
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            registry: monitor.registry.clone(),
             running: Some(Running {
-                stop,
+                pushing: Pushing::start(&monitor.registry, &config.metrics, &config.otlp),
+                monitor,
                 tracer,
                 mirror_thread,
-                serving: tokio::spawn(serving),
-                socket,
+                serving,
                 grace: config.shutdown_grace,
                 _lock: lock,
             }),
         })
     }
 
-    fn services(
-        config: &AgentConfig,
-        cluster: &ClusterPin,
-        mirror: &Mirror,
-        sync_state: watch::Receiver<SyncState>,
-        keys: Arc<LockKeys>,
-    ) -> Result<(Arc<Stop>, Routes), StartError> {
-        let stop = Arc::new(Stop::default());
-        let client = config.client(cluster)?;
+    fn services(config: &AgentConfig, monitor: &Arc<Monitor>) -> Result<Routes, StartError> {
+        let Monitor {
+            stop, mirror, shared, ..
+        } = &**monitor;
+        let client = config.client(&shared.cluster)?;
+        let callers = Callers {
+            standing: shared.standing.subscribe(),
+            audit: Arc::default(),
+        };
+        monitor.registry.register(&callers.audit);
         let holds = Holds {
             client,
-            keys,
+            callers: callers.clone(),
             stop: stop.clone(),
             data_dir: config.data_dir.clone(),
             mirror: mirror.clone(),
-            sync_state,
+            shared: shared.clone(),
         };
         let proxy = Proxy {
-            forwarder: Forwarder::new(&config.options(), cluster),
-            mirror: mirror.progress().clone(),
+            forwarder: Forwarder::new(&config.options(), &shared.cluster),
+            callers,
+            catch_up: shared.catch_up.clone(),
+            mirror: mirror.clone(),
             stop: stop.clone(),
             request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
         };
         let mut own = Routes::builder();
         own.add_service(AgentServer::new(holds));
         let routes = own.routes().into_axum_router().fallback_service(proxy);
-        Ok((stop, routes.into()))
+        let page = HttpService::for_monitoring(Role::Agent(monitor.clone()));
+        Ok(routes.route_service(http::METRICS, page).into())
     }
 
     /// The data directory.
@@ -177,9 +205,33 @@ impl Agent {
         self.running.as_ref()?.mirror_thread.mirror().dir()
     }
 
-    /// The members that the agent follows.
-    pub fn members(&self) -> &[MemberAddress] {
-        &self.members
+    /// The URLs of the servers that the agent follows.
+    pub fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
+    /// The addresses that serve metrics and health checks, with the ports that the system chose.
+    pub fn metrics_urls(&self) -> &[String] {
+        &self.metrics_urls
+    }
+
+    /// The agent's metrics.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// Waits until the members refuse a password that the agent cannot read again, and returns the reason.
+    /// The caller should then shut down, so that a client with the new password can start another agent.
+    pub async fn refused(&self) -> String {
+        if let Some(mut state) = self.sync_state.clone()
+            && let Ok(SyncState::Refused(reason)) = state
+                .wait_for(|state| matches!(state, SyncState::Refused(_)))
+                .await
+                .as_deref()
+        {
+            return reason.clone();
+        }
+        std::future::pending().await
     }
 
     /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with
@@ -203,28 +255,21 @@ impl Drop for Agent {
 impl Running {
     async fn end(self) {
         let Running {
-            stop,
+            monitor,
             tracer,
             mirror_thread,
             mut serving,
-            socket,
+            pushing,
             grace,
             _lock,
         } = self;
-        stop.stop();
-        match tokio::time::timeout(grace, &mut serving).await {
-            Ok(Ok(Ok(()))) => {}
-            Ok(Ok(Err(error))) => tracing::warn!(%error, "the gRPC server failed"),
-            Ok(Err(error)) => tracing::warn!(%error, "a serving task panicked"),
-            Err(_) => {
-                tracing::info!("aborting the calls that are still open after the grace period");
-                serving.abort();
-            }
-        }
+        monitor.stop.stop();
+        serving.finish(grace).await;
+        pushing.finish().await;
         mirror_thread.stop().await;
         tracer.flush().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next
         // process.
-        drop(socket);
+        drop(serving);
     }
 }

@@ -19,6 +19,7 @@ use cfgstore_replica::{Bootstrap, MemberConfig};
 use tokio::sync::Semaphore;
 
 use crate::auth::AuthSettings;
+use crate::metrics::MetricsConfig;
 use crate::otlp::OtlpConfig;
 use crate::start_error::{StartError, check_socket_path};
 use crate::tasks::compactor::AutoCompaction;
@@ -49,7 +50,7 @@ pub enum MirrorUse {
 /// Every limit bounds a resource that would otherwise grow with load or time.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The data directory. It is created with mode 0750 if missing. Only one process may use it at a time.
+    /// The data directory. It is created with mode 0700 if missing. Only one process may use it at a time.
     pub data_dir: PathBuf,
     /// Human-readable name of the member.
     pub name: String,
@@ -66,6 +67,8 @@ pub struct Config {
     pub otlp: OtlpConfig,
     /// When to start publishing the mirror. If `mirror_dir` is set, the mirror is always published.
     pub mirror_use: MirrorUse,
+    /// Rules that give roles to local processes, in the syntax of `--local-access`.
+    pub local_access: Vec<String>,
 
     /// Additional addresses that serve only metrics and health checks. Empty by default.
     pub listen_metrics: Vec<ListenAddress>,
@@ -76,8 +79,8 @@ pub struct Config {
     /// Host names accepted in HTTP requests without TLS; `*` allows all. If it is empty, as by default, a
     /// loopback address refuses foreign domain names and other addresses accept every name.
     pub host_whitelist: Vec<String>,
-    /// Whether the metrics include a latency histogram for each method.
-    pub extensive_metrics: bool,
+    /// Optional metrics, and where metrics are pushed.
+    pub metrics: MetricsConfig,
     /// TLS for `listen`, `listen_http` and `listen_metrics`.
     pub client_tls: TlsConfig,
 
@@ -180,12 +183,13 @@ impl Config {
             socket: None,
             mirror_dir: None,
             otlp: OtlpConfig::default(),
+            local_access: Vec::new(),
             mirror_use: MirrorUse::Always,
             listen_metrics: Vec::new(),
             listen_http: Vec::new(),
             cors: Vec::new(),
             host_whitelist: Vec::new(),
-            extensive_metrics: false,
+            metrics: MetricsConfig::default(),
             client_tls: TlsConfig::default(),
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
@@ -227,6 +231,7 @@ impl Config {
 
     /// Refuses settings that are out of range or contradict each other.
     pub fn validate(&self) -> Result<(), StartError> {
+        self.metrics.validate()?;
         let refuse = |setting, reason: String| Err(StartError::Config { setting, reason });
         if self.max_request_bytes == 0 || self.max_request_bytes > 256 << 20 {
             return refuse(

@@ -3,11 +3,13 @@
 //! Flags can also come from the environment (`ETCD_NAME` for `--name`) or from a file; see [`sources`]. The
 //! other submodules each handle one group of flags.
 
+mod agent;
 mod auth;
 mod discovery;
 mod etcd_only;
 mod limits;
 mod logs;
+mod metrics;
 mod notifications;
 mod otlp;
 mod peers;
@@ -20,7 +22,7 @@ mod values;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use cfgstore_client::host;
+use cfgstore_client::{Address, host};
 use clap::Parser;
 pub use logs::Logging;
 use values::{Switch, listed};
@@ -80,9 +82,6 @@ pub struct Flags {
     /// names on a loopback address]
     #[arg(long, value_delimiter = ',', value_name = "HOSTS")]
     host_whitelist: Vec<String>,
-    /// Level of detail of the metrics: basic, or extensive (adds latency histograms per method)
-    #[arg(long, default_value = "basic", value_name = "DETAIL")]
-    metrics: String,
     /// The host's unix socket [default: cfgstore.sock in the data directory]
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
@@ -93,6 +92,12 @@ pub struct Flags {
     /// another machine [default: $CFGSTORE_SEED]
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
+    /// Give roles to local processes: user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES. Repeat the
+    /// flag for more rules. Other users are then refused, except root and the user of cfgstored
+    #[arg(long, value_name = "RULE")]
+    local_access: Vec<String>,
+    #[command(flatten)]
+    agent: agent::AgentFlags,
 
     /// Maximum size of a request, in bytes
     #[arg(long, default_value_t = 3 << 19, value_name = "BYTES")]
@@ -149,6 +154,9 @@ pub struct Flags {
 
     #[command(flatten)]
     logs: logs::Logs,
+
+    #[command(flatten)]
+    metrics: metrics::MetricsFlags,
 
     #[command(flatten)]
     otlp: otlp::OtlpFlags,
@@ -216,12 +224,15 @@ impl Flags {
         let Some(endpoints) = &self.endpoints else {
             return Ok(None);
         };
-        let members = AgentConfig::parse_members(endpoints)?;
+        let tls = self.agent.tls();
+        let (members, socket) = match Address::parse(endpoints) {
+            Ok(socket @ Address::Unix(_)) if self.data_dir.is_some() => (Vec::new(), Some(socket)),
+            _ => (AgentConfig::parse_members_with(endpoints, &tls)?, None),
+        };
         let of_members = [
             ("--listen-client-urls", &self.listen_client_urls),
             ("--advertise-client-urls", &self.advertise_client_urls),
             ("--listen-client-http-urls", &self.listen_client_http_urls),
-            ("--listen-metrics-urls", &self.listen_metrics_urls),
             ("--listen-peer-urls", &self.listen_peer_urls),
         ];
         if let Some((setting, _)) = of_members
@@ -239,13 +250,20 @@ impl Flags {
                     .to_owned(),
             });
         }
-        self.tls.check_unset()?;
         let data_dir = match &self.data_dir {
             Some(data_dir) => data_dir.clone(),
             None => host::agent_dir(&host::default_data_dir(), &members),
         };
         let mut config = AgentConfig::new(data_dir, members);
-        config.otlp = self.otlp.read(&config.data_dir, &[])?;
+        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        config.metrics_tls = self.tls.for_agent(&config.listen_metrics)?;
+        config.host_whitelist = listed(&self.host_whitelist);
+        config.metrics = self.metrics.read()?;
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
+        config.upstream = socket.unwrap_or(config.upstream);
+        config.local_access = self.local_access.clone();
+        config.tls = tls;
+        config.credentials = self.agent.credentials()?;
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();
         let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
@@ -262,12 +280,10 @@ impl Flags {
                 "is for an agent and requires --endpoints; a member has its own data".to_owned(),
             ));
         }
+        self.agent.check_unused()?;
         let default_dir = self.data_dir.is_none();
         let mut config = Config::new(self.data_dir.unwrap_or_else(host::default_data_dir));
         config.name = self.name;
-        let addresses = |setting, urls: &[String]| -> Result<Vec<ListenAddress>, StartError> {
-            ListenAddress::parse_all(urls.iter().filter(|url| !url.is_empty())).map_err(refuse(setting))
-        };
         config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
         config.listen_http = addresses("--listen-client-http-urls", &self.listen_client_http_urls)?;
@@ -276,14 +292,7 @@ impl Flags {
         config.client_tls = self.tls.for_clients()?;
         config.peer_tls = self.tls.for_peers()?;
         self.limits.set(&mut config)?;
-        config.extensive_metrics = match self.metrics.as_str() {
-            "basic" => false,
-            "extensive" => true,
-            other => {
-                let reason = format!("is {other:?}; use basic or extensive");
-                return Err(refuse("--metrics")(reason));
-            }
-        };
+        config.metrics = self.metrics.read()?;
         // A server that is configured like etcd uses etcd's defaults.
         let is_etcd = cluster.is_some() || !config.listen.is_empty();
         if is_etcd && default_dir {
@@ -302,13 +311,14 @@ impl Flags {
             config.bootstrap = cluster.bootstrap;
             config.mirror_use = MirrorUse::OnDemand;
         }
-        config.otlp = self.otlp.read(&config.data_dir, &[])?;
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.force_new_cluster = self.force_new_cluster;
         config.strict_reconfig_check = self.strict_reconfig_check;
         config.max_learners = self.max_learners;
         config.advertise_client_urls = self.advertise_client_urls;
         config.advertise_client_urls.retain(|url| !url.is_empty());
         config.socket = self.socket;
+        config.local_access = self.local_access;
         config.mirror_dir = self.mirror_dir;
         config.max_request_bytes = self.max_request_bytes;
         config.auth = self.auth.read()?;
@@ -339,4 +349,9 @@ impl Flags {
         config.validate()?;
         Ok(config)
     }
+}
+
+fn addresses(setting: &'static str, urls: &[String]) -> Result<Vec<ListenAddress>, StartError> {
+    ListenAddress::parse_all(urls.iter().filter(|url| !url.is_empty()))
+        .map_err(|reason| StartError::Config { setting, reason })
 }
