@@ -388,7 +388,7 @@ impl Watch {
             .as_ref()
             .map_or(vec![create], |ranges| ranges.requests(start));
         let deadline = self.client.deadline();
-        let context = self.trace.clone().filter(|_| !self.has_been_open);
+        let context = self.trace.clone().filter(|_| self.times_opened == 0);
         Box::pin(async move {
             let (requests, outgoing) = mpsc::channel(creates.len());
             for create in creates {

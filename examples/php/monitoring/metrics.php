@@ -1,5 +1,5 @@
 <?php
-// Sends the application's own metrics by DogStatsD. Requests, errors, duration and memory per pool need no code.
+// Sends the application's own metrics by DogStatsD.
 
 /** Sends a count (c), a gauge (g) or a sample of a distribution (d). It drops the metric if no agent can take it. */
 function metric(string $name, int|float $value, string $type, array $tags = []): void
