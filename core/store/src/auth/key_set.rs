@@ -20,13 +20,8 @@ pub struct KeySet(Vec<(Bytes, End)>);
 
 impl KeySet {
     /// Returns the set of all keys.
-    pub fn all() -> KeySet {
+    pub(super) fn all() -> KeySet {
         KeySet::from_iter([KeyRange::From(FIRST_KEY)])
-    }
-
-    /// Returns whether every key of the range is in the set. An empty range counts as its start.
-    pub fn covers(&self, keys: KeyRange<'_>) -> bool {
-        is_covered(keys, |key| self.end_of(key))
     }
 
     /// Returns the ranges in key order. A single key appears as a range that ends at its successor.
@@ -57,6 +52,7 @@ impl KeySet {
 }
 
 /// Returns whether a chain of ranges covers `keys`. `end_of` returns the end of a range that contains a key.
+/// An empty range counts as its start.
 pub(super) fn is_covered<'a>(keys: KeyRange<'_>, end_of: impl Fn(&[u8]) -> Option<&'a End>) -> bool {
     let mut next = keys.start().max(FIRST_KEY);
     loop {

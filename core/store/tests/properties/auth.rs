@@ -195,11 +195,13 @@ fn compare_decisions(store: &mut Store, model: &Model, caller: &Caller, command:
         let access = state.auth().access(caller).unwrap();
         let readable = access.readable();
         for key in generate::KEYS {
+            let is_listed = readable.ranges().any(|range| range.contains(key));
+            assert_eq!(is_listed, judge.may(PermissionKind::Read, key, b""));
             for end in generate::ENDS {
-                let (keys, expected) = (KeyRange::new(key, end), judge.may(PermissionKind::Read, key, end));
+                let keys = KeyRange::new(key, end);
                 assert_eq!(
-                    [access.may_read(keys), readable.covers(keys)],
-                    [expected; 2],
+                    access.may_read(keys),
+                    judge.may(PermissionKind::Read, key, end),
                     "{keys:?}"
                 );
             }
