@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the TLS and authentication tests of etcd's own end-to-end suite, unmodified, against cfgstored. Needs root.
 # tests/foreign/e2e/exceptions.txt lists the tests that are skipped. The logs are in target/foreign/e2e/logs.
+# Many tests have deadlines of a few seconds, so use a release build and an idle machine.
 # usage: test-etcd-e2e.sh [PATTERN]    runs the tests whose PACKAGE/NAME matches, instead of the default selection
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,7 +18,10 @@ mkdir -p "$out"/{bin,logs}
 install "$cfgstored" "$out/bin/etcd"
 "$go" -C tests/foreign/go build -o "$out/bin/" go.etcd.io/etcd/{etcdctl,etcdutl}/v3
 cd tests/foreign/e2e
-"$go" test -c -vet=off -tags e2e -o "$out/" "$suite"/{common,e2e}
+# The tests expect the server to report the version with which they were linked.
+version=$("$cfgstored" --version | sed -n 's/^etcd Version: //p')
+"$go" test -c -vet=off -tags e2e -ldflags "-s -X go.etcd.io/etcd/api/v3/version.Version=$version" \
+    -o "$out/" "$suite"/{common,e2e}
 sources=$("$go" list -m -f '{{.Dir}}' "$suite")
 exceptions=$(sed -E '/^(#|$)/d; s/.*/^&$/' exceptions.txt | paste -sd'|')
 
@@ -28,7 +32,7 @@ run() {
     cd "$sources/$package"
     if ! unshare --net --pid --kill-child --mount-proc \
         sh -c 'ip link set lo up && mount -t tmpfs tmpfs /dev/shm && "$@"' - \
-        "$out/$package.test" -bin-dir "$out/bin" -test.v -test.timeout 5m -test.run "^$name\$" \
+        "$out/$package.test" -bin-dir "$out/bin" -test.v -test.timeout 15m -test.run "^$name\$" \
         -test.skip "$exceptions" >"$log" 2>&1
     then
         echo "FAILED $1: $log"
@@ -43,7 +47,7 @@ export out sources exceptions
 
 for package in common e2e; do
     "$out/$package.test" -test.list . | sed "s|^|$package/|"
-done | grep -E "${1:-$selection}" | xargs -r -n 1 -P 4 bash -c 'run "$0"' | tee "$out/results"
+done | grep -E "${1:-$selection}" | xargs -r -n 1 -P "$(nproc)" bash -c 'run "$0"' | tee "$out/results"
 
 count() { grep -c "^$1 " "$out/results" || true; }
 echo "$(count ok) passed, $(count FAILED) failed, $(count skipped) skipped"
