@@ -78,6 +78,7 @@ fn php_with(host: &Host, settings: &[String]) -> Command {
 #[test]
 fn only_the_group_can_read_the_mirror_and_no_other_user_can_change_it() {
     let host = Host::new();
+    host.create_dir("store", 0o750);
     host.php_code("(new Cfgstore\\Client())->put('a', 'good');");
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("the mirror");
     // Use a copy, because the user may have no access to the build directory.

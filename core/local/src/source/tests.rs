@@ -20,6 +20,7 @@ fn mirror() -> (TempDir, Publisher, Source) {
     let dir = tempfile::tempdir().unwrap();
     let publisher = publisher(&dir);
     let mut source = Source::new(Settings {
+        security: Default::default(),
         endpoints: format!("unix://{}", dir.path().join("no-agent.sock").display()),
         data_dir: None,
         mirror_dir: Some(dir.path().join("mirror")),
