@@ -222,7 +222,7 @@ async fn the_export_uses_tls_and_headers_and_recovers_from_a_refusal() {
         identity: Some(issued.write(dir.path(), "collector").unwrap()),
         ..ServerSettings::default()
     };
-    let tls = ServerTls::start(settings).unwrap();
+    let tls = ServerTls::start("client", settings).unwrap();
     for (protocol, name, refusal) in [
         (Protocol::Http, "http/protobuf", "HTTP status 503"),
         (Protocol::Grpc, "grpc", "gRPC status Unavailable"),
