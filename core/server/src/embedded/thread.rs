@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
+use crate::metrics::Registry;
 use crate::server::Server;
 use crate::start_error::StartError;
 use crate::sys;
@@ -31,6 +32,7 @@ struct ServerInfo {
     urls: Vec<String>,
     http_urls: Vec<String>,
     metrics_urls: Vec<String>,
+    registry: Registry,
 }
 
 impl ServerThread {
@@ -57,6 +59,7 @@ impl ServerThread {
                             urls: server.urls().to_vec(),
                             http_urls: server.http_urls().to_vec(),
                             metrics_urls: server.metrics_urls().to_vec(),
+                            registry: server.registry().clone(),
                         };
                         let _ = started.send(Ok(info));
                         // Dropping the sender requests the shutdown.
@@ -108,6 +111,11 @@ impl ServerThread {
     /// The addresses that serve only metrics and health checks, with the ports that the system chose.
     pub fn metrics_urls(&self) -> &[String] {
         &self.info.metrics_urls
+    }
+
+    /// The server's metrics.
+    pub fn registry(&self) -> &Registry {
+        &self.info.registry
     }
 
     /// Runs [`Server::shutdown`] and waits for it to finish.

@@ -38,7 +38,7 @@ impl AsRef<[u8]> for Unread {
 }
 
 pub(super) async fn respond(registry: &Registry, head: &request::Parts) -> Response<Body> {
-    // The page describes all pools of the host.
+    // The page shows the activity of all users of the host.
     let access = head.extensions.get::<Peer>().and_then(|peer| peer.local.as_ref());
     if matches!(access, Some(LocalAccess::Rule(_) | LocalAccess::Refused)) {
         return text(StatusCode::FORBIDDEN, CONFINED);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cfgstore_replica::{Histogram, Recorder};
 
 /// Upper bounds of the buckets for durations, in seconds.
-pub(crate) const DURATION_BOUNDS: &[f64] = &[
+const DURATION_BOUNDS: &[f64] = &[
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
 

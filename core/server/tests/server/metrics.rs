@@ -134,7 +134,6 @@ const NAMES: &str = "
     etcd_network_snapshot_receive_inflights_total etcd_network_snapshot_receive_total_duration_seconds
     grpc_server_started_total grpc_server_handled_total grpc_server_msg_received_total
     grpc_server_msg_sent_total
-    etcd_debugging_auth_revision cfgstore_auth_enabled cfgstore_audit_events_total cfgstore_audit_omitted_total
     os_fd_used os_fd_limit process_cpu_seconds_total process_open_fds process_max_fds
     process_resident_memory_bytes process_virtual_memory_bytes process_start_time_seconds
     etcd_network_disconnected_peers_total etcd_network_peer_received_failures_total
@@ -346,7 +345,7 @@ async fn the_page_is_compressed_on_request() {
     let body = response.collect().await.unwrap().to_bytes();
     let text = std::io::read_to_string(flate2::read::GzDecoder::new(&body[..])).unwrap();
     assert!(4 * body.len() < text.len());
-    // Each peer adds some 55 samples, and a page must stay below 1,000 in a cluster of five.
+    // Each peer adds some 60 samples, and a page must stay below 1,000 in a cluster of five.
     let samples = Page::parse(&text).samples.len();
     assert!(samples <= 750, "{samples}");
 }

@@ -131,3 +131,41 @@ struct HistogramPoint {
     #[prost(message, repeated, tag = "9")]
     attributes: Vec<KeyValue>,
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use base64::prelude::{BASE64_STANDARD, Engine};
+    use cfgstore_replica::Histogram;
+
+    use super::*;
+    use crate::metrics::catalog;
+
+    #[test]
+    fn the_encoding_is_that_of_opentelemetry() {
+        // Written by the Python package opentelemetry-proto, without descriptions.
+        let expected = [
+            "ChNjZmdzdG9yZS5zdG9yZS5rZXlzKh0KGxEBAAAAAAAAABkCAAAAAAAAACEAAAAAAAAAAA==",
+            "ChdjZmdzdG9yZS5wcmVmaXguY2hhbmdlczowCioRAQAAAAAAAAAZAgAAAAAAAAAhAAAAAAAACEA6DQoGcHJlZml4\
+             EgMKAWEQAhgB",
+            "ChNjZmdzdG9yZS5jaGFuZ2UubGFnGgFzSkQKQBEBAAAAAAAAABkCAAAAAAAAACEDAAAAAAAAACkAAAAAAAAUQDIQ\
+             AQAAAAAAAAACAAAAAAAAADoIAAAAAAAA8D8QAg==",
+        ];
+        let mut samples = Samples::default();
+        samples.add(&catalog::STORE_KEYS, &[], 0.0);
+        samples.add(&catalog::PREFIX_CHANGES, &["a"], 3.0);
+        let histogram = Histogram {
+            bounds: &[1.0],
+            counts: vec![1, 2],
+            sum: 5.0,
+        };
+        samples.add(&catalog::CHANGE_LAG, &[], histogram);
+        let at = |nanos| UNIX_EPOCH + Duration::from_nanos(nanos);
+        let encoded = metrics(&samples, at(1)..at(2)).into_iter().map(|mut metric| {
+            metric.description.clear();
+            BASE64_STANDARD.encode(metric.encode_to_vec())
+        });
+        assert_eq!(Vec::from_iter(encoded), expected);
+    }
+}

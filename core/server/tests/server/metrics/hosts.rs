@@ -1,9 +1,10 @@
 //! The metrics and health checks of agents and of the embedded store.
 
-use std::os::unix::fs::MetadataExt;
+use std::fs::{Permissions, set_permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::Duration;
 
-use cfgstore_client::{Client, DeleteOptions, ErrorKind, LockOptions};
+use cfgstore_client::{Client, DeleteOptions, LockOptions};
 use cfgstore_server::{ListenAddress, MirrorUse};
 use tokio::process::Command;
 
@@ -11,6 +12,8 @@ use super::{Page, reports};
 use crate::common::{TestServer, eventually};
 use crate::http_client::HttpClient;
 use crate::members::{Host, Member, Proxy, client, put};
+
+const NOBODY: u32 = 65_534;
 
 async fn curl(arguments: &[&str]) -> String {
     let output = Command::new("curl")
@@ -149,13 +152,24 @@ async fn a_process_with_a_rule_gets_metrics_only_at_the_addresses_for_them() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("metrics.sock");
     let host = Host::start_with(&[&Proxy::to(None).await], |config| {
-        config.local_access = vec![format!("user:{}=shop", dir.path().metadata().unwrap().uid())];
+        config.local_access = vec![format!("user:{NOBODY}=shop")];
         config.listen_metrics = ListenAddress::parse("https://127.0.0.1:0").unwrap();
         config.listen_metrics.push(ListenAddress::Unix(socket.clone()));
         config.metrics_tls.self_signed_years = Some(1);
     })
     .await;
-    assert_eq!(host.client().metrics().await.unwrap_err().kind, ErrorKind::Denied);
+    host.client().metrics().await.unwrap();
+    set_permissions(host.dir.path(), Permissions::from_mode(0o711)).unwrap();
+    let mut confined = Command::new("curl");
+    confined
+        .uid(NOBODY)
+        .gid(NOBODY)
+        .args(["--noproxy", "*", "http://localhost/metrics", "--unix-socket"]);
+    let output = confined.arg(host.agent().socket()).output().await.unwrap();
+    assert!(
+        output.stdout.starts_with(b"this host has --local-access rules"),
+        "{output:?}"
+    );
     assert_eq!(socket.metadata().unwrap().mode() & 0o777, 0o666);
     let url = format!("{}/metrics", host.agent().metrics_urls()[0]);
     assert!(url.starts_with("https://") && curl(&["--insecure", &url]).await.contains(r#"role="agent""#));

@@ -39,7 +39,7 @@ async fn a_member_sends_events_and_pushes_at_shutdown() {
         values: false,
     };
     client.set_notification(&rule).await.unwrap();
-    assert_eq!(client.notifications().await.unwrap()[0].rule, rule);
+    assert_eq!(client.notifications().await.unwrap()[0].rule, Some(rule));
     server.put("app/a", "1").await;
     let event = line_with(&socket, "_e{21,").await;
     assert!(
@@ -47,7 +47,7 @@ async fn a_member_sends_events_and_pushes_at_shutdown() {
         "{event}"
     );
 
-    server.server.shutdown().await;
+    server.server.shutdown();
     assert_eq!(
         line_with(&socket, "cfgstore.store.revision").await,
         "cfgstore.store.revision:2|g|#env:test"
