@@ -48,6 +48,7 @@ use crate::net::budget::MemoryBudget;
 use crate::net::routes::{Listeners, Serving};
 use crate::role::Role;
 use crate::start_error::StartError;
+use crate::trace::{SpanKind, Tracer};
 use callers::Callers;
 use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
@@ -71,6 +72,7 @@ pub struct Agent {
 
 struct Running {
     monitor: Arc<Monitor>,
+    tracer: Tracer,
     mirror_thread: MirrorThread,
     serving: Serving,
     pushing: Pushing,
@@ -123,9 +125,11 @@ impl Agent {
                 ..
             })
         );
+        let tracer = Tracer::start(&config.otlp, SpanKind::Client);
         let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, |arrivals| {
             tonic::transport::Server::builder()
                 .layer(CallMetricsLayer(monitor.calls.clone()))
+                .layer(tracer.clone())
                 .add_routes(routes)
                 .serve_with_incoming_shutdown(arrivals, monitor.stop.stopped())
         });
@@ -144,6 +148,7 @@ impl Agent {
             running: Some(Running {
                 pushing: Pushing::start(&monitor.registry, &config.metrics, &config.otlp),
                 monitor,
+                tracer,
                 mirror_thread,
                 serving,
                 grace: config.shutdown_grace,
@@ -251,6 +256,7 @@ impl Running {
     async fn end(self) {
         let Running {
             monitor,
+            tracer,
             mirror_thread,
             mut serving,
             pushing,
@@ -261,6 +267,7 @@ impl Running {
         serving.finish(grace).await;
         pushing.finish().await;
         mirror_thread.stop().await;
+        tracer.flush().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next
         // process.
         drop(serving);

@@ -17,6 +17,7 @@ use tonic::{Response, Status, Streaming};
 
 use super::metrics::HostMetrics;
 use crate::errors;
+use crate::trace;
 
 pub(crate) type HoldResponses =
     Pin<Box<dyn Stream<Item = Result<pb::HoldResponse, Status>> + Send + 'static>>;
@@ -73,7 +74,7 @@ pub(crate) fn serve(
         opened: Instant::now(),
         is_held: false,
     };
-    tokio::spawn(hold.run(holder));
+    tokio::spawn(trace::inherit(hold.run(holder)));
     Response::new(Box::pin(ReceiverStream::new(stream)))
 }
 
