@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::seal::Source;
-use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result};
+use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result, Secret, SecuritySettings};
 use cfgstore_local::ReadOptions;
 
 use crate::boundary::{bytes, invalid, text};
@@ -39,6 +39,7 @@ pub struct cfgstore_options_t {
     ///   optional. Every read is a request. A failed request is retried on another member if that is safe.
     ///   This process renews its own locks, so if it is killed, they stay held until their time to live
     ///   expires;
+    /// - "https://a:2379,https://b:2379": the same, with TLS;
     /// - "agent:http://a:2379,http://b:2379": the same members, through one agent for all processes of this
     ///   host. The agent is a cfgstored with its own directory inside the data directory, and is started if
     ///   it is not running. It publishes the mirror, renews locks, and releases a lock as soon as its process
@@ -67,7 +68,7 @@ pub struct cfgstore_options_t {
     /// Its length in bytes.
     pub cfgstored_length: usize,
     /// The name of this program in the server's logs and history, in UTF-8. The server does not verify it. It
-    /// is limited to 128 bytes of visible ASCII, and other characters are relocationd. Default: empty.
+    /// is limited to 128 bytes of visible ASCII, and other characters are replaced. Default: empty.
     pub client_name: *const c_char,
     /// Its length in bytes.
     pub client_name_length: usize,
@@ -100,6 +101,36 @@ pub struct cfgstore_options_t {
     pub max_staleness_ms: i64,
     /// 1 sends every read to the server, which makes it linearizable. Default: 0, which reads from the mirror.
     pub linearizable: i64,
+    /// The user to log in as. Default: $CFGSTORE_USER.
+    pub user: *const c_char,
+    /// Its length in bytes.
+    pub user_length: usize,
+    /// The user's password. Default: $CFGSTORE_PASSWORD.
+    pub password: *const c_char,
+    /// Its length in bytes.
+    pub password_length: usize,
+    /// A file whose first line is the password. Each login reads it again. Default: $CFGSTORE_PASSWORD_FILE.
+    pub password_file: *const c_char,
+    /// Its length in bytes.
+    pub password_file_length: usize,
+    /// A PEM file with the authorities that sign the members' certificates, in place of the system's.
+    /// Default: $CFGSTORE_CACERT.
+    pub ca_file: *const c_char,
+    /// Its length in bytes.
+    pub ca_file_length: usize,
+    /// A PEM file with the client certificate. Default: $CFGSTORE_CERT.
+    pub cert_file: *const c_char,
+    /// Its length in bytes.
+    pub cert_file_length: usize,
+    /// A PEM file with the private key of the client certificate. Default: $CFGSTORE_KEY.
+    pub key_file: *const c_char,
+    /// Its length in bytes.
+    pub key_file_length: usize,
+    /// The name that the members' certificates must have, in place of their hosts. Default:
+    /// $CFGSTORE_SERVER_NAME.
+    pub server_name: *const c_char,
+    /// Its length in bytes.
+    pub server_name_length: usize,
 }
 
 /// Size of the struct in its first version.
@@ -118,6 +149,8 @@ pub(crate) struct ParsedOptions<'a> {
 impl ParsedOptions<'_> {
     pub fn of(given: Option<&cfgstore_options_t>) -> Result<ParsedOptions<'_>> {
         let mut options = Options::default();
+        let security = given.map(security).transpose()?.unwrap_or_default();
+        (options.tls, options.credentials) = security.or(SecuritySettings::from_environment()).resolve()?;
         let Some(given) = given else {
             return Ok(ParsedOptions {
                 address: "",
@@ -185,6 +218,29 @@ impl ParsedOptions<'_> {
             reads: read_options(given)?,
         })
     }
+}
+
+fn security(given: &cfgstore_options_t) -> Result<SecuritySettings> {
+    let string = |pointer, length, name| {
+        text(pointer, length, MAX_TEXT_BYTES, name).map(|text| (!text.is_empty()).then(|| text.to_owned()))
+    };
+    Ok(SecuritySettings {
+        user: string(given.user, given.user_length, "options->user")?,
+        password: string(given.password, given.password_length, "options->password")?.map(Secret::new),
+        password_file: path(
+            given.password_file,
+            given.password_file_length,
+            "options->password_file",
+        )?,
+        ca_file: path(given.ca_file, given.ca_file_length, "options->ca_file")?,
+        cert_file: path(given.cert_file, given.cert_file_length, "options->cert_file")?,
+        key_file: path(given.key_file, given.key_file_length, "options->key_file")?,
+        server_name: string(
+            given.server_name,
+            given.server_name_length,
+            "options->server_name",
+        )?,
+    })
 }
 
 fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
