@@ -150,8 +150,8 @@ impl LeaseHold {
             }
             sleep(backoff).await;
             backoff = (backoff * 2).min(Duration::from_millis(500));
-            if failure.effect == Effect::Unknown {
-                // A member that notices the broken call may delete this lease's queue entry at any later
+            if failure.effect == Effect::Unknown || failure.needs_login() {
+                // A member that ends the failed call may delete this lease's queue entry at any later
                 // time, so the retry needs a new lease.
                 *self = LeaseHold::begin(&self.client, options.ttl).await?;
                 own_leases.push(self.lease);
