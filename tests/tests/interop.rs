@@ -1,5 +1,7 @@
 //! PHP, cfgctl and a stock etcdctl read and write the same store.
 
+mod languages;
+
 use cfgstore_tests::{Host, Process, free_port};
 use std::process::Command;
 

@@ -356,3 +356,21 @@ fn permanent_error(endpoint: &Endpoint, error: &io::Error) -> Option<Error> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_does_not_use_up_the_time_to_connect() {
+        let limit = Duration::from_secs(1);
+        let mut attempt = Box::pin(within(limit, std::future::pending::<()>().boxed()));
+        for _ in 0..4 {
+            assert_eq!(attempt.as_mut().now_or_never(), None);
+            tokio::time::advance(limit * 10).await;
+        }
+        assert_eq!(timeout(limit, attempt).await, Ok(None));
+    }
+}

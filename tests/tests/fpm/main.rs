@@ -6,6 +6,7 @@ mod fresh;
 mod leak;
 mod opcache;
 mod pair;
+mod password;
 mod preload;
 mod quit;
 mod reload;

@@ -141,7 +141,7 @@ fn commands_work_with_rights_on_one_prefix() {
         "blame /shop/a",
         "log --prefix /shop/",
         "rollback --prefix /shop/ --to 2",
-        "diff --prefix /shop/ --from 2",
+        "diff --prefix /shop/ 2",
         "watch --prefix /shop/ --from-revision 2 --max-changes 1",
         "lock /shop/job -- true",
         "schema list",
