@@ -21,18 +21,46 @@ pub(crate) async fn log_in(
         return Err(errors::auth_not_enabled());
     }
     let address = call.caller.address.as_deref().unwrap_or_default();
+    let mut audited = AuditedLogin {
+        ctx,
+        call,
+        name: &name,
+        error: Some(Status::cancelled("")),
+    };
     let token = token_for(ctx, &name, address, password).await;
-    let event = match &token {
-        Err(status) if status.code() == Code::ResourceExhausted => Event::Refusal,
-        _ => Event::Login,
-    };
-    let caller = Caller {
-        user: Some(name),
-        ..call.caller.clone()
-    };
-    ctx.audit
-        .record(event, &caller, call.rpc.path, "", token.as_ref().err());
+    audited.set_result(&token);
     token
+}
+
+/// Audits a login when it is dropped. A client that cancels its guesses still learns from the login limits
+/// whether one was right.
+struct AuditedLogin<'a> {
+    ctx: &'a Context,
+    call: &'a Call,
+    name: &'a str,
+    error: Option<Status>,
+}
+
+impl AuditedLogin<'_> {
+    fn set_result(&mut self, token: &Result<String, Status>) {
+        self.error = token.as_ref().err().cloned();
+    }
+}
+
+impl Drop for AuditedLogin<'_> {
+    fn drop(&mut self) {
+        let event = match &self.error {
+            Some(status) if status.code() == Code::ResourceExhausted => Event::Refusal,
+            _ => Event::Login,
+        };
+        let caller = Caller {
+            user: Some(self.name.to_owned()),
+            ..self.call.caller.clone()
+        };
+        self.ctx
+            .audit
+            .record(event, &caller, self.call.rpc.path, "", self.error.as_ref());
+    }
 }
 
 async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -> Result<String, Status> {
