@@ -41,21 +41,20 @@ impl Renewals {
 
     /// Checks that the caller may write all keys of the lease.
     async fn check(&self, id: i64) -> Result<(), Status> {
-        let mut state = self.ctx.member.state();
-        if auth::check(&state, &self.call.caller, |access| Ok(access.is_root()))? {
+        let (ctx, caller) = (&self.ctx, &self.call.caller);
+        if auth::check(&ctx.member.state(), caller, |access| Ok(access.is_root()))? {
             return Ok(());
         }
-        if state.lease(id).is_none() {
+        if ctx.member.state().lease(id).is_none() {
             // The leader would renew a lease that this member does not know yet.
-            self.ctx.linearizable().await?;
-            state = self.ctx.member.state();
+            ctx.linearizable().await?;
         }
-        let Some(lease) = state.lease(id) else {
-            return Ok(());
-        };
-        auth::check(&state, &self.call.caller, |access| {
-            access.check_lease_write(lease)
+        // A refusal that is due only to this member's lag would cost the client its locks.
+        ctx.permit(|state| match state.lease(id) {
+            Some(lease) => auth::check(state, caller, |access| access.check_lease_write(lease)),
+            None => Ok(()),
         })
+        .await
     }
 
     async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {

@@ -202,9 +202,13 @@ impl WatchStream {
             |(id, watch): (&i64, &Watch)| Some((*id, self.rights.check(&self.ctx, watch.spec.keys()).err()?));
         let forbidden: Vec<_> = self.watches.iter().filter_map(refusal).collect();
         self.unreported += forbidden.len();
+        // Otherwise each cancellation would search this list.
+        let mut behind = std::mem::take(&mut self.behind);
         for (watch_id, reason) in forbidden {
             self.cancel(watch_id, reason);
         }
+        behind.retain(|id| self.watches.contains_key(id));
+        self.behind = behind;
         Ok(())
     }
 
