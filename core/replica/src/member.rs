@@ -236,6 +236,12 @@ impl Member {
         self.0.published.auth()
     }
 
+    /// Returns whether another member is known to enforce newer users and roles than `auth`. A member that
+    /// catches up learns this before it receives the log. It is never the case in a store without users.
+    pub fn is_outdated(&self, auth: &Auth) -> bool {
+        self.0.published.is_outdated(auth)
+    }
+
     /// Returns the current Raft term. Cheap enough to call for every response.
     pub fn term(&self) -> u64 {
         self.0.raft.metrics().borrow_watched().current_term

@@ -82,7 +82,7 @@ impl Context {
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         Context {
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
-            auth: Authenticator::new(&config, &member.state()),
+            auth: Authenticator::new(&config, &member),
             audit: AuditLog::default(),
             hub,
             stop: Stop::default(),
@@ -163,6 +163,26 @@ impl Context {
         }
         self.linearizable().await?;
         check(&self.member.state())
+    }
+
+    /// Returns the state for a read that accepts stale data. If this member knows that its users and roles are
+    /// outdated, it catches up first.
+    pub async fn serializable(&self) -> Result<Arc<State>, Status> {
+        let state = self.member.state();
+        if !self.member.is_outdated(state.auth()) {
+            return Ok(state);
+        }
+        drop(state);
+        self.linearizable().await?;
+        Ok(self.member.state())
+    }
+
+    /// Like [`serializable`](Context::serializable), for calls that require the root role. The gate's check is
+    /// not enough, because a client can delay its request until it has lost the role.
+    pub async fn serializable_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
+        let state = self.serializable().await?;
+        auth::check(&state, caller, |access| access.check_root())?;
+        Ok(state)
     }
 
     /// Returns the state for a linearizable read, if `caller` passes `check` in it.

@@ -21,6 +21,8 @@ use crate::raft::state_machine::Published;
 const PROTOCOL: &str = "cfgstore-peer-protocol";
 /// The highest feature level that the caller supports. Programs that support only level 0 omit it.
 const FEATURE_LEVEL: &str = "cfgstore-feature-level";
+/// The caller's auth revision, if it has authentication enabled.
+const AUTH_REVISION: &str = "cfgstore-auth-revision";
 const CLUSTER: &str = "cfgstore-cluster-id";
 const FROM: &str = "cfgstore-from";
 const INCARNATION: &str = "cfgstore-from-life";
@@ -69,6 +71,9 @@ pub(crate) fn request<T>(identity: &Identity, state: &State, to: u64, message: T
     metadata.insert(TO, hex(to));
     metadata.insert(ORIGIN, hex(state.origin()));
     metadata.insert(SINCE, hex(identity.since));
+    if state.auth().is_enabled() {
+        metadata.insert(AUTH_REVISION, hex(state.auth().revision()));
+    }
     request
 }
 
@@ -119,6 +124,9 @@ impl Gate {
     pub(crate) fn check(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self.caller(request.metadata()) {
             Ok(from) => {
+                if let Some(revision) = number(request.metadata(), AUTH_REVISION) {
+                    self.published.note_enforced(revision);
+                }
                 request.extensions_mut().insert(from);
                 Ok(request)
             }

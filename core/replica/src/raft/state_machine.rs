@@ -1,6 +1,7 @@
 //! openraft's state machine, which forwards committed entries to the applier and exposes the published state.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -43,6 +44,8 @@ struct PublishedInner {
     position: Mutex<Position>,
     revision: watch::Sender<i64>,
     auth: watch::Sender<Arc<Auth>>,
+    /// The highest auth revision at which another member had authentication enabled, or 0.
+    enforced_revision: AtomicU64,
     /// Index of the last applied entry.
     applied_index: watch::Sender<u64>,
 }
@@ -58,6 +61,7 @@ impl Published {
             position: Mutex::new(position),
             revision,
             auth,
+            enforced_revision: AtomicU64::new(0),
             applied_index,
         }))
     }
@@ -80,6 +84,17 @@ impl Published {
     /// Subscribes to the users and roles, which are updated after the state is published.
     pub(crate) fn auth(&self) -> watch::Receiver<Arc<Auth>> {
         self.0.auth.subscribe()
+    }
+
+    /// Records that another member has authentication enabled at this [`Auth::revision`].
+    pub(crate) fn note_enforced(&self, auth_revision: u64) {
+        self.0.enforced_revision.fetch_max(auth_revision, SeqCst);
+    }
+
+    /// See [`Member::is_outdated`](crate::Member::is_outdated).
+    pub(crate) fn is_outdated(&self, auth: &Auth) -> bool {
+        // Enabling keeps the revision and disabling increases it, so these pairs are in the order of the log.
+        (auth.revision(), auth.is_enabled()) < (self.0.enforced_revision.load(SeqCst), true)
     }
 
     /// Subscribes to the applied index, which is updated after the state is published.

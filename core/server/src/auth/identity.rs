@@ -1,7 +1,6 @@
 //! Establishes the caller of a request from its token, certificate or unix user, and applies the RPC's [`Needs`].
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_store::{Auth, AuthError, Caller};
 use tonic::Status;
@@ -44,7 +43,8 @@ pub(crate) fn admit_at_once(
                 && token(headers).is_some_and(|token| !ctx.auth.tokens.is_obsolete(token))
         }
     };
-    (call.refusal.is_none() && !is_token_ahead && !must_catch_up(ctx, rpc)).then_some(call)
+    let may_lag = needs_current_rights(rpc) && (!ctx.auth.startup.is_over() || ctx.member.is_outdated(auth));
+    (call.refusal.is_none() && !is_token_ahead && !may_lag).then_some(call)
 }
 
 /// Decides about a call after verifying its token and, if necessary, catching up with the cluster. An error
@@ -58,14 +58,15 @@ pub(crate) async fn admit(
     let token = token(headers);
     if let Some(token) = token {
         ctx.auth.tokens.load(token).await?;
-        if let Some(call) = admit_at_once(ctx, rpc, headers, peer) {
-            return Ok(call);
-        }
     }
-    if must_catch_up(ctx, rpc) {
-        ctx.linearizable().await?;
-        ctx.auth.is_joining.store(false, Relaxed);
-    } else if ctx.member.has_leader() {
+    if needs_current_rights(rpc) {
+        ctx.auth.startup.wait(&ctx.member).await;
+        ctx.serializable().await?;
+    }
+    if let Some(call) = admit_at_once(ctx, rpc, headers, peer) {
+        return Ok(call);
+    }
+    if ctx.member.has_leader() {
         // The login or the grant may have happened at another member a moment ago. If the cluster does not
         // respond, the local state decides.
         let _ = ctx.linearizable().await;
@@ -77,8 +78,9 @@ pub(crate) async fn admit(
     Ok(decide(ctx, state.auth(), rpc, headers, peer))
 }
 
-fn must_catch_up(ctx: &Context, rpc: &Rpc) -> bool {
-    ctx.auth.is_joining.load(Relaxed) && matches!(rpc.needs, Needs::Keys | Needs::KeysPerWatch | Needs::Root)
+/// The other calls reveal no keys from the local state, and operators need them at a member that lags.
+fn needs_current_rights(rpc: &Rpc) -> bool {
+    matches!(rpc.needs, Needs::Keys | Needs::KeysPerWatch | Needs::Root)
 }
 
 fn decide(ctx: &Context, auth: &Auth, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> Arc<Call> {
@@ -162,7 +164,12 @@ fn roles(headers: &HeaderMap) -> Result<Option<Vec<String>>, Status> {
         .map(|name| caller::text(name, MAX_NAME_BYTES))
         .collect::<Option<Vec<_>>>()
     {
-        Some(roles) if roles.len() <= MAX_ROLES && lists.next().is_none() => Ok(Some(roles)),
+        Some(mut roles) if roles.len() <= MAX_ROLES && lists.next().is_none() => {
+            // A repeated role would multiply the work that every member does for each operation.
+            roles.sort_unstable();
+            roles.dedup();
+            Ok(Some(roles))
+        }
         _ => Err(errors::of_auth(AuthError::PermissionDenied)),
     }
 }

@@ -15,11 +15,10 @@ mod passwords;
 mod recent;
 mod settings;
 mod simple;
+mod startup;
 mod tokens;
 
-use std::sync::atomic::AtomicBool;
-
-use cfgstore_replica::Bootstrap;
+use cfgstore_replica::Member;
 use cfgstore_store::{Access, AuthError, Caller, KeyRange, State};
 use tonic::Status;
 
@@ -35,24 +34,24 @@ use crate::context::Context;
 use crate::errors;
 use crate::net::budget::MemoryBudget;
 
+/// Enough for a login. Without this allowance, a stranger who fills the budget would lock out all users.
+const LOGIN_BYTES: usize = 2_048;
+
 /// The authentication state that is local to one member.
 pub(crate) struct Authenticator {
     pub passwords: passwords::Passwords,
     tokens: tokens::Tokens,
     anonymous_requests: MemoryBudget,
-    /// Set until a new member has caught up. It replays the time before authentication was enabled, and must
-    /// not serve the keys of that time to everybody.
-    is_joining: AtomicBool,
+    startup: startup::Startup,
 }
 
 impl Authenticator {
-    pub fn new(config: &Config, state: &State) -> Authenticator {
-        let is_joining = matches!(config.bootstrap, Bootstrap::Existing { .. }) && state.revision() == 1;
+    pub fn new(config: &Config, member: &Member) -> Authenticator {
         Authenticator {
             passwords: passwords::Passwords::new(config.auth.bcrypt_cost),
             tokens: tokens::Tokens::new(&config.auth),
-            anonymous_requests: MemoryBudget::new(config.max_pending_bytes()),
-            is_joining: is_joining.into(),
+            anonymous_requests: MemoryBudget::with_allowance(config.max_pending_bytes(), LOGIN_BYTES),
+            startup: startup::Startup::new(member),
         }
     }
 }

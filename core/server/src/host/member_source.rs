@@ -44,8 +44,8 @@ struct MemberSource {
     applied: watch::Receiver<i64>,
     /// The roles that the rules name.
     roles: Vec<String>,
-    /// The users and roles that the mirrors reflect.
-    auth: Option<Arc<Auth>>,
+    /// The users and roles that the mirrors reflect, and whether the store was open to everybody.
+    auth: Option<(Arc<Auth>, bool)>,
     /// Set after a restart while the mirror is newer than the member's state. No older revision is published
     /// until this future completes.
     catching_up: Option<BoxFuture<'static, ()>>,
@@ -127,8 +127,10 @@ impl MemberSource {
 
     fn update_rights(&mut self, state: &State, mirrors: &mut Mirrors) {
         let auth = state.auth();
+        let is_open = !auth.is_enabled() && !self.member.is_outdated(auth);
+        let is_reflected = |known: &(Arc<Auth>, bool)| Arc::ptr_eq(&known.0, auth) && known.1 == is_open;
         // The rights of a member that is catching up are older than the data in its mirrors.
-        if self.catching_up.is_some() || self.auth.as_ref().is_some_and(|known| Arc::ptr_eq(known, auth)) {
+        if self.catching_up.is_some() || self.auth.as_ref().is_some_and(is_reflected) {
             return;
         }
         let readable = |role: &String| {
@@ -144,8 +146,8 @@ impl MemberSource {
             roles: self.roles.iter().filter_map(readable).collect(),
             auth_enabled: auth.is_enabled(),
         };
-        mirrors.set_rights(&rights, !rights.auth_enabled);
-        self.auth = Some(auth.clone());
+        mirrors.set_rights(&rights, is_open);
+        self.auth = Some((auth.clone(), is_open));
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) struct MemoryBudget(Arc<Account>);
 struct Account {
     taken: AtomicUsize,
     limit: usize,
+    allowance: usize,
 }
 
 /// The bytes of a budget that one connection uses.
@@ -33,9 +34,16 @@ pub(crate) struct Share {
 
 impl MemoryBudget {
     pub fn new(limit: usize) -> MemoryBudget {
+        MemoryBudget::with_allowance(limit, 0)
+    }
+
+    /// Creates a budget that never refuses a call of at most `allowance` bytes. The limits on streams bound the
+    /// number of such calls.
+    pub fn with_allowance(limit: usize, allowance: usize) -> MemoryBudget {
         MemoryBudget(Arc::new(Account {
             taken: AtomicUsize::new(0),
             limit,
+            allowance,
         }))
     }
 
@@ -62,7 +70,11 @@ impl Share {
     /// dropped.
     pub fn hold(&self, bytes: usize) -> Result<(), Status> {
         let before = self.bytes.swap(bytes, Relaxed);
-        let Account { taken, limit } = &*self.budget.0;
+        let Account {
+            taken,
+            limit,
+            allowance,
+        } = &*self.budget.0;
         if bytes <= before {
             taken.fetch_sub(before - bytes, Relaxed);
             self.connection.0.fetch_sub(before - bytes, Relaxed);
@@ -71,7 +83,7 @@ impl Share {
         let more = bytes - before;
         let of_all = taken.fetch_add(more, Relaxed) + more;
         let of_connection = self.connection.0.fetch_add(more, Relaxed) + more;
-        if of_all > *limit || of_connection > self.budget.half() {
+        if bytes > *allowance && (of_all > *limit || of_connection > self.budget.half()) {
             return Err(errors::too_many_requests());
         }
         Ok(())

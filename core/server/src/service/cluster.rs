@@ -18,15 +18,17 @@ use crate::net::caller;
 pub(super) struct Cluster(pub Arc<Context>);
 
 impl Cluster {
-    /// Confirms the root role before a membership change. The leader trusts a forwarded change, and the gate
-    /// of a follower may have used outdated users.
+    /// Confirms the root role before a membership change. The leader trusts a forwarded change, and a
+    /// follower may have outdated users.
     async fn authorize<T>(
         &self,
         request: &Request<T>,
         object: impl FnOnce(&T) -> String,
     ) -> Result<(), Status> {
         auth::describe(request, object);
-        if !self.0.member.status().is_leader {
+        if self.0.member.status().is_leader {
+            self.0.serializable_as_root(&caller::of(request)).await?;
+        } else {
             self.0.read_as_root(&caller::of(request)).await?;
         }
         Ok(())

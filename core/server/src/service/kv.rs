@@ -51,7 +51,7 @@ impl Kv {
         let Command::Txn(txn) = command else {
             unreachable!("the command was built as a transaction above")
         };
-        let state = self.ctx.member.state();
+        let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
         state.authorize_txn(caller, &txn).map_err(errors::of_auth)?;
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
@@ -143,7 +143,7 @@ impl kv_server::Kv for Kv {
             self.ctx.linearizable().await?;
         }
         let range = convert::range(request).map_err(errors::of_command)?;
-        let state = self.ctx.member.state();
+        let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
         let keys = KeyRange::new(&range.key, &range.range_end);
         auth::check(&state, &call.caller, |access| access.check_read(keys))?;
@@ -172,7 +172,7 @@ impl kv_server::Kv for Kv {
             self.ctx.linearizable().await?;
         }
         let guard = Guard::for_reading(&self.ctx, call, &range.key, &range.range_end).await?;
-        let (state, keys_only) = (self.ctx.member.state(), range.keys_only);
+        let (state, keys_only) = (self.ctx.serializable().await?, range.keys_only);
         let header = self.ctx.header(state.revision());
         // The records are shared with the state. Converting them is the expensive part, and that happens
         // piece by piece.

@@ -200,8 +200,8 @@ impl maintenance_server::Maintenance for Maintenance {
 
     /// Hashes the state in cfgstore's own encoding. The result is comparable between members, but not with
     /// etcd.
-    async fn hash(&self, _: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
-        let state = self.0.member.state();
+    async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+        let state = self.0.serializable_as_root(&caller::of(&request)).await?;
         let header = self.0.header(state.revision());
         let hash = self.0.long_work.run_cancellable(move |call| {
             // Start with a bucket name, like etcd. The hash of an empty store is then not 0, which JSON
@@ -233,8 +233,8 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::HashKvRequest>,
     ) -> Result<Response<pb::HashKvResponse>, Status> {
-        let revision = request.into_inner().revision;
-        let state = self.0.member.state();
+        let revision = request.get_ref().revision;
+        let state = self.0.serializable_as_root(&caller::of(&request)).await?;
         let header = self.0.header(state.revision());
         let due = match self.0.compaction_hashes.of(revision) {
             Some(CompactionHash::Known(hash)) => return Ok(Response::new(hash_response(header, hash))),
@@ -264,6 +264,7 @@ impl maintenance_server::Maintenance for Maintenance {
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
         auth::describe(&request, |request| format!("member {:x}", request.target_id));
+        self.0.serializable_as_root(&caller::of(&request)).await?;
         let target = request.into_inner().target_id;
         if !self.0.member.status().is_leader {
             return Err(errors::not_leader());

@@ -37,7 +37,7 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
     };
     let status = ctx.member.status();
     // Read the state after the status, so that it includes at least the applied index.
-    let state = ctx.member.state();
+    let state = ctx.serializable().await?;
     let members = ctx.member.members().into_iter().map(|member| MemberEntry {
         id: member.id,
         name: member.name,

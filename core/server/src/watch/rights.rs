@@ -40,17 +40,21 @@ impl Rights {
     /// Returns `Unavailable` if authentication was enabled and the stream has no token. Clients then log in and
     /// resume their watches on a new stream.
     pub fn refresh(&mut self, ctx: &Context) -> Result<bool, Status> {
-        let state = ctx.member.state();
-        if Arc::ptr_eq(&self.auth, state.auth()) {
-            return Ok(false);
-        }
-        let before = std::mem::replace(&mut self.auth, state.auth().clone());
-        let caller = &self.call.caller;
-        if self.auth.is_enabled() && !before.is_enabled() && caller.auth_revision == 0 && !caller.internal {
+        let (state, caller) = (ctx.member.state(), &self.call.caller);
+        let has_identity = caller.auth_revision != 0 || caller.internal;
+        // A member that replays the time before authentication was enabled must not send its events.
+        if !has_identity
+            && !self.auth.is_enabled()
+            && (state.auth().is_enabled() || ctx.member.is_outdated(state.auth()))
+        {
             return Err(Status::unavailable(
                 "cfgstore: authentication was enabled; open a new stream with credentials",
             ));
         }
+        if Arc::ptr_eq(&self.auth, state.auth()) {
+            return Ok(false);
+        }
+        self.auth = state.auth().clone();
         Ok(true)
     }
 

@@ -11,8 +11,12 @@ use crate::common::{TestServer, Watches, assert_status, get, put, soon, watch_pr
 
 const NO_LEADER: &str = "etcdserver: no leader";
 
-/// Starts only one member of a three-member cluster.
 async fn start() -> TestServer {
+    start_with_peer_address("127.0.0.1:0").await
+}
+
+/// Starts only one member of a three-member cluster.
+pub async fn start_with_peer_address(address: &str) -> TestServer {
     TestServer::start_with(|config| {
         // These ports are unused.
         let member = |name: &str| InitialMember {
@@ -23,7 +27,7 @@ async fn start() -> TestServer {
         for (number, member) in members.iter_mut().enumerate() {
             member.peer_urls = vec![format!("http://127.0.0.1:{}", number + 1)];
         }
-        config.listen_peers = vec!["127.0.0.1:0".parse().unwrap()];
+        config.listen_peers = vec![address.parse().unwrap()];
         config.peer_urls = members[0].peer_urls.clone();
         config.bootstrap = Bootstrap::New {
             members,

@@ -119,6 +119,17 @@ async fn unfinished_anonymous_requests_do_not_take_the_memory_of_users() {
     })
     .await;
     a.ok("KV/Put", &format!("'key':<a/k>,'value':<{text}>")).await;
+
+    // Ever smaller requests take the rest of the budget.
+    for power in (0..19).rev() {
+        let mut connection = TcpStream::connect(authority(&server.server.urls()[0]))
+            .await
+            .unwrap();
+        let length = unfinished.len() - 500_000 + (1 << power);
+        let _ = connection.write_all(&unfinished.as_bytes()[..length]).await;
+        connections.push(connection);
+        anonymous.token("b").await;
+    }
 }
 
 async fn member(name: &str, peer_url: &str, cluster: &str, state: &str) -> (TestServer, Session) {

@@ -3,6 +3,7 @@
 mod administration;
 mod audit;
 mod certificates;
+mod lagging;
 mod matrix;
 mod permissions;
 mod session;

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::Value;
+use tokio::sync::oneshot;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::metadata::MetadataMap;
@@ -133,6 +134,17 @@ impl Session {
 
     /// Starts a call of `Service/Method`. A stream of requests stays open.
     pub async fn open(&self, name: &str, requests: &[&str]) -> Result<Responses, Status> {
+        let (_, at_once) = oneshot::channel();
+        self.open_delayed(name, requests, at_once).await
+    }
+
+    /// Like [`Session::open`], but sends only the headers until the sender of `delay` is dropped.
+    pub async fn open_delayed(
+        &self,
+        name: &str,
+        requests: &[&str],
+        delay: oneshot::Receiver<()>,
+    ) -> Result<Responses, Status> {
         let (path, method) = METHODS
             .iter()
             .find(|(path, _)| path.ends_with(&format!(".{name}")))
@@ -143,7 +155,11 @@ impl Session {
             messages.push(DynamicMessage::deserialize(method.input(), value).expect(fields));
         }
         let rest = stream::pending().take(method.is_client_streaming().into());
-        let mut request = Request::new(stream::iter(messages).chain(rest));
+        let messages = stream::once(async move {
+            let _ = delay.await;
+            stream::iter(messages)
+        });
+        let mut request = Request::new(messages.flatten().chain(rest));
         *request.metadata_mut() = self.metadata.clone();
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();

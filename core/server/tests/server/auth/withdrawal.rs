@@ -96,3 +96,30 @@ async fn enabling_authentication_ends_anonymous_streams() {
     assert_eq!(watch.next().await.unwrap_err().code(), tonic::Code::Unavailable);
     assert_eq!(outcome(access.next().await), NO_USER);
 }
+
+#[tokio::test]
+async fn a_delayed_request_does_not_outlive_the_root_role() {
+    let (_server, anonymous) = start(|_| {}).await;
+    let (root, a) = (anonymous.log_in("root").await, anonymous.log_in("a").await);
+    for (method, requests) in [
+        (
+            "Cluster/MemberAdd",
+            ["'peerURLs':['http://127.0.0.1:1'],'isLearner':true"],
+        ),
+        ("Cluster/MemberRemove", ["'ID':1"]),
+        ("Maintenance/MoveLeader", [""]),
+        ("Maintenance/Hash", [""]),
+        ("Maintenance/HashKV", [""]),
+        ("Maintenance/Snapshot", [""]),
+    ] {
+        root.ok("Auth/UserGrantRole", "'user':'a','role':'root'").await;
+        let (send, delay) = tokio::sync::oneshot::channel();
+        let (delayed, ()) = tokio::join!(a.open_delayed(method, &requests, delay), async {
+            // The sessions share a connection, so the other call is admitted before this one returns.
+            root.ok("Auth/AuthStatus", "").await;
+            root.ok("Auth/UserRevokeRole", "'name':'a','role':'root'").await;
+            drop(send);
+        });
+        assert_eq!(outcome(Err(delayed.err().expect(method))), DENIED, "{method}");
+    }
+}
