@@ -41,6 +41,8 @@ const MAX_SNAPSHOTS: usize = 4;
 
 /// State shared by all services of one server.
 pub(crate) struct Context {
+    /// The result of [`Config::transport_warnings`] at startup.
+    pub transport_warnings: Vec<String>,
     pub member: Member,
     pub auth: Authenticator,
     pub audit: AuditLog,
@@ -81,6 +83,7 @@ impl Context {
         let hub = Hub::new(member.state().revision(), config.max_watches);
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         Context {
+            transport_warnings: config.transport_warnings(),
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
             auth: Authenticator::new(&config, &member),
             audit: AuditLog::default(),

@@ -1,5 +1,6 @@
 //! The fields of a certificate that the TLS library does not expose.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
@@ -31,7 +32,7 @@ pub(crate) enum Side {
 /// A certificate that is well-formed, but not necessarily trusted.
 #[derive(Debug)]
 pub(crate) struct Certificate<'a> {
-    der: &'a [u8],
+    der: Cow<'a, [u8]>,
     parsed: x509_cert::Certificate,
 }
 
@@ -45,7 +46,17 @@ pub(crate) struct Hosts {
 impl<'a> Certificate<'a> {
     pub fn parse(der: &'a [u8]) -> Result<Certificate<'a>, CertificateError> {
         let parsed = x509_cert::Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?;
-        Ok(Certificate { der, parsed })
+        Ok(Certificate {
+            der: der.into(),
+            parsed,
+        })
+    }
+
+    pub fn into_owned(self) -> Certificate<'static> {
+        Certificate {
+            der: self.der.into_owned().into(),
+            parsed: self.parsed,
+        }
     }
 
     fn fields(&self) -> &TbsCertificate {
@@ -117,16 +128,35 @@ impl<'a> Certificate<'a> {
         matches!(self.extension::<BasicConstraints>(), Ok(Some(constraints)) if constraints.ca)
     }
 
-    /// Returns whether the key of a certificate in a CA file may sign other certificates. Version 1 has no
-    /// way to say so.
+    /// Returns whether the key may sign other certificates. Version 1 has no way to say so, and is taken for an
+    /// authority only if it is its own issuer.
     pub fn may_issue(&self) -> bool {
         let usage = self.extension::<KeyUsage>();
-        (self.is_version_1() || self.is_authority())
+        (self.is_authority() || (self.is_version_1() && self.names_as_issuer(self)))
             && usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.key_cert_sign()))
+    }
+
+    /// Returns how many intermediate authorities may follow this one, or `None` without a limit.
+    pub fn max_intermediates(&self) -> Option<usize> {
+        self.extension::<BasicConstraints>()
+            .ok()??
+            .path_len_constraint
+            .map(usize::from)
     }
 
     /// Checks the restrictions that the certificate puts on its own use.
     pub fn check_use(&self, side: Side, now: UnixTime) -> Result<(), CertificateError> {
+        let mut extensions = self.fields().extensions().into_iter().flatten();
+        if extensions
+            .any(|extension| extension.critical && !UNDERSTOOD_EXTENSIONS.contains(&extension.extn_id))
+        {
+            return Err(CertificateError::UnhandledCriticalExtension);
+        }
+        self.check_time_and_purpose(side, now)
+    }
+
+    /// Checks the restrictions that also apply to the certificates that this one has issued.
+    pub fn check_time_and_purpose(&self, side: Side, now: UnixTime) -> Result<(), CertificateError> {
         let validity = self.fields().validity();
         if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
             return Err(CertificateError::NotValidYet);
@@ -134,18 +164,15 @@ impl<'a> Certificate<'a> {
         if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
             return Err(CertificateError::Expired);
         }
-        let mut extensions = self.fields().extensions().into_iter().flatten();
-        if extensions
-            .any(|extension| extension.critical && !UNDERSTOOD_EXTENSIONS.contains(&extension.extn_id))
-        {
-            return Err(CertificateError::UnhandledCriticalExtension);
-        }
         let purpose = match side {
             Side::Client => rfc5280::ID_KP_CLIENT_AUTH,
             Side::Server => rfc5280::ID_KP_SERVER_AUTH,
         };
+        let matching = [purpose, rfc5280::ANY_EXTENDED_KEY_USAGE];
         match self.extension::<ExtendedKeyUsage>()? {
-            Some(purposes) if !purposes.0.contains(&purpose) => Err(CertificateError::InvalidPurpose),
+            Some(purposes) if !purposes.0.iter().any(|listed| matching.contains(listed)) => {
+                Err(CertificateError::InvalidPurpose)
+            }
             _ => Ok(()),
         }
     }
@@ -161,7 +188,7 @@ impl<'a> Certificate<'a> {
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> bool {
         let signed =
-            AnyRef::from_der(other.der).and_then(|whole| SliceReader::new(whole.value())?.tlv_bytes());
+            AnyRef::from_der(&other.der).and_then(|whole| SliceReader::new(whole.value())?.tlv_bytes());
         let (Ok(signed), Some(signature)) = (signed, other.parsed.signature().as_bytes()) else {
             return false;
         };

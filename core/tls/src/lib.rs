@@ -35,4 +35,5 @@ pub use server::{Alpn, ServerSettings, ServerTls, Socket};
 pub use stream::Stream;
 pub use tokio_rustls::client::TlsStream as ClientStream;
 pub use tokio_rustls::rustls;
+pub use trust::share_an_authority;
 pub use verifier::AllowedNames;

@@ -69,16 +69,16 @@ pub enum Alpn {
     PreferHttp2,
 }
 
-/// Performs a member's handshakes on a separate thread, which ends when the last clone is dropped.
+/// Performs a member's handshakes on a separate thread, which ends with the last clone and connection.
 #[derive(Clone, Debug)]
 pub struct ServerTls {
     shared: Arc<Shared>,
-    thread: Arc<HandshakeThread>,
 }
 
 #[derive(Debug)]
 struct Shared {
     endpoint: &'static str,
+    thread: Arc<HandshakeThread>,
     turns: Turns,
     settings: ServerSettings,
     provider: Arc<CryptoProvider>,
@@ -108,13 +108,13 @@ impl ServerTls {
             trust: Trust::open(settings.ca_file.as_deref())?,
             revocations: settings.crl_file.as_deref().map(Revocations::open).transpose()?,
             refusals: Mutex::default(),
+            thread: Arc::new(HandshakeThread::start()?),
             settings,
         });
-        let thread = Arc::new(HandshakeThread::start()?);
         if let Some(revocations) = &shared.revocations {
-            thread.spawn(revocations.clone().enforce());
+            shared.thread.spawn(revocations.clone().enforce());
         }
-        Ok(ServerTls { shared, thread })
+        Ok(ServerTls { shared })
     }
 
     /// Performs the handshake with a client. `from` is `None` for a unix socket. The caller limits the time.
@@ -128,7 +128,8 @@ impl ServerTls {
         alpn: Alpn,
     ) -> io::Result<Stream<S>> {
         let shared = self.shared.clone();
-        self.thread
+        self.shared
+            .thread
             .run(async move {
                 let accepted = shared.turns.run(from, shared.accept(socket, from, alpn)).await;
                 accepted.map_err(explained).inspect_err(|error| {
@@ -149,7 +150,8 @@ impl ServerTls {
     /// Fails if either side refuses the other or if the connection is lost.
     pub async fn connect<S: Socket>(&self, host: &str, socket: S) -> io::Result<Stream<S>> {
         let (shared, host) = (self.shared.clone(), host.to_owned());
-        self.thread
+        self.shared
+            .thread
             .run(async move {
                 let connected = shared.connect(&host, socket).await.map_err(explained);
                 connected.inspect_err(|error| {
@@ -249,6 +251,7 @@ impl Shared {
             tls: Box::new(tls),
             common_name,
             valid,
+            _thread: self.thread.clone(),
         })
     }
 }

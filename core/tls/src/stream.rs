@@ -2,12 +2,15 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio_rustls::TlsStream;
+
+use crate::thread::HandshakeThread;
 
 /// A TLS connection that fails once the other side's certificate is revoked. Written data may stay in a
 /// buffer until the stream is flushed.
@@ -17,6 +20,8 @@ pub struct Stream<S> {
     pub(crate) common_name: Option<String>,
     /// Closes on revocation.
     pub(crate) valid: Option<oneshot::Receiver<()>>,
+    /// Keeps `valid` open and enforced during a graceful shutdown, when the listener is already gone.
+    pub(crate) _thread: Arc<HandshakeThread>,
 }
 
 impl<S> Stream<S> {

@@ -256,6 +256,64 @@ async fn the_default_certificates_of_openssl_work_but_cannot_be_forged() {
 }
 
 #[tokio::test]
+async fn the_restrictions_of_an_authority_apply_to_what_it_issues() {
+    let setup = Setup::new();
+    setup.shell(
+        "make() { n=$1; shift; openssl req -x509 $new -keyout $n.key -out $n.crt -subj /CN=$n $@; }
+         make open
+         make servers -addext extendedKeyUsage=serverAuth
+         make brief -days 1
+         make middle -CA open.crt -CAkey open.key
+         make unable -CA open.crt -CAkey open.key -addext keyUsage=digitalSignature
+         make marked -CA ca.crt -CAkey ca.key
+         openssl req $new -keyout pinned.key -subj /CN=pinned | openssl x509 -req -CA ca.crt -CAkey ca.key -out pinned.crt
+         echo basicConstraints=CA:FALSE >leaf
+         for ca in servers brief middle unable marked pinned; do
+             openssl req $new -keyout by-$ca.key -subj /CN=root |
+                 openssl x509 -req -CA $ca.crt -CAkey $ca.key -extfile leaf | cat - $ca.crt >by-$ca.crt
+         done
+         cat open.crt servers.crt brief.crt pinned.crt >>ca.crt",
+    );
+    for stem in ["by-middle", "by-brief"] {
+        assert_eq!(setup.outcome(stem).await, "root");
+    }
+    for stem in ["by-unable", "by-marked", "by-pinned"] {
+        assert_says(&setup.outcome(stem).await, &["unknown authority"]);
+    }
+    assert_says(&setup.outcome("by-servers").await, &["unsupported certificate"]);
+
+    let trust = trust::Trust::open(Some(&setup.path("ca.crt")))
+        .unwrap()
+        .current()
+        .unwrap();
+    let chain = files::certificates(&setup.path("by-brief.crt")).unwrap();
+    let later = std::time::UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(2 * 24 * 3600);
+    let later = rustls::pki_types::UnixTime::since_unix_epoch(later);
+    let verified = trust.verify(
+        &chain[0],
+        &[],
+        certificate::Side::Client,
+        later,
+        &Protocol::default().provider(),
+    );
+    assert_eq!(verified, Err(rustls::CertificateError::Expired.into()));
+}
+
+#[test]
+fn an_authority_is_recognized_in_another_file() {
+    let setup = Setup::new();
+    setup.shell("cat alice.crt ca.crt >bundle.crt");
+    assert!(share_an_authority(
+        &setup.path("ca.crt"),
+        &setup.path("bundle.crt")
+    ));
+    assert!(!share_an_authority(
+        &setup.path("ca.crt"),
+        &setup.path("alice.crt")
+    ));
+}
+
+#[tokio::test]
 async fn changed_files_apply_to_the_next_handshake() {
     let mut setup = Setup::new();
     setup.revoke(&[]);
@@ -312,6 +370,8 @@ async fn revocation_ends_open_connections_in_both_directions() {
     let member = setup.server();
     let (outgoing, incoming) = (connect(&member, &thief).await, connect(&thief, &member).await);
     let mut unaffected = connect(&member, &member).await;
+    // Connections outlive their listener during a shutdown.
+    drop(member);
     setup.revoke(&[&stolen]);
     for mut stream in [outgoing.0, incoming.1] {
         for _ in 0..2 {

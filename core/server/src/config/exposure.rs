@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use cfgstore_tls::AllowedNames;
+use cfgstore_tls::{AllowedNames, share_an_authority};
 
 use super::{Config, ListenAddress};
 
@@ -18,7 +18,8 @@ const NO_USERS: &str = "serves clients without users, so every client can read a
     users and run `cfgctl auth enable`";
 
 impl Config {
-    /// Describes the addresses beyond loopback that lack TLS, or that accept anybody as a member.
+    /// Describes the addresses beyond loopback that lack TLS, or that accept anybody as a member. Reads the
+    /// CA files.
     pub(crate) fn transport_warnings(&self) -> Vec<String> {
         let clients = self.exposed_to_clients().filter(|address| !address.is_tls());
         let clients = clients.map(|address| format!("{address} {PLAIN_CLIENTS}"));
@@ -32,10 +33,10 @@ impl Config {
 
     fn peer_verification_gap(&self) -> Option<&'static str> {
         let peers = &self.peer_tls.settings;
-        if peers.ca_file.is_none() {
+        let Some(of_peers) = &peers.ca_file else {
             return Some(UNVERIFIED_PEERS);
-        }
-        let is_shared = peers.ca_file == self.client_tls.settings.ca_file;
+        };
+        let is_shared = share_an_authority(of_peers, self.client_tls.settings.ca_file.as_ref()?);
         (is_shared && peers.allowed == AllowedNames::Any).then_some(SHARED_AUTHORITY)
     }
 

@@ -117,7 +117,7 @@ impl maintenance_server::Maintenance for Maintenance {
             db_size_quota: i64::try_from(quota).unwrap_or(i64::MAX),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         });
-        let mut warnings = self.0.config.transport_warnings();
+        let mut warnings = self.0.transport_warnings.clone();
         warnings.extend(self.0.config.users_warning(state.auth().is_enabled()));
         for warning in warnings.iter().flat_map(|warning| warning.parse()) {
             response
