@@ -203,7 +203,7 @@ impl Rules {
     }
 }
 
-fn server_uid() -> u32 {
+pub(crate) fn server_uid() -> u32 {
     rustix::process::geteuid().as_raw()
 }
 

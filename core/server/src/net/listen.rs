@@ -10,7 +10,7 @@ use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use crate::config::ListenAddress;
-use crate::host::rules::Rules;
+use crate::host::rules::{Rules, server_uid};
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
@@ -102,7 +102,15 @@ impl Listener {
             Listener::Tcp(listener) => (Acceptor::Tcp(listener), None),
             Listener::Unix(mut socket) => {
                 let listener = socket.listener.take().expect("a listener is taken once");
-                (Acceptor::Unix(listener), Some(socket))
+                // The processes of a host without rules trust each other, and often have one user.
+                let limits_users = !socket.rules.as_ref().is_some_and(Rules::is_empty);
+                (
+                    Acceptor::Unix(UnixAcceptor {
+                        listener,
+                        limits_users,
+                    }),
+                    Some(socket),
+                )
             }
         }
     }
@@ -203,13 +211,20 @@ fn hidden_name(path: &Path) -> PathBuf {
 /// A socket that accepts connections.
 pub(crate) enum Acceptor {
     Tcp(TcpListener),
-    Unix(UnixListener),
+    Unix(UnixAcceptor),
+}
+
+/// A unix socket that accepts connections.
+pub(crate) struct UnixAcceptor {
+    listener: UnixListener,
+    /// Whether the limit [per user](super::per_user) applies. Root and the server's user are always exempt.
+    limits_users: bool,
 }
 
 impl Acceptor {
     /// Waits for a free slot and then for the next connection. A failed accept is logged and retried.
     pub async fn accept(&self, slots: &Arc<ConnectionSlots>) -> Connection {
-        let slot = slots.next().await;
+        let mut slot = slots.next().await;
         let connection = match self {
             Acceptor::Tcp(listener) => loop {
                 let stream = retry(|| listener.accept()).await;
@@ -218,14 +233,20 @@ impl Acceptor {
                     break Connection::tcp(stream, from, slot);
                 }
             },
-            Acceptor::Unix(listener) => {
+            Acceptor::Unix(UnixAcceptor {
+                listener,
+                limits_users,
+            }) => loop {
                 let stream = retry(|| async {
                     let (stream, address) = listener.accept().await?;
                     LocalStream::new(stream).map(|stream| (stream, address))
                 })
                 .await;
-                Connection::unix(stream, slot)
-            }
+                let uid = stream.peer.filter(|_| *limits_users).map(|peer| peer.uid());
+                if uid.is_none_or(|uid| [0, server_uid()].contains(&uid) || slot.assign_to(uid)) {
+                    break Connection::unix(stream, slot);
+                }
+            },
         };
         // A client slot may have become free in the meantime.
         connection.slot().try_upgrade();

@@ -25,6 +25,7 @@ pub(crate) mod open_files;
 mod outgoing;
 pub(crate) mod oversize;
 mod per_address;
+mod per_user;
 pub(crate) mod port;
 pub(crate) mod request_body;
 pub(crate) mod routes;

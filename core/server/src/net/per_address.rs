@@ -15,7 +15,7 @@ use crate::config::Config;
 const DEFAULT_CONNECTIONS: usize = 8_192;
 const DEFAULT_STREAMS: usize = 65_536;
 /// Minimum time between two warnings.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The addresses that have connections in one pool of slots.
 #[derive(Debug)]

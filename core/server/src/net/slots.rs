@@ -10,6 +10,8 @@ use std::time::Duration;
 use cfgstore_common::IgnorePoison;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::net::per_user::{Counted, UserLimits};
+
 /// Number of reserve slots, for monitoring and for connections that have not sent a request yet.
 const MAX_RESERVE: usize = 16;
 /// Maximum number of connections waiting for a client slot. Further ones are closed to keep the reserve
@@ -27,6 +29,7 @@ pub(crate) struct ConnectionSlots {
     clients: Arc<Semaphore>,
     reserve: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
+    users: UserLimits,
 }
 
 /// The slot of one connection, freed on drop.
@@ -34,6 +37,7 @@ pub(crate) struct ConnectionSlots {
 pub(crate) struct Slot {
     slots: Arc<ConnectionSlots>,
     current: Mutex<Permit>,
+    user: Option<Counted>,
 }
 
 #[derive(Debug)]
@@ -58,6 +62,7 @@ impl ConnectionSlots {
             clients: Arc::new(Semaphore::new(clients)),
             reserve: Arc::new(Semaphore::new(reserve)),
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
+            users: UserLimits::default(),
         })
     }
 
@@ -70,6 +75,7 @@ impl ConnectionSlots {
         };
         Slot {
             slots: self.clone(),
+            user: None,
             current: Mutex::new(Permit {
                 _permit: permit.expect("the semaphore is never closed"),
                 is_client,
@@ -79,6 +85,15 @@ impl ConnectionSlots {
 }
 
 impl Slot {
+    /// Counts the slot for a unix user. Returns `false` if that user has reached its limit.
+    pub fn assign_to(&mut self, uid: u32) -> bool {
+        self.user = self
+            .slots
+            .users
+            .admit(uid, self.slots.clients.available_permits());
+        self.user.is_some()
+    }
+
     /// Returns whether the connection has no client slot yet.
     pub fn is_reserve(&self) -> bool {
         !self.current.lock().ignore_poison().is_client
@@ -150,6 +165,19 @@ mod tests {
         drop((waiting, first));
         monitors[0].try_upgrade();
         assert!(!monitors[0].is_reserve());
+    }
+
+    #[test]
+    fn each_unix_user_leaves_slots_for_the_others() {
+        let slots = ConnectionSlots::new(16);
+        let take_all = |uid| {
+            let free = std::iter::from_fn(|| slots.next().now_or_never());
+            Vec::from_iter(free.map_while(|mut slot| slot.assign_to(uid).then_some(slot)))
+        };
+        // The second round shows that closed connections no longer count.
+        for _ in 0..2 {
+            assert_eq!([1, 1, 2, 3].map(take_all).map(|held| held.len()), [8, 0, 4, 2]);
+        }
     }
 
     #[tokio::test(start_paused = true)]
