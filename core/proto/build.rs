@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 12] = [
     "cfgstore/v1/access.proto",
     "cfgstore/v1/agent.proto",
     "cfgstore/v1/history.proto",
+    "cfgstore/v1/hosts.proto",
     "cfgstore/v1/schemas.proto",
     "cfgstore/v1/notifications.proto",
     "cfgstore/peer/v1.proto",

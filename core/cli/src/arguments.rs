@@ -10,6 +10,7 @@ mod schema;
 mod security;
 mod tls;
 mod users;
+mod wait;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
 pub use tls::{TlsCommand, TlsInit};
 pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
+pub use wait::Wait;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -54,7 +56,7 @@ Exit codes:
   1  the key, user or role does not exist  5  permission, login or certificate refused
   2  invalid request                       6  the write may have happened: check before you retry
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
-  10 any other error
+  10 any other error                       8  --wait: the change is stored, but not confirmed everywhere
 `diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).";
 
@@ -132,6 +134,10 @@ pub enum Command {
     Status,
     /// Print the server's metrics in Prometheus' text format
     Metrics,
+    /// List the hosts and PHP pools that read the cluster, with their revisions
+    ///
+    /// The command asks every member, and exits with 3 if hosts may be missing. It requires the root role.
+    Hosts,
     /// Create certificates
     #[command(subcommand)]
     Tls(TlsCommand),
@@ -218,6 +224,8 @@ pub enum KeysCommand {
         /// Reason for the change, recorded in the history
         #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
         comment: String,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Delete a key, and print the new revision
     Del {

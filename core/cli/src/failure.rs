@@ -29,6 +29,7 @@ struct Report<'a> {
 }
 
 const LOCK_NOT_HELD: u8 = 7;
+const UNCONFIRMED: u8 = 8;
 const OTHER: u8 = 10;
 
 impl Failure {
@@ -73,6 +74,15 @@ impl Failure {
             code: 3,
             kind: ErrorKind::Unavailable.name(),
             ..Failure::new(&message)
+        }
+    }
+
+    /// A write succeeded, but `--wait` could not confirm it on every host.
+    pub fn unconfirmed(message: &str) -> Failure {
+        Failure {
+            code: UNCONFIRMED,
+            kind: "Unconfirmed",
+            ..Failure::new(message)
         }
     }
 

@@ -6,6 +6,7 @@ mod endpoint;
 mod endpoints;
 mod failure;
 mod history;
+mod hosts;
 mod keyring;
 mod lease;
 mod lock;
@@ -32,6 +33,7 @@ use clap::Parser;
 
 use arguments::{Arguments, Command, Connection, KeysCommand, TlsCommand};
 use failure::Failure;
+use hosts::Waiter;
 use output::Output;
 
 fn main() -> ExitCode {
@@ -65,6 +67,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
             let status = connect_running(connection)?.status().await?;
             output.status(&status).map_err(Failure::from)
         }
+        Command::Hosts => hosts::run(&connect_running(connection)?, output).await,
         Command::Metrics => {
             let page = connect_running(connection)?.metrics().await?;
             output.print(page.trim_end().to_owned(), serde_json::json!({ "metrics": page }))
@@ -117,10 +120,12 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
             if_revision,
             if_absent,
             comment,
+            wait,
         } => {
             let value = value::read(&value)?;
             let json_error = value::json_error(&value);
             let if_revision = if if_absent { Some(0) } else { if_revision };
+            let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
             let revision = client
                 .put(
                     &key,
@@ -135,7 +140,12 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
             if let Some(error) = json_error {
                 eprintln!("cfgctl: warning: the value was stored, but it is not valid JSON: {error}");
             }
-            output.written(revision)?;
+            // A closed output ends the command successfully, so it must not skip the wait.
+            let printed = output.written(revision);
+            if let Some(waiter) = waiter {
+                waiter.wait(revision, output).await?;
+            }
+            printed?;
         }
         KeysCommand::Del {
             key,

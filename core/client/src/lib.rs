@@ -8,6 +8,7 @@
 //! - [`blocking::Client`] is the same for programs without a runtime: with no thread at all (PHP), or with
 //!   one background thread (C, Python).
 //! - [`host`] provides the paths of a host's files, and [`trust`] checks their ownership.
+//! - [`fleet`] finds out which revision each host shows.
 //! - [`trace`] makes calls part of a distributed trace.
 //!
 //! Keys and values are bytes. [`Options::prefix`] is prepended to keys in requests and removed from keys in
@@ -37,6 +38,7 @@ mod credentials;
 mod difference;
 mod endpoint;
 mod error;
+pub mod fleet;
 mod follow;
 mod fork;
 mod history;

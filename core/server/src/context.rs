@@ -23,6 +23,7 @@ use crate::config::Config;
 use crate::errors;
 use crate::metrics::Metrics;
 use crate::net::budget::MemoryBudget;
+use crate::service::Hosts;
 use crate::service::validation::Validator;
 use crate::stop::Stop;
 use crate::tasks::compaction_hashes::CompactionHashes;
@@ -50,6 +51,7 @@ pub(crate) struct Context {
     pub auth: Authenticator,
     pub audit: AuditLog,
     pub hub: Hub,
+    pub hosts: Hosts,
     pub tracer: Tracer,
     pub stop: Stop,
     pub metrics: Metrics,
@@ -92,6 +94,7 @@ impl Context {
             auth: Authenticator::new(&config, &member),
             audit: AuditLog::default(),
             hub,
+            hosts: Hosts::new(&config),
             tracer: Tracer::start(&config.otlp, SpanKind::Server),
             stop: Stop::default(),
             metrics: Metrics::new(&config),

@@ -16,6 +16,7 @@ use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
 use crate::metrics::{self, Pushing, Registry};
 use crate::net::routes::{Listeners, Serving};
+use crate::service::Hosts;
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
@@ -155,6 +156,7 @@ impl Server {
             tokio::spawn(metrics::count_prefixes(ctx)),
             tokio::spawn(watch::run(ctx.clone())),
             tokio::spawn(leader_loss::watch(ctx.clone())),
+            tokio::spawn(Hosts::note_readiness(ctx.clone())),
             tokio::spawn(notify::run(ctx.clone())),
             tokio::spawn(disk_alarm::watch(ctx.clone())),
             tokio::spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction)),

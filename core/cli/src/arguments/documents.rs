@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use cfgstore_documents::Format;
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::Wait;
+
 #[derive(Debug, Subcommand)]
 pub enum DocumentsCommand {
     /// Set keys from the files in a directory, in one revision
@@ -32,11 +34,13 @@ pub struct Apply {
     #[arg(long, requires = "prune")]
     pub yes: bool,
     /// Only show the changes; exit with 1 if there are any, otherwise with 0
-    #[arg(long)]
+    #[arg(long, conflicts_with = "wait")]
     pub dry_run: bool,
     /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
+    #[command(flatten)]
+    pub wait: Wait,
 }
 
 #[derive(Debug, Args)]

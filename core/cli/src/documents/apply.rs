@@ -14,6 +14,7 @@ use super::{JsonDifference, counts};
 use crate::arguments::Apply;
 use crate::failure::Failure;
 use crate::history::check_prefix;
+use crate::hosts::Waiter;
 use crate::output::Output;
 
 /// A key whose stored value differs from its file.
@@ -59,7 +60,9 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         check_prefix("--prune", &arguments.prefix)?;
     }
     let directory = directory::read(&arguments.directory)?;
-    let stored = client.range(&Range::prefix(&arguments.prefix)).await?;
+    let range = Range::prefix(&arguments.prefix);
+    let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
+    let stored = client.range(&range).await?;
     let keys: Vec<String> = directory
         .documents
         .keys()
@@ -78,7 +81,12 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     } else {
         commit(client, arguments, &plan, stored.revision).await?
     };
-    report(arguments, &directory, &plan, revision, output)?;
+    // A closed output ends the command successfully, so it must not skip the wait.
+    let printed = report(arguments, &directory, &plan, revision, output);
+    if let Some(waiter) = waiter {
+        waiter.wait(revision, output).await?;
+    }
+    printed?;
     if is_refused && !output.is_json() {
         eprintln!("cfgctl: {}", deletes_all_text(arguments, stored.kvs.len()));
     }

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running server, killed on drop.
 pub struct Server {
-    child: Child,
+    pub child: Child,
     pub endpoint: String,
     pub dir: TempDir,
 }
@@ -71,7 +71,16 @@ impl Server {
         Server::start(cfgstored_on(&dir), dir, endpoint)
     }
 
-    fn start(mut command: Command, dir: TempDir, endpoint: String) -> Server {
+    /// Starts a `cfgstored` that is reached through its unix socket, without waiting until it serves.
+    pub fn spawn_with(flags: &[&str]) -> Server {
+        let dir = tempfile::tempdir().unwrap();
+        let endpoint = format!("unix://{}", dir.path().join("store/cfgstore.sock").display());
+        let mut command = cfgstored_on(&dir);
+        command.args(flags);
+        Server::spawn(command, dir, endpoint)
+    }
+
+    fn spawn(mut command: Command, dir: TempDir, endpoint: String) -> Server {
         for (name, _) in std::env::vars_os() {
             // Both servers read these variables as flags.
             if name.to_string_lossy().starts_with("ETCD_") {
@@ -84,7 +93,11 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("{error}: {command:?}: install Debian's etcd-server"));
-        let server = Server { child, endpoint, dir };
+        Server { child, endpoint, dir }
+    }
+
+    fn start(command: Command, dir: TempDir, endpoint: String) -> Server {
+        let server = Server::spawn(command, dir, endpoint);
         wait_until("the server serves", || {
             server
                 .run(&["get", "--prefix", "", "--timeout", "2"])
@@ -166,7 +179,7 @@ impl Server {
         (child, output)
     }
 
-    fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::support::*;
 
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
@@ -29,7 +29,7 @@ fn with_users(server: Server) -> Server {
     server
 }
 
-fn cfgstored() -> Server {
+pub fn cfgstored() -> Server {
     with_users(Server::cfgstored_with(&["--bcrypt-cost", "4"]))
 }
 

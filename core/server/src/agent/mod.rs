@@ -5,7 +5,7 @@
 //! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
-//! - [`monitor`] reports its health and metrics.
+//! - [`monitor`] reports its health and metrics, and [`reporter`] sends its revision to a member.
 //!
 //! The mirror never mixes revisions of two stores. The agent checks the cluster id of every connection and
 //! treats members of another cluster as unreachable. Only a cluster that lists the current one among its
@@ -22,6 +22,7 @@ mod lock_keys;
 mod monitor;
 mod proxy;
 mod remote_source;
+mod reporter;
 mod rights;
 mod stored_copy;
 
@@ -53,6 +54,7 @@ use callers::Callers;
 use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
+use reporter::Reporting;
 
 /// A running agent. It runs on the tokio runtime that started it.
 ///
@@ -74,6 +76,7 @@ struct Running {
     monitor: Arc<Monitor>,
     tracer: Tracer,
     mirror_thread: MirrorThread,
+    reporting: Reporting,
     serving: Serving,
     pushing: Pushing,
     grace: std::time::Duration,
@@ -103,10 +106,13 @@ impl Agent {
         let mut listeners = Listeners::bind(&mut listening, &rules).await?;
         let shared = Shared::default();
         let mut sync_state = shared.sync_state.subscribe();
-        let mirror_thread = remote_source::start(&config, &rules, shared.clone()).await?;
+        let (mirror_thread, reporting) = remote_source::start(&config, &rules, shared.clone()).await?;
         let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
         // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
+        if *sync_state.borrow() == SyncState::Following {
+            reporting.announced().await;
+        }
 
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
         let started =
@@ -114,6 +120,7 @@ impl Agent {
         let routes = match started {
             Ok(routes) => routes,
             Err(error) => {
+                reporting.finish().await;
                 mirror_thread.stop().await;
                 return Err(error);
             }
@@ -150,6 +157,7 @@ impl Agent {
                 monitor,
                 tracer,
                 mirror_thread,
+                reporting,
                 serving,
                 grace: config.shutdown_grace,
                 _lock: lock,
@@ -258,6 +266,7 @@ impl Running {
             monitor,
             tracer,
             mirror_thread,
+            reporting,
             mut serving,
             pushing,
             grace,
@@ -266,6 +275,7 @@ impl Running {
         monitor.stop.stop();
         serving.finish(grace).await;
         pushing.finish().await;
+        reporting.finish().await;
         mirror_thread.stop().await;
         tracer.flush().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next

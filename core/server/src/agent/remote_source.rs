@@ -11,8 +11,8 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch}
 use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -30,11 +30,13 @@ use super::change_lag::ChangeLag;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
 use super::monitor::Upstream;
+use super::reporter::{Reporter, Reporting};
 use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
 use crate::host::mirror::{MirrorThread, Source};
 use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Layout, Mirrors, Rights};
+use crate::host::report::HostIdentity;
 use crate::host::rules::Rules;
 use crate::start_error::StartError;
 
@@ -83,12 +85,13 @@ impl Default for Shared {
     }
 }
 
-/// Starts the mirror thread of an agent. Does not wait for the members.
+/// Starts the mirror thread of an agent, and on it the reports, which share its connection and login. Does not
+/// wait for the members.
 pub(super) async fn start(
     config: &AgentConfig,
     rules: &Rules,
     shared: Shared,
-) -> Result<MirrorThread, StartError> {
+) -> Result<(MirrorThread, Reporting), StartError> {
     let layout = Layout::new(
         config.paths(),
         &config.socket_path(),
@@ -98,6 +101,7 @@ pub(super) async fn start(
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
     let (roles, rights_path) = (rules.roles(), config.paths().last_rights());
     let client = config.client(&shared.cluster)?;
+    let for_reports = (client.clone(), shared.clone());
     let new_source = move |mirrors: &mut Mirrors| {
         if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
             shared.cluster.learn(id);
@@ -131,7 +135,24 @@ pub(super) async fn start(
             shared,
         }
     };
-    MirrorThread::start(layout, false, new_source).await
+    let runtime = Arc::new(OnceLock::new());
+    let started = runtime.clone();
+    let thread = MirrorThread::start(layout, false, move |mirrors| {
+        started.get_or_init(Handle::current);
+        new_source(mirrors)
+    })
+    .await?;
+    let (client, shared) = for_reports;
+    let reporter = Reporter {
+        client,
+        identity: HostIdentity::new(&config.data_dir),
+        mirror: thread.mirror().clone(),
+        shared,
+    };
+    Ok((
+        thread,
+        reporter.start(runtime.get().expect("the source has been created")),
+    ))
 }
 
 /// Returns the id of the cluster that this host has reached before. A seed does not count.

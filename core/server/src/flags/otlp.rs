@@ -129,10 +129,10 @@ impl OtlpFlags {
                 value.filter(|value| !value.is_empty())?.to_owned(),
             ))
         };
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let instance = format!("{}:{}", host.trim(), data_dir.display());
+        let host = crate::host::report::host_name();
+        let instance = format!("{host}:{}", data_dir.display());
         let mut resource = BTreeMap::new();
-        resource.extend(attribute("host.name", Some(host.trim())));
+        resource.extend(attribute("host.name", Some(&host)));
         resource.extend(attribute("service.name", Some(default_service)));
         resource.extend(attribute("service.version", Some(env!("CARGO_PKG_VERSION"))));
         resource.extend(attribute("service.instance.id", Some(&instance)));

@@ -77,6 +77,37 @@ impl Mirror {
         self.progress.borrow().revision
     }
 
+    /// Returns the cluster id, and the revision of that cluster which all mirrors of the host have reached.
+    pub fn shown_everywhere(&self) -> (u64, i64) {
+        let cluster_id = self.progress.borrow().cluster_id;
+        let revision = |mirror: MirrorProgress| {
+            if mirror.cluster_id == cluster_id {
+                mirror.revision
+            } else {
+                0
+            }
+        };
+        (
+            cluster_id,
+            self.layout.progress().map(revision).min().unwrap_or(0),
+        )
+    }
+
+    /// Waits until the main mirror shows `revision`.
+    pub async fn reached(&self, revision: i64) {
+        // The layout owns the sender, so the channel stays open.
+        let _ = self
+            .progress
+            .clone()
+            .wait_for(|now| now.revision >= revision)
+            .await;
+    }
+
+    /// Returns `false` for a mirror on demand that no process has requested.
+    pub fn is_kept(&self) -> bool {
+        self.metrics().confirmed_boot_ms.load(Relaxed) != 0
+    }
+
     /// Returns whether any of the host's mirrors cannot be published.
     pub fn is_failing(&self) -> bool {
         self.layout.progress().any(|mirror| mirror.publish_failed)

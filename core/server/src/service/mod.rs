@@ -18,6 +18,7 @@ mod gate;
 pub(crate) mod hash_kv;
 mod health;
 mod history;
+mod hosts;
 mod kv;
 mod lease;
 mod lock;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 use cfgstore_proto::cfgstore::v1::access_server::AccessServer;
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use cfgstore_proto::cfgstore::v1::history_server::HistoryServer;
+use cfgstore_proto::cfgstore::v1::hosts_server::HostsServer;
 use cfgstore_proto::cfgstore::v1::notifications_server::NotificationsServer;
 use cfgstore_proto::cfgstore::v1::schemas_server::SchemasServer;
 use cfgstore_proto::etcdserverpb::auth_server::AuthServer;
@@ -54,6 +56,7 @@ use tonic::{Response, Status};
 
 pub(crate) use encoding::LargeMessageSignal;
 pub(crate) use gate::CALL_TIMEOUT;
+pub(crate) use hosts::Hosts;
 pub(crate) use kv::mismatch;
 pub(crate) use maintenance::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use unread::LargeMessage;
@@ -121,6 +124,10 @@ pub(crate) fn routes(
         mirror: mirror.clone(),
         local,
     };
+    let hosts = hosts::HostsService {
+        ctx: ctx.clone(),
+        mirror: mirror.clone(),
+    };
     let mut routes = Routes::builder();
     routes
         .add_service(KvServer::new(kv).max_decoding_message_size(limit))
@@ -139,6 +146,7 @@ pub(crate) fn routes(
                 .max_decoding_message_size(limit),
         )
         .add_service(AccessServer::new(access::AccessService(ctx.clone())).max_decoding_message_size(limit))
+        .add_service(HostsServer::new(hosts).max_decoding_message_size(hosts::MAX_MESSAGE_BYTES))
         .add_service(HealthServer::new(health::Health(ctx.clone())))
         .add_service(SchemasServer::new(schemas::SchemaService(ctx.clone())).max_decoding_message_size(limit))
         .add_service(AgentServer::new(agent).max_decoding_message_size(limit));

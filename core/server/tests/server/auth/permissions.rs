@@ -95,6 +95,7 @@ async fn roles_in_the_metadata_narrow_a_call_and_never_widen_it() {
         .with("cfgstore-roles", "%61")
         .with("cfgstore-local-user", "shop");
     pool.expect("Auth/UserGet", "'name':'root'", DENIED).await;
+    pool.expect("Hosts/Report", "", DENIED).await;
     let access = pool.ok("Access/Watch", "'roles':['a','b','root']").await;
     assert_eq!(
         access["roles"],

@@ -1,0 +1,19 @@
+//! Arguments with which a write waits for the hosts.
+
+use clap::Args;
+
+use super::positive_seconds;
+
+#[derive(Debug, Args)]
+pub struct Wait {
+    /// Wait until every live host that may read the change shows it, or else name the others and exit with 8
+    #[arg(long)]
+    pub wait: bool,
+    /// Seconds until --wait gives up
+    #[arg(long, requires = "wait", default_value = "30", value_parser = positive_seconds, value_name = "SECONDS")]
+    pub wait_timeout: f64,
+    /// Seconds without a report, from 10 to 3600, after which --wait only warns about a host
+    #[arg(long, requires = "wait", default_value = "300", value_name = "SECONDS")]
+    #[arg(value_parser = clap::value_parser!(u64).range(10..=3600))]
+    pub lost_after: u64,
+}

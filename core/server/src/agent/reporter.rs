@@ -1,0 +1,133 @@
+//! Reports the host's revision to a member.
+//!
+//! A write causes no report unless a client waits for it, so the cost does not depend on the write rate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
+use cfgstore_client::{Client, ErrorKind};
+use cfgstore_proto::cfgstore::v1::HostReport;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::remote_source::Shared;
+use super::rights::Standing;
+use crate::host::mirror::Mirror;
+use crate::host::report::HostIdentity;
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How long the first report may delay the start, and the last one the shutdown.
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
+/// A running [`Reporter`].
+pub(super) struct Reporting {
+    attempted: Arc<Notify>,
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Reporting {
+    /// Waits briefly for the first report, so that the members know a host before it serves.
+    pub async fn announced(&self) {
+        let _ = timeout(MAX_DELAY, self.attempted.notified()).await;
+    }
+
+    /// Announces the shutdown, so that clients do not wait for this host.
+    pub async fn finish(self) {
+        drop(self.stop);
+        let _ = timeout(MAX_DELAY, self.task).await;
+    }
+}
+
+pub(super) struct Reporter {
+    pub client: Client,
+    pub identity: HostIdentity,
+    pub mirror: Mirror,
+    pub shared: Shared,
+}
+
+impl Reporter {
+    pub fn start(self, runtime: &Handle) -> Reporting {
+        let (stop, stopped) = oneshot::channel();
+        let attempted = Arc::new(Notify::new());
+        Reporting {
+            task: runtime.spawn(self.run(attempted.clone(), stopped)),
+            attempted,
+            stop,
+        }
+    }
+
+    async fn run(self, attempted: Arc<Notify>, stopped: oneshot::Receiver<()>) {
+        let mut stream = None;
+        tokio::select! {
+            () = self.stay_connected(&mut stream, &attempted) => {}
+            _ = stopped => {}
+        }
+        if let Some(mut stream) = stream {
+            stream
+                .send(HostReport {
+                    stopped: true,
+                    ..self.report()
+                })
+                .await;
+            // The member ends the stream once it has recorded the report.
+            while stream.prompt().await.is_some() {}
+        }
+    }
+
+    async fn stay_connected(&self, stream: &mut Option<ReportStream>, attempted: &Notify) {
+        let mut standing = self.shared.standing.subscribe();
+        // Without this condition, a refused agent would cause further logins.
+        while standing
+            .wait_for(|now| matches!(now, Standing::Admitted(_)))
+            .await
+            .is_ok()
+        {
+            let opened = ReportStream::open(&self.client, || self.report()).await;
+            attempted.notify_one();
+            let mut delay = RETRY_DELAY;
+            match opened {
+                Ok(opened) => self.keep_reporting(stream.insert(opened)).await,
+                // The member may be upgraded later.
+                Err(error) if error.kind == ErrorKind::Unsupported => delay = REPORT_INTERVAL,
+                Err(error) => tracing::debug!(%error, "the host's revision was not reported"),
+            }
+            *stream = None;
+            sleep(delay).await;
+        }
+    }
+
+    /// Returns when the stream ends.
+    async fn keep_reporting(&self, stream: &mut ReportStream) {
+        // The lowest and the highest revision that a client still waits for.
+        let mut awaited: Option<(i64, i64)> = None;
+        let mut due = std::pin::pin!(sleep(REPORT_INTERVAL));
+        loop {
+            let lowest = awaited.map(|(lowest, _)| lowest);
+            tokio::select! {
+                prompt = stream.prompt() => {
+                    let Some(revision) = prompt else { return };
+                    awaited = Some((lowest.unwrap_or(revision), revision));
+                    if self.mirror.revision() < revision {
+                        self.shared.catch_up.notify_one();
+                    }
+                    continue;
+                }
+                () = self.mirror.reached(lowest.unwrap_or(0)), if lowest.is_some() => {
+                    let highest = awaited.map_or(0, |(_, highest)| highest);
+                    awaited = (self.mirror.revision() < highest).then_some((highest, highest));
+                }
+                () = &mut due => {}
+            }
+            due.set(sleep(REPORT_INTERVAL));
+            stream.send(self.report()).await;
+        }
+    }
+
+    fn report(&self) -> HostReport {
+        self.identity.report(&self.mirror)
+    }
+}

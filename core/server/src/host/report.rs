@@ -1,0 +1,58 @@
+//! Describes this host for `cfgctl hosts` and `--wait`.
+
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+
+use cfgstore_mirror::boot_ms;
+use cfgstore_proto::cfgstore::v1::HostReport;
+
+use super::mirror::Mirror;
+
+/// Limits on one report, which a member keeps in memory.
+pub(crate) const MAX_REPORT_BYTES: usize = 8 << 10;
+pub(crate) const MAX_REPORTED_POOLS: usize = 256;
+
+/// Returns the name of this machine, or an empty string if it is unknown.
+pub(crate) fn host_name() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    name.unwrap_or_default().trim().to_owned()
+}
+
+/// The parts of a report that do not change while the process runs.
+pub(crate) struct HostIdentity {
+    instance: u64,
+    name: String,
+    data_dir: String,
+    started_boot_ms: u64,
+}
+
+impl HostIdentity {
+    pub fn new(data_dir: &Path) -> HostIdentity {
+        HostIdentity {
+            instance: rand::random(),
+            name: host_name(),
+            data_dir: std::path::absolute(data_dir)
+                .unwrap_or_default()
+                .display()
+                .to_string(),
+            started_boot_ms: boot_ms(),
+        }
+    }
+
+    /// Describes the current state of `mirror`.
+    pub fn report(&self, mirror: &Mirror) -> HostReport {
+        let (cluster_id, revision) = mirror.shown_everywhere();
+        HostReport {
+            instance: self.instance,
+            name: self.name.clone(),
+            data_dir: self.data_dir.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_ms: boot_ms().saturating_sub(self.started_boot_ms),
+            cluster_id,
+            revision,
+            mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
+            stopped: false,
+            pools: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! The `cfgstore.v1.Hosts` service, which knows the revision that each host shows.
+//!
+//! Reports stay in the memory of the member that received them, so they change neither the store nor the
+//! log. A member that may be missing hosts says so, because a client must not take that for success.
+
+mod table;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use cfgstore_client::fleet::REPORT_INTERVAL;
+use cfgstore_common::IgnorePoison;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::hosts_server;
+use cfgstore_store::{AuthError, Caller, KeyRange, State};
+use futures_util::stream::{self, BoxStream, StreamExt};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::auth::{self, Call, Guard};
+use crate::config::Config;
+use crate::context::Context;
+use crate::errors;
+use crate::host::mirror::Mirror;
+use crate::host::report::HostIdentity;
+use table::{Entry, Table};
+
+/// Bounds the decoding of a message. It allows for two keys of the maximum length.
+pub(super) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES + (16 << 10);
+/// The time in which agents notice a restart of their member and report again.
+const SETTLING_TIME: Duration = REPORT_INTERVAL.saturating_mul(2);
+/// Limits the prompts that clients can cause on one stream.
+const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a member knows about hosts.
+pub(crate) struct Hosts {
+    own: HostIdentity,
+    table: Mutex<Table>,
+    /// The highest revision that a client has waited for.
+    awaited: watch::Sender<i64>,
+    ready_since: OnceLock<Instant>,
+}
+
+impl Hosts {
+    pub fn new(config: &Config) -> Hosts {
+        Hosts {
+            own: HostIdentity::new(&config.data_dir),
+            table: Mutex::default(),
+            awaited: watch::Sender::new(0),
+            ready_since: OnceLock::new(),
+        }
+    }
+
+    /// Records when the member begins to accept reports.
+    pub async fn note_readiness(ctx: Arc<Context>) {
+        ctx.member.ready().await;
+        ctx.hosts.ready_since.get_or_init(Instant::now);
+    }
+}
+
+pub(super) struct HostsService {
+    pub ctx: Arc<Context>,
+    pub mirror: Mirror,
+}
+
+#[tonic::async_trait]
+impl hosts_server::Hosts for HostsService {
+    type ReportStream = BoxStream<'static, Result<pb::ReportPrompt, Status>>;
+
+    async fn report(
+        &self,
+        request: Request<Streaming<pb::HostReport>>,
+    ) -> Result<Response<Self::ReportStream>, Status> {
+        let call = Call::of(&request);
+        // A process under a local access rule must not speak for its agent.
+        if call.caller.roles.is_some() {
+            return Err(errors::of_auth(AuthError::PermissionDenied));
+        }
+        let mut session = Session {
+            ctx: self.ctx.clone(),
+            user: call.caller.user.clone(),
+            reports: request.into_inner(),
+        };
+        let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
+        guard.run(session.receive()).await??;
+        let prompts = stream::try_unfold((session, None), |(mut session, last)| async move {
+            let next = session.next_prompt(last).await;
+            next.map(|next| next.map(|revision| (pb::ReportPrompt { revision }, (session, Some(revision)))))
+        });
+        Ok(Response::new(guard.stream(prompts.boxed())))
+    }
+
+    async fn list(
+        &self,
+        request: Request<pb::ListHostsRequest>,
+    ) -> Result<Response<pb::HostsResponse>, Status> {
+        self.ctx.serializable_as_root(&Call::of(&request).caller).await?;
+        self.respond(|entry| Some(entry.report.clone())).await
+    }
+
+    async fn check(
+        &self,
+        request: Request<pb::CheckHostsRequest>,
+    ) -> Result<Response<pb::HostsResponse>, Status> {
+        let call = Call::of(&request);
+        let pb::CheckHostsRequest {
+            key,
+            range_end,
+            revision,
+        } = request.into_inner();
+        // An older state could lack the permission that lets a host read the keys.
+        let state = self
+            .ctx
+            .read(&call.caller, |access| {
+                access.check_write(KeyRange::new(&key, &range_end))
+            })
+            .await?;
+        let revision = revision.min(state.revision());
+        self.ctx.hosts.awaited.send_if_modified(|awaited| {
+            let is_higher = revision > *awaited;
+            *awaited = revision.max(*awaited);
+            is_higher
+        });
+        let mut readers = HashMap::new();
+        self.respond(move |entry| {
+            let is_reader = readers
+                .entry(entry.user.clone())
+                .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
+            is_reader.then(|| pb::HostReport {
+                pools: Vec::new(),
+                ..entry.report.clone()
+            })
+        })
+        .await
+    }
+}
+
+impl HostsService {
+    /// Builds a response from the reports that `select` returns.
+    async fn respond(
+        &self,
+        mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
+    ) -> Result<Response<pb::HostsResponse>, Status> {
+        let (ctx, now) = (&self.ctx, Instant::now());
+        let (mut entries, has_overflowed) = {
+            let table = ctx.hosts.table.lock().ignore_poison();
+            (table.entries(now), table.has_overflowed(now))
+        };
+        if self.mirror.is_kept() {
+            let report = ctx.hosts.own.report(&self.mirror);
+            entries.push(Arc::new(Entry {
+                user: None,
+                report,
+                received: now,
+            }));
+        }
+        // No agent can follow a store that serves only its own socket.
+        let is_settled = ctx.config.listen.is_empty()
+            || ctx
+                .hosts
+                .ready_since
+                .get()
+                .is_some_and(|since| now - *since >= SETTLING_TIME);
+        let incomplete = match () {
+            () if has_overflowed => "it has no room for further hosts",
+            () if !is_settled => "it has just started",
+            () => "",
+        };
+        let (cluster_id, member_id) = (ctx.cluster_id(), ctx.member_id);
+        let build = move || {
+            let hosts = entries.iter().filter_map(|entry| {
+                Some(pb::KnownHost {
+                    report: Some(select(entry)?),
+                    user: entry.user.clone().unwrap_or_default(),
+                    silent_ms: (now - entry.received).as_millis() as u64,
+                })
+            });
+            let response = pb::HostsResponse {
+                cluster_id,
+                member_id,
+                hosts: hosts.collect(),
+                incomplete: incomplete.to_owned(),
+            };
+            super::bounded(response, true)
+        };
+        ctx.short_work.run(build).await?
+    }
+}
+
+/// A host without a user is the member's own, or it reported while everybody could read everything.
+fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
+    let caller = Caller {
+        internal: user.is_none(),
+        user,
+        ..Caller::default()
+    };
+    auth::visible_ranges(state, &caller)
+        .ok()
+        .is_none_or(|is_visible| is_visible(keys))
+}
+
+/// The stream of one agent.
+struct Session {
+    ctx: Arc<Context>,
+    user: Option<String>,
+    reports: Streaming<pb::HostReport>,
+}
+
+impl Session {
+    /// Records one report, and returns whether more may follow.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        let report = tokio::select! {
+            report = self.reports.message() => report?,
+            () = self.ctx.stop.stopped() => return Err(errors::stopped()),
+        };
+        let Some(report) = report else { return Ok(false) };
+        let is_running = !report.stopped;
+        let entry = Entry {
+            user: self.user.clone(),
+            report,
+            received: Instant::now(),
+        };
+        self.ctx.hosts.table.lock().ignore_poison().record(entry)?;
+        Ok(is_running)
+    }
+
+    /// Records reports until a client waits for a revision above `last`. Returns `None` after the last report.
+    async fn next_prompt(&mut self, last: Option<i64>) -> Result<Option<i64>, Status> {
+        let mut awaited = self.ctx.hosts.awaited.subscribe();
+        let mut raised = std::pin::pin!(async {
+            if last.is_some() {
+                tokio::time::sleep(PROMPT_INTERVAL).await;
+            }
+            awaited
+                .wait_for(|revision| Some(*revision) > last)
+                .await
+                .ok()
+                .map(|revision| *revision)
+        });
+        loop {
+            tokio::select! {
+                biased;
+                revision = &mut raised => return Ok(revision),
+                is_running = self.receive() => if !is_running? {
+                    return Ok(None);
+                },
+            }
+        }
+    }
+}
