@@ -32,6 +32,7 @@ mod snapshot;
 mod sweep;
 mod sys;
 mod trust;
+pub mod workers;
 
 pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};

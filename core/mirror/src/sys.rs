@@ -2,16 +2,16 @@
 //!
 //! The safe wrappers rely on these invariants: a snapshot file never changes once it has its final name, and
 //! a copy in an arena never changes once the control page refers to it. Readers check file permissions, so
-//! only the publisher's user could break them. The control page does change while mapped, so its words are
-//! accessed only through atomics.
+//! only the publisher's user could break them. The control page and the workers page do change while mapped,
+//! so their words are accessed only through atomics.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::ptr::NonNull;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 #[cfg(not(all(target_os = "linux", target_endian = "little", target_pointer_width = "64")))]
@@ -231,6 +231,69 @@ impl ControlMapping {
     pub(crate) fn flags(&self) -> &AtomicU32 {
         &self.words().flags
     }
+}
+
+/// A writable shared mapping of `N` words of a file.
+#[derive(Debug)]
+pub(crate) struct SharedWords<const N: usize>(Mapping);
+
+impl<const N: usize> SharedWords<N> {
+    /// Maps the words from index `first` on. They must be within the file.
+    pub(crate) fn new(file: &File, first: usize) -> io::Result<Self> {
+        Mapping::new(file, (first + N) * 8, true).map(SharedWords)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self) -> &[AtomicU64; N] {
+        // SAFETY: the mapping is page-aligned and ends with these words, and any bits are a valid atomic.
+        unsafe { self.0.at.add(self.0.len - N * 8).cast().as_ref() }
+    }
+}
+
+/// Locks one byte without blocking, until `file` and all its mappings are closed. Unlike a classic record
+/// lock, this also excludes other threads, and survives when the process closes another descriptor.
+pub(crate) fn lock_byte(file: &File, offset: u64) -> io::Result<()> {
+    byte_lock_call(file, libc::F_OFD_SETLK, offset).map(drop)
+}
+
+/// Returns whether [`lock_byte`] would find the byte locked.
+pub(crate) fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
+    byte_lock_call(file, libc::F_OFD_GETLK, offset).map(|lock| lock.l_type != libc::F_UNLCK as libc::c_short)
+}
+
+fn byte_lock_call(file: &File, command: libc::c_int, offset: u64) -> io::Result<libc::flock> {
+    let mut lock = libc::flock {
+        l_type: libc::F_WRLCK as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: offset.cast_signed(),
+        l_len: 1,
+        l_pid: 0,
+    };
+    // SAFETY: the descriptor is open, and both commands take a writable `flock`.
+    match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) } {
+        0 => Ok(lock),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
+static FORKS: AtomicU32 = AtomicU32::new(0);
+
+/// Makes [`forks`] differ between this process and its future children.
+pub(crate) fn count_forks() {
+    extern "C" fn in_child() {
+        FORKS.fetch_add(1, Ordering::Relaxed);
+    }
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        // SAFETY: the handler is async-signal-safe.
+        unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
+    });
+}
+
+/// Detects a fork without the system call that the process id would cost.
+#[inline]
+pub(crate) fn forks() -> u32 {
+    FORKS.load(Ordering::Relaxed)
 }
 
 /// Sleeps until `word` is woken, the timeout expires or a signal arrives. Returns immediately if the low 32

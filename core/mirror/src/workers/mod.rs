@@ -1,0 +1,16 @@
+//! The workers page, in which the readers of a mirror count their requests for its publisher.
+//!
+//! Each worker locks a [`Slot`] and updates it without system calls. The publisher reads the whole [`Page`].
+//! Counters outlive their worker, and the next worker of the same pool continues them, so the publisher
+//! neither frees slots nor misses a short-lived process. `docs/workers-format.md` specifies the format.
+
+mod format;
+mod page;
+mod slot;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use format::PAGE_NAME;
+pub use format::{Counters, DURATION_BOUNDS_US, EXCEPTIONS, MEMORY_BOUNDS_KIB, Record, counter};
+pub use page::Page;
+pub use slot::Slot;

@@ -1,0 +1,139 @@
+//! A worker's side of the workers page.
+
+use std::fs::File;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::sync::atomic::{AtomicU64, fence};
+use std::time::Duration;
+
+use rustix::fs::{FallocateFlags, fallocate, fstatfs};
+
+use super::format::{
+    COUNTERS, DURATION_BOUNDS_US, IS_HELD, MEMORY_BOUNDS_KIB, PAGE_BYTES, PAGE_NAME, POOL, POOL_BYTES,
+    REVISION, Record, SERIES, SLOT_BYTES, SLOT_WORDS, SLOTS, counter, offset_of, pool_name,
+};
+use crate::sys::{self, SharedWords};
+
+const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+
+/// The slot of one thread. Only [`Slot::claim`] makes system calls.
+///
+/// The mapping keeps the slot's lock, so the worker needs no descriptor. If another writer of the page
+/// truncates it, an access raises `SIGBUS` until the publisher has restored its size.
+#[derive(Debug)]
+pub struct Slot {
+    words: SharedWords<SLOT_WORDS>,
+    series: u64,
+    forks: u32,
+}
+
+impl Slot {
+    /// Takes a slot in the page of the mirror directory `dir`. Returns `None` if the page is missing,
+    /// read-only, full or not on a tmpfs.
+    pub fn claim(dir: &Path, pool: &[u8]) -> Option<Slot> {
+        sys::count_forks();
+        let (file, pool) = (open(dir)?, pool_name(pool));
+        let read = |slot| {
+            let mut bytes = [0; SLOT_BYTES];
+            file.read_exact_at(&mut bytes, offset_of(slot)).ok()?;
+            Record::decode(&bytes)
+        };
+        // Another pool's slot is the last resort, because the publisher may not have read its counters yet.
+        let number = (0..SLOTS)
+            .filter(|&slot| read(slot).is_none_or(|record| record.pool == pool))
+            .chain(0..SLOTS)
+            .find(|&slot| sys::lock_byte(&file, offset_of(slot)).is_ok())?;
+        // A full file system must fail here and not in a page fault.
+        fallocate(
+            &file,
+            FallocateFlags::KEEP_SIZE,
+            offset_of(number),
+            SLOT_BYTES as u64,
+        )
+        .ok()?;
+        let words = SharedWords::new(&file, number * SLOT_WORDS).ok()?;
+        let series = match read(number) {
+            Some(record) if record.pool == pool => record.series,
+            _ => start_series(words.get(), &pool)?,
+        };
+        let slot = Slot {
+            words,
+            series,
+            forks: sys::forks(),
+        };
+        slot.set_held(false);
+        Some(slot)
+    }
+
+    /// Returns `false` in a forked child, and if the slot was overwritten. The caller must then stop using it.
+    #[inline]
+    pub fn is_own(&self) -> bool {
+        self.forks == sys::forks() && self.words.get()[SERIES].load(Relaxed) == self.series
+    }
+
+    /// Records the revision that the worker uses.
+    pub fn set_revision(&self, revision: i64) {
+        self.words.get()[REVISION].store(revision.cast_unsigned(), Relaxed);
+    }
+
+    /// Records whether a running request stays at the revision.
+    #[inline]
+    pub fn set_held(&self, is_held: bool) {
+        self.words.get()[IS_HELD].store(is_held.into(), Relaxed);
+    }
+
+    /// Increases a [`counter`].
+    #[inline]
+    pub fn add(&self, counter: usize, amount: u64) {
+        // A slot has one writer, so it needs no locked instruction.
+        let word = &self.words.get()[COUNTERS + counter];
+        word.store(word.load(Relaxed).wrapping_add(amount), Relaxed);
+    }
+
+    /// Counts a request that has ended.
+    #[inline]
+    pub fn count_request(&self, duration: Duration, peak_bytes: usize, has_failed: bool) {
+        let bucket = |bounds: &[u64], value: u64| bounds.iter().take_while(|&&bound| bound < value).count();
+        let (duration_us, peak_kib) = (duration.as_micros() as u64, peak_bytes.div_ceil(1024) as u64);
+        self.add(counter::ERRORS, has_failed.into());
+        self.add(counter::DURATION_SUM_US, duration_us);
+        self.add(counter::MEMORY_SUM_KIB, peak_kib);
+        self.add(
+            counter::MEMORY_PEAKS.start + bucket(&MEMORY_BOUNDS_KIB, peak_kib),
+            1,
+        );
+        self.add(
+            counter::DURATIONS.start + bucket(&DURATION_BOUNDS_US, duration_us),
+            1,
+        );
+    }
+}
+
+fn open(dir: &Path) -> Option<File> {
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(dir.join(PAGE_NAME))
+        .ok()?;
+    let metadata = file.metadata().ok()?;
+    let is_page = metadata.len() == PAGE_BYTES as u64 && metadata.uid() == dir.metadata().ok()?.uid();
+    // On a disk, a store into the mapping could wait for writeback or fail for lack of space.
+    (is_page && fstatfs(&file).ok()?.f_type == TMPFS_MAGIC).then_some(file)
+}
+
+/// Resets a slot. The new id is written last, so that it never appears with the old counters.
+fn start_series(words: &[AtomicU64; SLOT_WORDS], pool: &str) -> Option<u64> {
+    let series = sys::random_u64().ok()?.max(1);
+    words[SERIES].store(0, Relaxed);
+    fence(Release);
+    words.iter().for_each(|word| word.store(0, Relaxed));
+    let mut name = [0; POOL_BYTES];
+    name[..pool.len()].copy_from_slice(pool.as_bytes());
+    for (word, bytes) in words[POOL].iter().zip(name.as_chunks().0) {
+        word.store(u64::from_le_bytes(*bytes), Relaxed);
+    }
+    words[SERIES].store(series, Release);
+    Some(series)
+}

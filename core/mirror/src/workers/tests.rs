@@ -1,0 +1,63 @@
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use super::format::{PAGE_BYTES, SLOTS};
+use super::*;
+use crate::PublisherOptions;
+
+fn page() -> (TempDir, Page) {
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    let page = Page::open(dir.path(), &PublisherOptions::directory(dir.path())).unwrap();
+    (dir, page)
+}
+
+#[test]
+fn the_offsets_are_those_of_the_specification() {
+    let (dir, _page) = page();
+    let slot = Slot::claim(dir.path(), "a b\n".repeat(9).as_bytes()).unwrap();
+    slot.set_revision(7);
+    slot.count_request(Duration::from_micros(500), 2 << 20, false);
+    slot.count_request(Duration::from_secs(11), 2 << 30, true);
+    let bytes = std::fs::read(dir.path().join("workers.1")).unwrap();
+    assert_eq!(&bytes[8..40], "a_b_".repeat(8).as_bytes());
+    let word = |offset: usize| u64::from_le_bytes(bytes[offset..][..8].try_into().unwrap());
+    assert_eq!([40, 80, 88, 96].map(word), [7, 1, 11_000_500, 2_099_200]);
+    assert_eq!([104, 216, 224, 304].map(word), [1; 4]);
+}
+
+#[test]
+fn a_worker_continues_the_counters_of_its_pool() {
+    let (dir, page) = page();
+    for pool in [b"a", b"b", b"a"] {
+        Slot::claim(dir.path(), pool).unwrap().add(counter::HITS, 1);
+    }
+    let _alive = Slot::claim(dir.path(), b"b").unwrap();
+    let summary = |(slot, record): (usize, Record)| (record.counters[counter::HITS], page.is_owned(slot));
+    let slots: Vec<_> = page.read().unwrap().into_iter().map(summary).collect();
+    assert_eq!(slots, [(2, false), (1, true)]);
+}
+
+#[test]
+fn a_full_page_reuses_only_the_slots_of_dead_workers() {
+    let (dir, page) = page();
+    let mut slots: Vec<_> = std::iter::from_fn(|| Slot::claim(dir.path(), b"old")).collect();
+    assert_eq!(slots.len(), SLOTS);
+    slots.remove(5).add(counter::HITS, 1);
+    let (_, old) = page.read().unwrap().remove(5);
+    Slot::claim(dir.path(), b"b").unwrap();
+    let (_, new) = page.read().unwrap().remove(5);
+    assert_eq!((&new.pool[..], new.counters[counter::HITS]), ("b", 0));
+    assert_ne!(new.series, old.series);
+}
+
+#[test]
+fn a_damaged_page_recovers() {
+    let (dir, page) = page();
+    for size in [0, 100, PAGE_BYTES, 2 * PAGE_BYTES] {
+        let slot = Slot::claim(dir.path(), b"a").unwrap();
+        assert_eq!((page.read().unwrap().len(), slot.is_own()), (1, true));
+        std::fs::write(dir.path().join(PAGE_NAME), vec![0xff; size]).unwrap();
+        assert_eq!((page.read().unwrap().len(), slot.is_own()), (0, false));
+    }
+}
