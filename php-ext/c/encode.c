@@ -16,6 +16,11 @@
 /* Set by Rust when the module starts. */
 zend_class_entry *cfg_encoding_exception;
 
+bool cfg_has_encoding_exception(void)
+{
+	return EG(exception) && EG(exception)->ce == cfg_encoding_exception;
+}
+
 /* The path to the current value, linked from the innermost step outwards. */
 typedef struct step {
 	const struct step *outer;

@@ -1,5 +1,6 @@
 /* Functions around engine macros, which Rust cannot call. src/engine/sys.rs declares them. */
 #include "php.h"
+#include "SAPI.h"
 #include "zend_attributes.h"
 
 #if PHP_VERSION_ID < 80200
@@ -15,6 +16,19 @@ bool cfg_has_exception(void)
 bool cfg_is_preloading(void)
 {
 	return (CG(compiler_options) & ZEND_COMPILE_PRELOAD) != 0;
+}
+
+/* A fatal error does not set the status if errors are displayed or the headers have been sent. */
+bool cfg_request_has_failed(void)
+{
+	return SG(sapi_headers).http_response_code >= 500
+		|| (PG(last_error_message) && (PG(last_error_type) & E_FATAL_ERRORS));
+}
+
+/* The "real" peak would include memory that the worker has kept from earlier requests. */
+size_t cfg_peak_memory(void)
+{
+	return zend_memory_peak_usage(false);
 }
 
 bool cfg_has_interrupt(void)

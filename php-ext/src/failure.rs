@@ -6,8 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use cfgstore_client::{Error, ErrorKind};
 
 use crate::api::exceptions;
-use crate::engine::protect;
+use crate::engine::{protect, sys};
 use crate::module::globals;
+use crate::stats;
 
 pub type Result<T = ()> = std::result::Result<T, Failure>;
 
@@ -57,6 +58,16 @@ impl Failure {
         )
     }
 
+    /// Returns the class of the exception, if the extension is its origin.
+    fn class(&self) -> Option<&'static str> {
+        match self {
+            Failure::Store(error) => Some(exceptions::class_name(error.kind)),
+            Failure::Other(other) => Some(other.0),
+            Failure::Pending => sys::cfg_has_encoding_exception().then_some(exceptions::ENCODING),
+            Failure::Bailout => None,
+        }
+    }
+
     /// Throws the exception. Doing so allocates, so it can bail out too.
     fn throw(self) -> Result {
         match self {
@@ -80,6 +91,9 @@ impl Failure {
     #[cold]
     #[inline(never)]
     fn raise(self) {
+        if let Some(class) = self.class() {
+            ignore_panic(|| stats::count_exception(class));
+        }
         let bailed_out = matches!(self.throw(), Err(Failure::Bailout));
         if bailed_out {
             // SAFETY: this resumes a jump that the engine began, and the callers of `boundary` own nothing.

@@ -28,6 +28,7 @@ mod module;
 mod read;
 mod security;
 mod settings;
+mod stats;
 mod trace;
 
 pub use module::get_module;

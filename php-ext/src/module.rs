@@ -14,6 +14,7 @@ use crate::failure::ignore_panic;
 use crate::interrupts::InterruptState;
 use crate::read::Registry;
 use crate::settings::{self, Settings};
+use crate::stats::RequestStats;
 use crate::trace::TraceState;
 
 /// The state of one PHP thread.
@@ -23,6 +24,7 @@ pub struct Globals {
     pub registry: Registry,
     pub locks: RequestLocks,
     pub interrupts: InterruptState,
+    pub stats: RequestStats,
     pub trace: TraceState,
 }
 
@@ -98,12 +100,14 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
 }
 
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
+    ignore_panic(|| globals().stats.begin());
     ignore_panic(|| globals().settings.security.hide_passwords());
     ignore_panic(|| globals().registry.retired.free_expired());
     SUCCESS
 }
 
 extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
+    ignore_panic(|| globals().stats.save_outcome());
     ignore_panic(|| globals().locks.release_all());
     ignore_panic(|| globals().registry.drop_request_values());
     SUCCESS
@@ -112,5 +116,6 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
     ignore_panic(|| globals().registry.end_request());
+    ignore_panic(|| globals().stats.end());
     SUCCESS
 }

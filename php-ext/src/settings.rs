@@ -17,7 +17,7 @@ use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<23> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<24> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
     entry(c"cfgstore.data_dir", c"", PER_DIRECTORY),
@@ -33,6 +33,7 @@ static ENTRIES: IniEntryDefs<23> = IniEntryDefs::new([
     entry(c"cfgstore.stale_after", c"30", Permission::All),
     entry(c"cfgstore.on_stale", c"serve", Permission::All),
     entry(c"cfgstore.trace", c"1", Permission::All),
+    entry(c"cfgstore.stats", c"1", Permission::System),
     security_entry(c"cfgstore.user"),
     security_entry(c"cfgstore.password"),
     security_entry(c"cfgstore.password_file"),
@@ -63,6 +64,7 @@ pub struct Settings {
     pub stale_after: Cell<Duration>,
     pub throw_on_stale: Cell<bool>,
     pub trace: Cell<bool>,
+    pub stats: Cell<bool>,
 }
 
 /// The error describes the expected value.
@@ -98,6 +100,7 @@ impl Settings {
             b"cfgstore.client_name" => set_text(&self.client_name, value)?,
             b"cfgstore.autostart" => self.autostart.set(parse_switch(value)?),
             b"cfgstore.trace" => self.trace.set(parse_switch(value)?),
+            b"cfgstore.stats" => self.stats.set(parse_switch(value)?),
             b"cfgstore.timeout" => self.timeout.set(parse_seconds(value)?),
             b"cfgstore.value_mode" => self.immutable_values.set(match value {
                 b"auto" => variables_end_with_request(),

@@ -43,6 +43,7 @@ cfgstore.consistency => auto => auto
 cfgstore.stale_after => 30 => 30
 cfgstore.on_stale => serve => serve
 cfgstore.trace => 1 => 1
+cfgstore.stats => 1 => 1
 cfgstore.user => no value => no value
 cfgstore.password => no value => no value
 cfgstore.password_file => no value => no value

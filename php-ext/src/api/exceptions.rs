@@ -14,10 +14,10 @@ use crate::engine::{arguments, sys};
 
 const INTERFACE: &str = r"Cfgstore\Exception\ExceptionInterface";
 const BASE: &str = r"Cfgstore\Exception\StoreException";
-const ENCODING: &str = r"Cfgstore\Exception\EncodingException";
+pub const ENCODING: &str = r"Cfgstore\Exception\EncodingException";
 pub const WRONG_TYPE: &str = r"Cfgstore\Exception\TypeException";
 
-const fn class_name(kind: ErrorKind) -> &'static str {
+pub const fn class_name(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::NotFound => r"Cfgstore\Exception\KeyNotFoundException",
         ErrorKind::Conflict => r"Cfgstore\Exception\ConflictException",
@@ -177,5 +177,21 @@ impl ToPhp for SealedError {
 
     fn to_php(&self) -> Zval {
         new(class_name(ErrorKind::Sealed), &self.0.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_class_has_a_counter() {
+        for class in ErrorKind::ALL
+            .map(class_name)
+            .into_iter()
+            .chain([ENCODING, WRONG_TYPE])
+        {
+            assert!(crate::stats::exception_counter(class).is_some(), "{class}");
+        }
     }
 }

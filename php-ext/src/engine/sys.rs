@@ -39,6 +39,9 @@ impl Drop for Block {
 unsafe extern "C" {
     pub static mut cfg_encoding_exception: *mut ClassEntry;
     pub safe fn cfg_has_exception() -> bool;
+    pub safe fn cfg_has_encoding_exception() -> bool;
+    pub safe fn cfg_request_has_failed() -> bool;
+    pub safe fn cfg_peak_memory() -> usize;
     pub safe fn cfg_has_interrupt() -> bool;
     pub safe fn cfg_is_preloading() -> bool;
     pub safe fn cfg_is_true(value: &Zval) -> bool;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use cfgstore_client::{ErrorKind, SecuritySettings};
 use cfgstore_local::path_setting;
+use cfgstore_mirror::workers;
 
 use super::value::RetiredBlocks;
 use super::{Scope, Store};
@@ -148,6 +149,19 @@ impl Registry {
                 .borrow()
                 .iter()
                 .for_each(|scope| scope.drop_request_values());
+        }
+    }
+
+    /// Calls `count` with the slot of the first store that has one, so that each request is counted once.
+    #[inline]
+    pub fn with_stats_slot(&self, count: impl FnOnce(&workers::Slot)) {
+        if let Some(slot) = self
+            .stores
+            .borrow()
+            .iter()
+            .find_map(|(_, store)| store.stats.slot())
+        {
+            count(&slot);
         }
     }
 

@@ -60,6 +60,13 @@ impl Scope {
     /// Reads a key or a path. The hash of `name` should be computed already.
     #[inline(always)]
     pub fn read(&self, name: &ZendStr) -> Result<Found<'_>> {
+        let found = self.find(name)?;
+        self.store.stats.count_read(found.value.is_some());
+        Ok(found)
+    }
+
+    #[inline(always)]
+    fn find(&self, name: &ZendStr) -> Result<Found<'_>> {
         self.store.ensure_view()?;
         let slot = match self.current(|slots| slots.get_string(name)) {
             Some(slot) => slot,
@@ -134,8 +141,11 @@ impl Scope {
 
     /// Looks up a key in the current view.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
-        self.if_readable(key, body)?
-            .ok_or_else(|| self.denied("key", key))
+        self.if_readable(key, |entry| {
+            self.store.stats.count_read(entry.is_some());
+            body(entry)
+        })?
+        .ok_or_else(|| self.denied("key", key))
     }
 
     fn if_readable<T>(
@@ -168,7 +178,10 @@ impl Scope {
             return Ok(slot);
         }
         let value = match entry {
-            Some(entry) => self.with_plaintext(entry, Value::decode)?,
+            Some(entry) => {
+                self.store.stats.count_decode();
+                self.with_plaintext(entry, Value::decode)?
+            }
             None => Value::absent(),
         };
         if zval::is_refcounted(&value.zval) {
@@ -215,6 +228,7 @@ impl Scope {
             let entry = entry.map_err(|error| from_mirror(&error))?;
             values.push((&entry.key[self.prefix.len()..], self.value_of(&entry)?));
         }
+        self.store.stats.count_read(!values.is_empty());
         convert(&Map(&values))
     }
 

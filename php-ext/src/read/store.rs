@@ -14,11 +14,13 @@ use super::now_ms;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
+use crate::stats::StoreStats;
 use crate::trace;
 
 /// One store. All clients with the same settings share it, and therefore see the same revision.
 pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
+    pub stats: StoreStats,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The shared word and the generation with which a fixed view notices that it was withdrawn. The source's
@@ -54,6 +56,7 @@ impl Store {
     pub fn new(settings: Settings) -> Result<Store> {
         Ok(Store {
             keyring: settings.keyring.clone(),
+            stats: StoreStats::default(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             validity: Cell::new((ptr::null(), 0)),
@@ -116,12 +119,18 @@ impl Store {
             self.check_staleness(settings.stale_after.get())?;
         }
         if settings.revision_per_request.get() || self.request.pinned.get() {
-            self.request.fixed_view.set(self.view());
+            self.fix_view();
         }
         if is_first_read {
             self.tag_trace()?;
         }
         Ok(())
+    }
+
+    #[inline(always)]
+    fn fix_view(&self) {
+        self.request.fixed_view.set(self.view());
+        self.stats.report(true);
     }
 
     /// Records the revision of the view in the request's trace.
@@ -177,6 +186,9 @@ impl Store {
             globals().registry.retired.count_view();
         }
         let snapshot = self.snapshot();
+        if let Some(dir) = self.source().mirror_dir() {
+            self.stats.report_view(dir, &snapshot, started_ms);
+        }
         self.validity
             .set((ptr::from_ref(snapshot.withdrawn_before()), snapshot.generation()));
         self.view.set(View {
@@ -237,7 +249,7 @@ impl Store {
     pub fn pin(&self) -> Result<i64> {
         self.ensure_view()?;
         self.request.pinned.set(true);
-        self.request.fixed_view.set(self.view());
+        self.fix_view();
         self.tag_trace()?;
         Ok(self.revision())
     }
@@ -245,6 +257,7 @@ impl Store {
     pub fn unpin(&self) {
         self.request.pinned.set(false);
         self.request.fixed_view.set(0);
+        self.stats.report(false);
     }
 
     pub fn end_request(&self) {

@@ -4,6 +4,7 @@ mod access;
 mod fork;
 mod fresh;
 mod leak;
+mod metrics;
 mod opcache;
 mod pair;
 mod password;

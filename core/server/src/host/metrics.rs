@@ -50,6 +50,7 @@ impl Collector for Layout {
             // This member keeps no mirror, and zeros would look like one that lags.
             return;
         }
+        super::pools::collect(self, samples);
         let main = *self.main.progress.borrow();
         samples.add(
             &catalog::MIRROR_AGE,

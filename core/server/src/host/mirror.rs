@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::{Layout, Mirrors};
+use super::pools::{self, PoolStatus};
 use super::rules::{LocalAccess, NO_RULE};
 use crate::metrics::Registry;
 use crate::start_error::StartError;
@@ -70,6 +71,11 @@ impl Mirror {
     /// Adds the metrics of the host to `registry`.
     pub fn register(&self, registry: &Registry) {
         registry.register(&self.layout);
+    }
+
+    /// Returns the PHP pools that have processes. This does no I/O, and the result may be a few seconds old.
+    pub fn pools(&self) -> Vec<PoolStatus> {
+        pools::status(&self.layout)
     }
 
     /// Returns the published revision, or 0 before the first.
@@ -193,6 +199,7 @@ impl MirrorThread {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(Err(failed(error)))),
             };
+            runtime.spawn(pools::scan_periodically(opened.clone()));
             let open = || Mirrors::open(&opened);
             let mut inbox = Inbox { requests, stopped };
             runtime.block_on(async {

@@ -12,6 +12,8 @@ use cfgstore_mirror::{
 };
 use tokio::sync::watch;
 
+use super::pools::Pools;
+
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -31,6 +33,7 @@ pub(crate) struct Reports {
     pub directory: watch::Sender<Option<PathBuf>>,
     /// Why the readers of a rule's mirror may read nothing.
     pub refusal: watch::Sender<Option<String>>,
+    pub pools: Arc<Pools>,
 }
 
 /// The state of the mirror as other threads see it.
@@ -42,6 +45,7 @@ pub(crate) struct MirrorProgress {
     pub revision: i64,
     /// The cluster to which the revision belongs.
     pub cluster_id: u64,
+    pub published_unix_ms: u64,
     pub keys: usize,
     pub size_bytes: u64,
     /// The data is a stored copy or a seed.
@@ -59,6 +63,7 @@ impl MirrorProgress {
             generation: published.generation(),
             revision: published.revision(),
             cluster_id: published.cluster_id(),
+            published_unix_ms: published.published_unix_ms(),
             keys: published.len(),
             size_bytes: published.size_bytes(),
             is_restored: published.is_restored(),
@@ -143,6 +148,7 @@ impl MirrorWriter {
         if let Some(damage) = publisher.found_damage() {
             tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
         }
+        self.reports.pools.open(publisher.dir(), &self.options);
         self.reports
             .directory
             .send_replace(Some(publisher.dir().to_path_buf()));

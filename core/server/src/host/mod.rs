@@ -4,6 +4,7 @@
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
 //! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
+//! - [`pools`] adds up what the PHP workers of each mirror count.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
 //! - [`hold`] serves the streams that tie a lock to the lifetime of a client process.
 //!
@@ -18,4 +19,5 @@ pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod mirror_writer;
 pub(crate) mod mirrors;
+pub(crate) mod pools;
 pub(crate) mod rules;

@@ -62,6 +62,24 @@ catalog! {
     LOCK_WAIT: Histogram<Seconds> "lock.wait.duration" []
         "Time until a lock was acquired or the wait for it timed out.";
 
+    // PHP pools
+    PHP_PROCESSES: Gauge<Number> "php.processes" [pool] "Number of living processes that have read the store.";
+    PHP_REQUESTS: Counter<Number> "php.requests" [pool] "Number of requests that have ended.";
+    PHP_ERRORS: Counter<Number> "php.request.errors" [pool]
+        "Number of requests that ended with a fatal error or a status of 500 or more.";
+    PHP_DURATION: Histogram<Seconds> "php.request.duration" [pool] "Time that a request occupies its worker.";
+    PHP_MEMORY: Histogram<Bytes> "php.request.memory.peak" [pool]
+        "Peak memory of a request, as memory_get_peak_usage() reports it.";
+    PHP_READS: Counter<Number> "php.reads" [pool, result]
+        "Number of reads. The result is hit, or miss if the key or path does not exist.";
+    PHP_DECODES: Counter<Number> "php.decodes" [pool] "Number of values that reads had to decode.";
+    PHP_EXCEPTIONS: Counter<Number> "php.exceptions" [pool, kind]
+        "Number of exceptions of the extension, caught or not. The kind names the class, such as Timeout.";
+    PHP_REVISION: Gauge<Number> "php.revision" [pool]
+        "Lowest revision that a running request holds, or else the newest one that the pool has used.";
+    PHP_VIEW_AGE: Gauge<Seconds> "php.view.age" [pool]
+        "Time for which a running request has held a replaced revision, or 0.";
+
     // Members
     STORE_REVISION: Gauge<Number> "store.revision" [] "Revision of the store. Locks also increase it.";
     STORE_KEYS: Gauge<Number> "store.keys" [] "Number of live keys.";

@@ -72,11 +72,15 @@ pub fn with_cached<T>(
 ) -> Option<T> {
     let key = zval::as_string(key)?;
     // SAFETY: nothing that could change the cell or the scope runs before the callback returns.
-    let slot = unsafe { (*scope.as_ptr()).as_ref()?.cached(key)? };
+    let (stats, slot) = unsafe {
+        let scope = (*scope.as_ptr()).as_ref()?;
+        (&scope.store.stats, scope.cached(key)?)
+    };
+    // If a callback declines, the slow path counts the read.
     match slot.value() {
-        Some(value) => present(value),
+        Some(value) => present(value).inspect(|_| stats.count_read(true)),
         None if slot.has_dot => None,
-        None => absent(),
+        None => absent().inspect(|_| stats.count_read(false)),
     }
 }
 
@@ -90,8 +94,9 @@ fn read_cached<const TYPE: u32>(
         [key] => with_cached(scope, key, |value| copy_as::<TYPE>(result, value), || None),
         [key, default] => {
             let present = |value: &Zval| copy_as::<TYPE>(result, value).map(|()| true);
-            if !with_cached(scope, key, present, || Some(false))? {
-                copy_as::<TYPE>(result, default)?;
+            let absent = || Type::allows(TYPE, default).then_some(false);
+            if !with_cached(scope, key, present, absent)? {
+                zval::copy(result, default);
             }
             Some(())
         }

@@ -1,6 +1,7 @@
 //! Who may read and write what on a host: rules, agents with a user, and the withdrawal of permissions.
 
 mod agents;
+mod metrics;
 mod pools;
 
 use std::os::unix::process::CommandExt;
@@ -12,7 +13,7 @@ use cfgstore_tests::{Host, Process, succeed};
 const DAEMON: u32 = 1;
 const BIN: u32 = 2;
 const SYS: u32 = 3;
-const WWW_DATA: u32 = 33;
+pub const WWW_DATA: u32 = 33;
 
 const DENIED: &str = "AccessDeniedException";
 

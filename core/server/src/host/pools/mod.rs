@@ -1,0 +1,114 @@
+//! The PHP pools of a host, according to the [workers page](cfgstore_mirror::workers) of each mirror.
+//!
+//! The readers of a mirror can write anything into its page. Each page therefore has its own totals and
+//! limits, and the name of a pool starts with that of its rule, which no worker can choose.
+
+mod metrics;
+mod totals;
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_mirror::PublisherOptions;
+use cfgstore_mirror::workers::Page;
+
+pub(super) use self::metrics::collect;
+use self::totals::Totals;
+use super::mirror_writer::Reports;
+use super::mirrors::Layout;
+
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
+/// metrics, and one rule must not displace the others.
+const MAX_POOLS: usize = 64;
+const MAX_POOLS_OF_RULE: usize = 16;
+
+/// A pool that has processes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PoolStatus {
+    pub name: String,
+    pub processes: u32,
+    /// The lowest revision that a running request holds, or else the newest one that was used.
+    pub revision: i64,
+}
+
+/// The pools that read one mirror.
+#[derive(Default)]
+pub(crate) struct Pools {
+    totals: Mutex<Totals>,
+    /// The result of the last scan. It has its own lock, so that the serving runtime never waits for a scan.
+    status: Mutex<Vec<PoolStatus>>,
+}
+
+impl Pools {
+    /// Starts to follow the page in a publisher's directory. A failure does not affect the mirror.
+    pub(super) fn open(&self, dir: &Path, options: &PublisherOptions) {
+        match Page::open(dir, options) {
+            Ok(page) => self.totals.lock().ignore_poison().follow(page),
+            Err(error) => tracing::warn!(%error, "the PHP pools that read this mirror will have no metrics"),
+        }
+    }
+}
+
+/// A mirror and the name of its rule.
+struct Scope<'a> {
+    rule: Option<&'a str>,
+    reports: &'a Reports,
+}
+
+impl Scope<'_> {
+    fn all(layout: &Layout) -> impl Iterator<Item = Scope<'_>> {
+        let rules = layout
+            .rules
+            .iter()
+            .map(|(rule, reports)| (Some(rule.name.as_str()), reports));
+        std::iter::once((None, &layout.main))
+            .chain(rules)
+            .map(|(rule, reports)| Scope { rule, reports })
+    }
+
+    fn full_name(&self, pool: &str) -> String {
+        self.rule
+            .map_or_else(|| pool.to_owned(), |rule| format!("{rule}/{pool}"))
+    }
+
+    /// Reads the page and returns the new totals. This blocks.
+    fn scan(&self) -> MutexGuard<'_, Totals> {
+        let mut totals = self.reports.pools.totals.lock().ignore_poison();
+        let mirror = *self.reports.progress.borrow();
+        totals.scan(&mirror, self.rule.map_or(MAX_POOLS, |_| MAX_POOLS_OF_RULE));
+        let status = totals.pools.iter().filter_map(|(name, pool)| {
+            Some(PoolStatus {
+                revision: pool.usage.revision()?,
+                name: self.full_name(name),
+                processes: pool.usage.processes,
+            })
+        });
+        *self.reports.pools.status.lock().ignore_poison() = status.collect();
+        totals
+    }
+}
+
+/// Returns the pools as of the last scan.
+pub(super) fn status(layout: &Layout) -> Vec<PoolStatus> {
+    Scope::all(layout)
+        .flat_map(|scope| scope.reports.pools.status.lock().ignore_poison().clone())
+        .collect()
+}
+
+/// Keeps the [`status`] current and the pages intact while nothing collects metrics.
+pub(super) async fn scan_periodically(layout: Arc<Layout>) {
+    // A member may never open its mirror.
+    let _ = layout.main.directory.subscribe().wait_for(Option::is_some).await;
+    loop {
+        tokio::time::sleep(SCAN_INTERVAL).await;
+        let layout = layout.clone();
+        let scan = move || Scope::all(&layout).for_each(|scope| drop(scope.scan()));
+        if tokio::task::spawn_blocking(scan).await.is_err() {
+            return;
+        }
+    }
+}
