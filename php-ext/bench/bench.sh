@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Benchmarks the extension against its alternatives, and prints each result with its target. It takes a few minutes. A
 # ratio that misses its target fails the run. Absolute times depend on the machine and its load, so they never do.
-# usage: bench.sh [ROUNDS [PART…]]     parts: reads visible mirror memory; default: all
+# usage: bench.sh [ROUNDS [PART…]]     parts: reads visible mirror memory monitoring; default: all
 #   CFGSTORE_BUILD_DIR: directory with cfgstore.so and cfgstored (a release build); default: build/
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 rounds=${1:-9}
 parts=" ${*:2} "
-[ "$parts" = "  " ] && parts=" reads visible mirror memory "
+[ "$parts" = "  " ] && parts=" reads visible mirror memory monitoring "
 build=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
 php_config=${PHP_CONFIG:-php-config}
 php=$("$php_config" --php-binary)
@@ -58,6 +58,7 @@ if [[ $parts == *" visible "* ]]; then
 fi
 [[ $parts == *" mirror "* ]] && run mirror.php
 [[ $parts == *" memory "* ]] && run memory.php "cfgstore.data_dir=$directory/store-memory"
+[[ $parts == *" monitoring "* ]] && run monitoring.php "cfgstore.data_dir=$directory/store-monitoring" -- "$rounds"
 
 if [ -e "$directory/missed" ]; then
     echo
