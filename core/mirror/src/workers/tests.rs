@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::format::{PAGE_BYTES, SLOTS};
+use super::format::{PAGE_BYTES, SLOTS, offset_of};
 use super::*;
 use crate::PublisherOptions;
 
@@ -41,12 +41,18 @@ fn a_worker_continues_the_counters_of_its_pool() {
 #[test]
 fn a_full_page_reuses_only_the_slots_of_dead_workers() {
     let (dir, page) = page();
-    let mut slots: Vec<_> = std::iter::from_fn(|| Slot::claim(dir.path(), b"old")).collect();
-    assert_eq!(slots.len(), SLOTS);
-    slots.remove(5).add(counter::HITS, 1);
-    let (_, old) = page.read().unwrap().remove(5);
+    let others = std::fs::File::options()
+        .write(true)
+        .open(dir.path().join(PAGE_NAME))
+        .unwrap();
+    (0..SLOTS - 1).for_each(|slot| crate::sys::lock_byte(&others, offset_of(slot)).unwrap());
+    let last = Slot::claim(dir.path(), b"old").unwrap();
+    last.add(counter::HITS, 1);
+    assert!(Slot::claim(dir.path(), b"old").is_none());
+    drop(last);
+    let (_, old) = page.read().unwrap().remove(0);
     Slot::claim(dir.path(), b"b").unwrap();
-    let (_, new) = page.read().unwrap().remove(5);
+    let (_, new) = page.read().unwrap().remove(0);
     assert_eq!((&new.pool[..], new.counters[counter::HITS]), ("b", 0));
     assert_ne!(new.series, old.series);
 }
