@@ -5,6 +5,7 @@
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
 //! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
 //! - [`report`] describes the host for `cfgctl hosts`.
+//! - [`pools`] adds up what the PHP workers of each mirror count.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
 //! - [`hold`] serves the streams that tie a lock to the lifetime of a client process.
 //!
@@ -19,5 +20,6 @@ pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod mirror_writer;
 pub(crate) mod mirrors;
+pub(crate) mod pools;
 pub(crate) mod report;
 pub(crate) mod rules;
