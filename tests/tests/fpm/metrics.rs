@@ -90,6 +90,10 @@ fn busy_workers_show_their_revision_and_killed_workers_keep_their_counts() {
         !samples(&host, "app").contains(&"view_age_seconds 0".to_owned())
     });
     await_samples(&host, "app", &busy);
+    wait_until("the pool to be listed with its host", || {
+        host.cfgctl(&["hosts", "--json"])
+            .contains(r#""pools":[{"name":"app","revision":3}]"#)
+    });
 
     paused.resume();
     host.cfgctl(&["put", "other", "2"]);

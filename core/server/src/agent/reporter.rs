@@ -70,6 +70,7 @@ impl Reporter {
             stream
                 .send(HostReport {
                     stopped: true,
+                    pools: Vec::new(),
                     ..self.report()
                 })
                 .await;

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_mirror::boot_ms;
-use cfgstore_proto::cfgstore::v1::HostReport;
+use cfgstore_proto::cfgstore::v1::{HostReport, PoolReport};
+use prost::Message;
 
 use super::mirror::Mirror;
 
@@ -42,7 +43,8 @@ impl HostIdentity {
     /// Describes the current state of `mirror`.
     pub fn report(&self, mirror: &Mirror) -> HostReport {
         let (cluster_id, revision) = mirror.shown_everywhere();
-        HostReport {
+        let pools = mirror.pools().into_iter().take(MAX_REPORTED_POOLS);
+        let mut report = HostReport {
             instance: self.instance,
             name: self.name.clone(),
             data_dir: self.data_dir.clone(),
@@ -52,7 +54,17 @@ impl HostIdentity {
             revision,
             mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
             stopped: false,
-            pools: Vec::new(),
+            pools: pools
+                .map(|pool| PoolReport {
+                    name: pool.name,
+                    revision: pool.revision,
+                })
+                .collect(),
+        };
+        // A member would refuse a larger report, and the whole host would be missing.
+        while report.encoded_len() > MAX_REPORT_BYTES && !report.pools.is_empty() {
+            report.pools.pop();
         }
+        report
     }
 }

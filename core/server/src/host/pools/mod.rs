@@ -30,7 +30,6 @@ const MAX_POOLS_OF_RULE: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PoolStatus {
     pub name: String,
-    pub processes: u32,
     /// The lowest revision that a running request holds, or else the newest one that was used.
     pub revision: i64,
 }
@@ -84,7 +83,6 @@ impl Scope<'_> {
             Some(PoolStatus {
                 revision: pool.usage.revision()?,
                 name: self.full_name(name),
-                processes: pool.usage.processes,
             })
         });
         *self.reports.pools.status.lock().ignore_poison() = status.collect();
