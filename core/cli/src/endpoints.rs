@@ -1,6 +1,6 @@
 //! Helpers for commands that contact each endpoint separately.
 
-use cfgstore_client::{Client, Members};
+use cfgstore_client::Client;
 
 use crate::arguments::Connection;
 use crate::connect_running;
@@ -22,17 +22,13 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
             .map(|name| one(connection, name.trim()))
             .collect();
     }
-    let members = connect_running(connection)?.members().await?;
-    of_members(connection, &members)
-}
-
-/// Returns the first client URL of each started member.
-pub fn of_members(connection: &Connection, members: &Members) -> Result<Vec<Endpoint>, Failure> {
-    let urls = members
-        .members
+    let client = connect_running(connection)?;
+    let members = client.members().await?.members;
+    members
         .iter()
-        .filter_map(|member| member.client_urls.first());
-    urls.map(|url| one(connection, url)).collect()
+        .filter(|member| !member.client_urls.is_empty())
+        .map(|member| one(connection, member.client_url(client.options())?))
+        .collect()
 }
 
 fn one(connection: &Connection, name: &str) -> Result<Endpoint, Failure> {

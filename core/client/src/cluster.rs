@@ -6,7 +6,8 @@ use cfgstore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 
 use crate::call::{Call, attempt};
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
+use crate::{Options, TlsOptions};
 
 /// A member of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,6 +22,34 @@ pub struct Member {
     pub client_urls: Vec<String>,
     /// Whether the member is a learner, which does not vote.
     pub is_learner: bool,
+}
+
+impl Member {
+    /// Returns the client URL at which a client with these options should contact this member.
+    ///
+    /// # Errors
+    /// Fails if the member advertises none, or if the client would lose the TLS that protects its password.
+    pub fn client_url(&self, options: &Options) -> Result<&str> {
+        let find = |prefix: &str| self.client_urls.iter().find(|url| url.starts_with(prefix));
+        let needs_tls = options
+            .address
+            .urls()
+            .iter()
+            .any(|url| url.starts_with("https://"));
+        let prefers_tls = needs_tls || options.tls != TlsOptions::default();
+        let secure = find("https://").filter(|_| prefers_tls);
+        let any = find("http").or(self.client_urls.first()).filter(|_| !needs_tls);
+        secure.or(any).map(String::as_str).ok_or_else(|| {
+            let kind = if needs_tls { "https" } else { "client" };
+            Error::new(
+                ErrorKind::Unavailable,
+                format!(
+                    "member {} advertises no {kind} URL; check its --advertise-client-urls",
+                    self.name
+                ),
+            )
+        })
+    }
 }
 
 impl From<pb::Member> for Member {
@@ -118,5 +147,40 @@ impl Client {
         self.call(call, attempt!(MaintenanceClient, move_leader, request))
             .await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Address;
+
+    #[test]
+    fn an_advertised_url_does_not_turn_tls_off() {
+        for (address, has_ca, advertised, expected) in [
+            ("https://a", false, "http://b,https://b", Some("https://b")),
+            ("https://a", false, "http://b", None),
+            ("unix:///a", true, "http://b,https://b", Some("https://b")),
+            (
+                "http://a",
+                false,
+                "unix:///b,http://b,https://b",
+                Some("http://b"),
+            ),
+        ] {
+            let options = Options {
+                address: Address::parse(address).unwrap(),
+                tls: TlsOptions {
+                    ca_file: has_ca.then(|| "ca.crt".into()),
+                    ..TlsOptions::default()
+                },
+                ..Options::default()
+            };
+            let member = Member {
+                client_urls: advertised.split(',').map(str::to_owned).collect(),
+                ..Member::default()
+            };
+            assert_eq!(member.client_url(&options).ok(), expected, "{address}");
+        }
     }
 }

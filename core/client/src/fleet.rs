@@ -13,7 +13,7 @@ use cfgstore_proto::cfgstore::v1::hosts_client::HostsClient;
 use futures_util::future::join_all;
 
 use crate::call::{Call, attempt};
-use crate::{Address, Client, Error, ErrorKind, Member, Options, Range, Result};
+use crate::{Address, Client, Member, Options, Range, Result};
 pub use report::{REPORT_INTERVAL, ReportStream};
 
 /// The last report of an agent, or of a member that keeps a mirror. Only `user` is verified.
@@ -95,8 +95,8 @@ impl Fleet {
     /// Finds the members of the cluster. If there are several, it uses their advertised client URLs.
     ///
     /// # Errors
-    /// [`ErrorKind::Unsupported`] if the server does not track hosts, and [`ErrorKind::Denied`] unless the
-    /// client may write all `keys`.
+    /// [`Unsupported`](crate::ErrorKind::Unsupported) if the server does not track hosts, and
+    /// [`Denied`](crate::ErrorKind::Denied) unless the client may write all `keys`.
     pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet> {
         let span = keys.span(client.keyspace())?;
         let request = pb::CheckHostsRequest {
@@ -197,21 +197,8 @@ async fn check(client: &Client, request: pb::CheckHostsRequest) -> Result<pb::Ho
 }
 
 fn connect(options: &Options, member: &Member) -> Result<Client> {
-    // Credentials that were meant for TLS must not follow an advertised URL into plain text.
-    let needs_tls = options
-        .address
-        .urls()
-        .iter()
-        .any(|url| url.starts_with("https://"));
-    let scheme = if needs_tls { "https" } else { "http" };
-    let Some(url) = member.client_urls.iter().find(|url| url.starts_with(scheme)) else {
-        return Err(Error::new(
-            ErrorKind::Unavailable,
-            format!("it advertises no {scheme} client URL"),
-        ));
-    };
     Client::new(Options {
-        address: Address::parse_with(url, &options.tls)?,
+        address: Address::parse_with(member.client_url(options)?, &options.tls)?,
         autostart: false,
         ..options.clone()
     })
