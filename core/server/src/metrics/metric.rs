@@ -149,6 +149,12 @@ impl Samples {
         }
     }
 
+    /// Receivers cut off a long page. Workers choose the number of pools, so these must displace nothing else.
+    pub(super) fn move_pools_last(&mut self) {
+        self.0
+            .sort_by_key(|family| family.metric.labels.contains(&"pool"));
+    }
+
     pub(super) fn families(&self) -> &[Family] {
         &self.0
     }

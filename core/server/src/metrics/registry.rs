@@ -69,6 +69,7 @@ impl Registry {
         for collector in self.collectors() {
             collector.collect(&mut samples);
         }
+        samples.move_pools_last();
         samples
     }
 
@@ -86,5 +87,27 @@ impl Registry {
     fn collectors(&self) -> Vec<Arc<dyn Collector>> {
         let collectors = self.collectors.lock().ignore_poison();
         collectors.iter().filter_map(Weak::upgrade).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Host;
+
+    impl Collector for Host {
+        fn collect(&self, samples: &mut Samples) {
+            samples.add(&catalog::PHP_PROCESSES, &["www"], 1.0);
+            samples.add(&catalog::MIRROR_AGE, &[], 1.0);
+        }
+    }
+
+    #[test]
+    fn pools_follow_the_rest_of_the_catalog() {
+        let (registry, host) = (Registry::new("agent"), Arc::new(Host));
+        registry.register(&host);
+        let last = registry.samples().families().last().unwrap().metric.name;
+        assert_eq!(last, catalog::PHP_PROCESSES.name);
     }
 }
