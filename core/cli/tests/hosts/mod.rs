@@ -143,6 +143,17 @@ fn the_embedded_store_is_its_own_host() {
 }
 
 #[test]
+fn the_embedded_store_gives_private_agents_time_to_report() {
+    let began = Instant::now();
+    let server = Server::spawn_with(&["--bcrypt-cost", "4"]);
+    wait_until("the server serves", || outcome(&server, "put k 1").0 == 0);
+    server.ok(&words("user add root:r"));
+    server.ok(&words("auth enable"));
+    expect(&server, "put k 2 --wait --user root:r", 0, "live hosts show");
+    assert!(began.elapsed() >= Duration::from_secs(10));
+}
+
+#[test]
 fn etcd_is_refused_before_the_write() {
     let server = Server::etcd();
     expect(&server, "hosts", 10, "do not track hosts");

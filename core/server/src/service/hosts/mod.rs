@@ -3,13 +3,13 @@
 //! Reports stay in the memory of the member that received them, so they change neither the store nor the
 //! log. A member that may be missing hosts says so, because a client must not take that for success.
 
+mod availability;
 mod table;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::fleet::REPORT_INTERVAL;
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::hosts_server;
@@ -24,12 +24,11 @@ use crate::context::Context;
 use crate::errors;
 use crate::host::mirror::Mirror;
 use crate::host::report::HostIdentity;
+use availability::Availability;
 use table::{Entry, Table};
 
 /// Bounds the decoding of a message. It allows for two keys of the maximum length.
 pub(super) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES + (16 << 10);
-/// The time in which agents notice a restart of their member and report again.
-const SETTLING_TIME: Duration = REPORT_INTERVAL.saturating_mul(2);
 /// Limits the prompts that clients can cause on one stream.
 const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -39,7 +38,7 @@ pub(crate) struct Hosts {
     table: Mutex<Table>,
     /// The highest revision that a client has waited for.
     awaited: watch::Sender<i64>,
-    ready_since: OnceLock<Instant>,
+    availability: Mutex<Availability>,
 }
 
 impl Hosts {
@@ -48,14 +47,22 @@ impl Hosts {
             own: HostIdentity::new(&config.data_dir),
             table: Mutex::default(),
             awaited: watch::Sender::new(0),
-            ready_since: OnceLock::new(),
+            availability: Mutex::default(),
         }
     }
 
-    /// Records when the member begins to accept reports.
+    /// Records when the member accepts reports, until it stops.
     pub async fn note_readiness(ctx: Arc<Context>) {
         ctx.member.ready().await;
-        ctx.hosts.ready_since.get_or_init(Instant::now);
+        loop {
+            if ctx.member.has_leader() {
+                ctx.hosts.availability.lock().ignore_poison().note(Instant::now());
+            }
+            tokio::select! {
+                () = tokio::time::sleep(availability::INTERVAL) => {}
+                () = ctx.stop.stopped() => return,
+            }
+        }
     }
 }
 
@@ -155,16 +162,12 @@ impl HostsService {
                 received: now,
             }));
         }
-        // No agent can follow a store that serves only its own socket.
-        let is_settled = ctx.config.listen.is_empty()
-            || ctx
-                .hosts
-                .ready_since
-                .get()
-                .is_some_and(|since| now - *since >= SETTLING_TIME);
+        // Clients with a password start private agents, even for a store that serves only its own socket.
+        let expects_agents = !ctx.config.listen.is_empty() || ctx.member.state().auth().is_enabled();
+        let is_settled = !expects_agents || ctx.hosts.availability.lock().ignore_poison().is_settled(now);
         let incomplete = match () {
             () if has_overflowed => "it has no room for further hosts",
-            () if !is_settled => "it has just started",
+            () if !is_settled => "it has just started, or it has been unavailable",
             () => "",
         };
         let (cluster_id, member_id) = (ctx.cluster_id(), ctx.member_id);
