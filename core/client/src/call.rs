@@ -58,10 +58,16 @@ impl Call<'_> {
     /// Converts a failed attempt into an error for the caller.
     pub fn error(&self, connection: &Connection, failure: &Failure) -> Error {
         let maybe_committed = self.writes && failure.effect == Effect::Unknown;
+        // A rejected token says nothing about the password: the next login may succeed.
+        let kind = if failure.needs_login() {
+            ErrorKind::Unavailable
+        } else {
+            failure.kind
+        };
         let next = if maybe_committed {
             "; it may have happened: read before you write again"
         } else {
-            advice(failure.kind)
+            advice(kind)
         };
         let message = format!(
             "{} failed at {}: {}{next}",
@@ -69,7 +75,7 @@ impl Call<'_> {
             connection.endpoint(),
             failure.text
         );
-        let error = Error::new(failure.kind, message);
+        let error = Error::new(kind, message);
         if maybe_committed {
             error.with_unknown_effect()
         } else {

@@ -117,6 +117,9 @@ impl Connection {
 
     async fn open_unboxed(endpoint: &Endpoint, setup: &Setup) -> std::io::Result<Connection> {
         let socket = endpoint.connect(setup.may_spawn, setup.connect_timeout).await?;
+        if setup.is_private {
+            socket.check_private()?;
+        }
         let second = socket.second_fd()?;
         let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
             Endpoint::Tcp(member) if member.tls => {
@@ -262,6 +265,8 @@ impl Service<Request<Body>> for Connection {
 
 /// The client options that apply to each connection.
 pub(crate) struct Setup {
+    /// Whether the endpoint is the client's private agent.
+    is_private: bool,
     pub windows: Windows,
     may_spawn: bool,
     client_name: Option<HeaderValue>,
@@ -273,6 +278,7 @@ pub(crate) struct Setup {
 impl Setup {
     pub fn new(options: &Options, may_spawn: bool) -> Setup {
         Setup {
+            is_private: options.has_private_agent(),
             windows: Windows::OWN,
             may_spawn,
             client_name: client_name(&options.client_name),

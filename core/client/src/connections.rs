@@ -251,17 +251,26 @@ impl Connections {
             .await
             .ok_or_else(timed_out)??;
         let spent = began.elapsed().min(limit);
-        let connection = self
-            .log_in(connection, remaining - spent)
-            .await
-            .map_err(io::Error::other)?;
-        if let Some(cluster) = &self.cluster {
-            let deadline = deadline.min(Instant::now() + (limit - spent));
-            timeout_at(deadline, cluster.check(&connection))
+        let check_deadline = || deadline.min(Instant::now() + (limit - spent));
+        let logged_in = self.log_in(connection.clone(), remaining - spent).await;
+        let Some(cluster) = &self.cluster else {
+            return logged_in.map_err(io::Error::other);
+        };
+        let error = match logged_in {
+            Ok(connection) => match timeout_at(check_deadline(), cluster.check(&connection)).await {
+                Ok(Ok(())) => return Ok(connection),
+                Ok(Err(error)) => error,
+                Err(_) => timed_out(),
+            },
+            Err(error) => io::Error::other(error),
+        };
+        let kind = cause::<Error>(&error).map(|error| error.kind);
+        if matches!(kind, Some(ErrorKind::Unauthenticated | ErrorKind::Denied)) {
+            timeout_at(check_deadline(), cluster.check_refusal(&connection))
                 .await
                 .map_err(|_| timed_out())??;
         }
-        Ok(connection)
+        Err(error)
     }
 
     async fn log_in(&self, connection: Connection, remaining: Duration) -> Result<Connection> {

@@ -127,6 +127,14 @@ impl Stream {
 }
 
 impl Socket {
+    /// Fails if a process of another user listens at this unix socket.
+    pub fn check_private(&self) -> io::Result<()> {
+        match &self.stream {
+            Stream::Unix(stream) => trust::check_private_peer(stream),
+            Stream::Tcp(_) => Ok(()),
+        }
+    }
+
     pub fn second_fd(&self) -> io::Result<SocketFd> {
         SocketFd::duplicate(self.stream.as_fd())
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_proto::etcdserverpb::auth_client::AuthClient;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -69,6 +70,29 @@ impl ClusterPin {
         let ancestors = ancestors(response.metadata());
         let found = response.into_inner().header.map_or(0, |header| header.cluster_id);
         self.accept(found, &ancestors, connection.socket())
+    }
+
+    /// Fails if a server that has refused the client belongs to another cluster. Such a refusal is not a
+    /// withdrawal of permissions, and must not make an agent discard its data.
+    pub(crate) async fn check_refusal(&self, connection: &Connection) -> io::Result<()> {
+        let mut auth = on!(AuthClient, connection.clone());
+        let header = match auth.auth_status(pb::AuthStatusRequest {}).await {
+            Ok(response) => response.into_inner().header,
+            // Older releases of etcd list their members without a login instead.
+            Err(_) => on!(ClusterClient, connection.clone())
+                .member_list(pb::MemberListRequest::default())
+                .await
+                .ok()
+                .and_then(|response| response.into_inner().header),
+        };
+        let known = self.id();
+        match header.map(|header| header.cluster_id) {
+            Some(found) if known != 0 && found != known => Err(io::Error::other(format!(
+                "it belongs to cluster {found:016x} instead of {known:016x}, and refuses this agent; check the \
+                 endpoints and the agent's credentials"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     fn accept(&self, found: u64, ancestors: &[u64], socket: &Arc<SocketFd>) -> io::Result<()> {

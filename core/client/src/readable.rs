@@ -98,7 +98,12 @@ impl Client {
         };
         let mut readable = Vec::new();
         for role in roles {
-            for permission in self.role_permissions(&role).await? {
+            let permissions = match self.role_permissions(&role).await {
+                // The role has just been revoked or deleted, which does not affect the others.
+                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotFound) => continue,
+                permissions => permissions?,
+            };
+            for permission in permissions {
                 if permission.access != Access::Write {
                     readable.push(ReadableRange {
                         key: permission.key,

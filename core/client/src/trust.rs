@@ -79,6 +79,23 @@ pub(crate) fn check_private(dir: &Path) -> crate::Result<()> {
     Ok(())
 }
 
+/// Checks that a private agent runs as this user or as root. In a directory that a group shares, another user
+/// can replace the agent at any time after [`check_private`].
+pub(crate) fn check_private_peer(stream: &UnixStream) -> io::Result<()> {
+    let peer = stream.peer_cred()?.uid();
+    if [0, sys::effective_user_id()].contains(&peer) {
+        return Ok(());
+    }
+    let message = format!(
+        "a process of user {peer} has replaced this client's own agent, and receives no credentials: choose a \
+         data directory that other users cannot write to"
+    );
+    Err(io::Error::other(crate::Error::new(
+        crate::ErrorKind::Denied,
+        message,
+    )))
+}
+
 /// Connects to a unix socket and checks that both the path and the listening process are trusted.
 pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(path).await?;

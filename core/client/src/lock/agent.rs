@@ -48,7 +48,11 @@ impl AgentHold {
         key: Bytes,
         options: &LockOptions,
     ) -> Result<Option<(Hold, Bytes, i64)>> {
-        let connection = client.dedicated_connection(client.deadline()).await?;
+        let mut connection = client.dedicated_connection(client.deadline()).await?;
+        if client.options().has_private_agent() {
+            // The lock would end with this token. The agent has the same user, and can log in again.
+            connection = connection.without_token();
+        }
         let mut guard = ShutdownGuard(Some(connection.clone()));
         // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
         let deadline = client.deadline_after(options.wait);
