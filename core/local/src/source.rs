@@ -221,6 +221,7 @@ impl Source {
                 let paths = HostPaths::new(self.socket.with_file_name(""));
                 paths
                     .own_rule_link()
+                    .or_else(|| rule_link_beside(self.options.mirror_dir.as_deref()?))
                     .or_else(|| self.options.mirror_dir.clone())
                     .unwrap_or_else(|| paths.mirror_link())
             }
@@ -360,6 +361,12 @@ impl Source {
     fn cluster_id(&self) -> u64 {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.cluster_id())
     }
+}
+
+/// Searches for the link of this process's rule, if `mirror` is the main link of a data directory.
+fn rule_link_beside(mirror: &Path) -> Option<PathBuf> {
+    let paths = HostPaths::new(mirror.parent()?);
+    (paths.mirror_link() == mirror).then(|| paths.own_rule_link())?
 }
 
 /// Opens a mirror, unless an untrusted user could have created it.

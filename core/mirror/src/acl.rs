@@ -39,6 +39,15 @@ pub enum Grantee {
     Group(u32),
 }
 
+impl Grantee {
+    fn key(self) -> Key {
+        match self {
+            Grantee::User(id) => (USER_TAG, id),
+            Grantee::Group(id) => (GROUP_TAG, id),
+        }
+    }
+}
+
 /// Adds `permissions` for `grantees`. The permissions of all other users stay as they are.
 ///
 /// # Errors
@@ -54,6 +63,22 @@ pub fn grant(path: &Path, grantees: impl IntoIterator<Item = Grantee>, permissio
     write(path, entries, grantees, permissions)
 }
 
+/// Removes the entries of `grantees` that have exactly `permissions`. Others were not made by [`grant`] alone.
+///
+/// # Errors
+/// See [`grant`].
+pub fn revoke(path: &Path, grantees: &[Grantee], permissions: u16) -> io::Result<()> {
+    let mut entries = effective_entries(path)?;
+    let before = entries.len();
+    entries.retain(|key, granted| {
+        *granted != permissions || grantees.iter().all(|grantee| grantee.key() != *key)
+    });
+    if entries.len() == before {
+        return Ok(());
+    }
+    write(path, entries, [], 0)
+}
+
 /// Replaces all permissions with those of `mode` and those of one grantee.
 pub(crate) fn set(path: &Path, mode: u32, grantee: Grantee, permissions: u16) -> io::Result<()> {
     write(path, entries_of_mode(mode), [grantee], permissions)
@@ -66,11 +91,7 @@ fn write(
     permissions: u16,
 ) -> io::Result<()> {
     for grantee in grantees {
-        let key = match grantee {
-            Grantee::User(id) => (USER_TAG, id),
-            Grantee::Group(id) => (GROUP_TAG, id),
-        };
-        *entries.entry(key).or_default() |= permissions;
+        *entries.entry(grantee.key()).or_default() |= permissions;
     }
     let mask = masked(&mut entries).fold(0, |mask, granted| mask | *granted);
     entries.insert(MASK, mask);

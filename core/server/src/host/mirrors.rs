@@ -108,6 +108,9 @@ struct RuleMirror {
     readable: Option<KeyRanges>,
     /// Whether it has received every change since its last full copy.
     is_synced: bool,
+    /// Whether the last process ended between publishing this mirror and the main one. Copying the main mirror
+    /// would take back a revision that readers have seen, so this one waits for the first full copy.
+    is_ahead: bool,
 }
 
 impl Mirrors {
@@ -119,9 +122,15 @@ impl Mirrors {
         for (rule, reports) in &layout.rules {
             let link = layout.paths.rule_link(&rule.subject);
             obsolete.retain(|other| *other != link);
+            let writer = MirrorWriter::open(layout.rule_options(link, Some(rule)), reports.clone())?;
+            let is_ahead = writer
+                .current()
+                .zip(main.current())
+                .is_some_and(|(own, main)| own.revision() > main.revision());
             rules.push(RuleMirror {
                 rule: rule.clone(),
-                writer: MirrorWriter::open(layout.rule_options(link, Some(rule)), reports.clone())?,
+                writer,
+                is_ahead,
                 readable: None,
                 is_synced: false,
             });
@@ -165,6 +174,7 @@ impl Mirrors {
         for mirror in &mut self.rules {
             if let Some(readable) = &mirror.readable {
                 mirror.is_synced = publish(&mut mirror.writer, &readable.intersection(ranges));
+                mirror.is_ahead = false;
             }
         }
         publish(&mut self.main, ranges)
@@ -187,7 +197,7 @@ impl Mirrors {
         for mirror in self
             .rules
             .iter_mut()
-            .filter(|mirror| !mirror.is_synced && mirror.writer.may_try())
+            .filter(|mirror| !mirror.is_synced && !mirror.is_ahead && mirror.writer.may_try())
         {
             if let Some(readable) = &mirror.readable {
                 mirror.is_synced = mirror

@@ -1,7 +1,7 @@
 //! The rules that give roles to the processes of this host: `--local-access SUBJECT=ROLE,…`.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::host::{HostPaths, Process, Subject};
@@ -113,7 +113,20 @@ impl Rules {
     /// Parses the rules of the flags and those in the data directory, which also apply after an autostart.
     pub fn load(flags: &[String], paths: &HostPaths) -> Result<Rules, StartError> {
         let file = match std::fs::read_to_string(paths.rules()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                // A client that starts the server passes no rules. The server's group could then read all keys.
+                if flags.is_empty() && !paths.rule_links().is_empty() {
+                    return Err(StartError::Config {
+                        setting: "--local-access",
+                        reason: format!(
+                            "this host had rules at its last start; pass them again or write them to {}, or \
+                             create that file empty to remove all rules",
+                            paths.rules().display()
+                        ),
+                    });
+                }
+                String::new()
+            }
             read => read.map_err(|error| StartError::io("read", &paths.rules(), error))?,
         };
         let lines = flags
@@ -159,21 +172,46 @@ impl Rules {
         roles
     }
 
-    /// Lets the subjects of all rules connect to `socket` and follow the links to their mirrors.
+    /// Lets the subjects of all rules connect to `socket` and follow the links to their mirrors. The subjects
+    /// of removed rules lose that access.
     pub fn open_paths(&self, data_dir: &Path, socket: &Path) -> Result<(), StartError> {
+        let socket_dir = socket.with_file_name(".");
+        let failed = |path: &Path, error| StartError::io("set the access control list of", path, error);
+        let former = self.former_grantees(&HostPaths::new(data_dir));
+        if !former.is_empty() {
+            for dir in [data_dir, &socket_dir] {
+                acl::revoke(dir, &former, acl::SEARCH).map_err(|error| failed(dir, error))?;
+            }
+        }
         if self.is_empty() {
             return Ok(());
         }
-        let socket_dir = socket.with_file_name(".");
         for (path, permissions) in [
             (data_dir, acl::SEARCH),
             (&socket_dir, acl::SEARCH),
             (socket, acl::READ | acl::WRITE),
         ] {
             acl::grant(path, self.iter().map(|rule| rule.grantee()), permissions)
-                .map_err(|error| StartError::io("set the access control list of", path, error))?;
+                .map_err(|error| failed(path, error))?;
         }
         Ok(())
+    }
+
+    /// Returns the users and groups that had a rule at the last start, and no longer have one.
+    fn former_grantees(&self, paths: &HostPaths) -> Vec<Grantee> {
+        let grantee_of = |link: PathBuf| {
+            let id = link.file_name()?.to_str()?.rsplit_once('-')?.1.parse().ok()?;
+            let is_group = link == paths.rule_link(&Subject::Group(id));
+            Some(if is_group {
+                Grantee::Group(id)
+            } else {
+                Grantee::User(id)
+            })
+        };
+        let earlier = paths.rule_links().into_iter().filter_map(grantee_of);
+        earlier
+            .filter(|grantee| self.iter().all(|rule| rule.grantee() != *grantee))
+            .collect()
     }
 
     /// Returns the access of a socket's peer, given as a process and its id.

@@ -1,6 +1,7 @@
 //! Who may read and write what on a host: rules, agents with a user, and the withdrawal of permissions.
 
 mod agents;
+mod faults;
 mod pools;
 
 use std::os::unix::process::CommandExt;
