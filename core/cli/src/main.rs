@@ -54,7 +54,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
         Command::Migrate(migrate) => migrate::run(connection, &migrate, output).await,
         Command::Mirror(command) => mirror::run(connection, command, output).await,
-        Command::Notify(command) => notify::run(&connect(connection)?, command, output).await,
+        Command::Notify(command) => notify::run(connection, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
         Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
         Command::User(command) => users::user(&connect(connection)?, command, output).await,

@@ -5,14 +5,25 @@ use cfgstore_client::{
 };
 use serde_json::{Value, json};
 
-use crate::arguments::{NotifyCommand, SetNotify};
+use crate::arguments::{Connection, NotifyCommand, SetNotify};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
 
-pub async fn run(client: &Client, command: NotifyCommand, output: &mut Output) -> Result<(), Failure> {
+pub async fn run(
+    connection: &Connection,
+    command: NotifyCommand,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let client = &crate::connect(connection)?;
     match command {
         NotifyCommand::Set(set) => {
+            if set.target.smtp.is_some() && set.smtp_user.is_empty() && connection.security.user.is_some() {
+                eprintln!(
+                    "cfgctl: warning: this rule has no login for the mail server. --user and --password log in \
+                     to the store; use --smtp-user and --smtp-password for the mail server"
+                );
+            }
             let rule = rule(*set);
             client.set_notification(&rule).await?;
             let text = format!("notification {} set", rule.name);

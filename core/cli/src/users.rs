@@ -1,7 +1,7 @@
 //! `cfgctl auth`, `cfgctl user` and `cfgctl role`.
 
 use bytes::Bytes;
-use cfgstore_client::{Access, Client, ErrorKind, Permission, Secret};
+use cfgstore_client::{Access, Address, Client, ErrorKind, Permission, Secret};
 use serde_json::json;
 
 use crate::arguments::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
@@ -19,6 +19,13 @@ pub async fn auth(client: &Client, command: AuthCommand, output: &mut Output) ->
         AuthCommand::Enable => {
             grant_root_role(client).await?;
             client.enable_auth().await?;
+            if matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
+                eprintln!(
+                    "cfgctl: note: on the host of a store, root and the unix user that runs cfgstored keep all \
+                     rights without a password. If applications run as that user, give cfgstored a user of its \
+                     own; see docs/local-access.md"
+                );
+            }
             output.print("Authentication Enabled".to_owned(), json!({ "enabled": true }))
         }
         AuthCommand::Disable => {

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use cfgstore_tls::Connector;
+use cfgstore_tls::{Connector, HandshakeError};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
@@ -27,6 +27,7 @@ use crate::endpoint::Endpoint;
 use crate::fork::SocketFd;
 use crate::login::{Token, has_token};
 use crate::options::Options;
+use crate::plain::{AlertFlag, PlainSocket};
 use crate::refusal::{Effect, Failure, NO_USER};
 use crate::tls::TlsSocket;
 
@@ -107,6 +108,7 @@ struct Shared {
     origin: Uri,
     client_name: Option<HeaderValue>,
     socket: Arc<SocketFd>,
+    alert: AlertFlag,
 }
 
 impl Connection {
@@ -121,13 +123,18 @@ impl Connection {
             socket.check_private()?;
         }
         let second = socket.second_fd()?;
+        let alert = AlertFlag::default();
         let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
             Endpoint::Tcp(member) if member.tls => {
                 let (socket, acceptance) =
                     TlsSocket::connect(setup.connector()?, &member.host, socket).await?;
                 (Box::new(socket), Some(acceptance))
             }
-            Endpoint::Tcp(_) | Endpoint::Unix(_) => (Box::new(socket), None),
+            Endpoint::Tcp(_) => {
+                let (socket, acceptance) = PlainSocket::new(socket, &setup.alert, &alert);
+                (Box::new(socket), acceptance)
+            }
+            Endpoint::Unix(_) => (Box::new(socket), None),
         };
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
@@ -157,6 +164,7 @@ impl Connection {
             origin,
             client_name: setup.client_name.clone(),
             socket: Arc::new(second),
+            alert,
         };
         Ok(Connection {
             requests,
@@ -251,8 +259,15 @@ impl Service<Request<Body>> for Connection {
             headers.extend(HeaderMap::clone(metadata));
         }
         let response = self.requests.try_send_request(request);
+        let alert = self.shared.alert.clone();
         Box::pin(async move {
             response.await.map_err(|mut error| {
+                if alert.is_set() {
+                    return TransportError {
+                        sent: false,
+                        cause: HandshakeError::tls_required().to_string(),
+                    };
+                }
                 let sent = error.take_message().is_none() && !was_refused(error.error());
                 TransportError {
                     sent,
@@ -273,6 +288,7 @@ pub(crate) struct Setup {
     pub connect_timeout: Duration,
     tls: TlsOptions,
     connector: OnceLock<Connector>,
+    alert: AlertFlag,
 }
 
 impl Setup {
@@ -285,6 +301,7 @@ impl Setup {
             connect_timeout: options.connect_timeout,
             tls: options.tls.clone(),
             connector: OnceLock::new(),
+            alert: AlertFlag::default(),
         }
     }
 

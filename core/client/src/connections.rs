@@ -343,7 +343,10 @@ fn permanent_error(endpoint: &Endpoint, error: &io::Error) -> Option<Error> {
         return (!error.retryable()).then(|| error.clone());
     }
     if let Some(error) = cause::<SettingsError>(error) {
-        return Some(Error::invalid(format!("cannot connect to {endpoint}: {error}")));
+        return Some(Error::new(
+            ErrorKind::Tls,
+            format!("cannot connect to {endpoint}: {error}"),
+        ));
     }
     if let Some(untrusted) = cause::<UntrustedPath>(error) {
         return Some(Error::new(

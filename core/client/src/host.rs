@@ -20,13 +20,23 @@ const RULE_LINK_PREFIX: &str = "mirror-for-";
 /// relative paths in the XDG variables count as unset.
 pub fn default_data_dir() -> PathBuf {
     resolve_data_dir(
-        |name| {
-            std::env::var_os(name)
-                .filter(|value| !value.is_empty())
-                .map(PathBuf::from)
-        },
+        path_variable,
         Path::new(SYSTEM_DATA_DIR).exists() || crate::sys::effective_user_id() == 0,
     )
+}
+
+/// Like [`default_data_dir`], but skips a `/var/lib/cfgstore` whose owner could replace a private agent.
+pub(crate) fn default_private_data_dir() -> PathBuf {
+    match crate::trust::check_private(Path::new(SYSTEM_DATA_DIR)) {
+        Ok(()) => default_data_dir(),
+        Err(_) => resolve_data_dir(path_variable, false),
+    }
+}
+
+fn path_variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name)
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
 }
 
 const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";

@@ -51,6 +51,7 @@ mod notification_target;
 mod notifications;
 mod options;
 mod pin;
+mod plain;
 mod readable;
 mod refusal;
 mod replaced;

@@ -84,7 +84,11 @@ impl Options {
 
     /// Returns the paths of the embedded store, or of the agent if the address selects one.
     pub fn host_paths(&self) -> HostPaths {
-        let data_dir = self.data_dir.clone().unwrap_or_else(host::default_data_dir);
+        let data_dir = match &self.data_dir {
+            Some(dir) => dir.clone(),
+            None if self.has_private_agent() => host::default_private_data_dir(),
+            None => host::default_data_dir(),
+        };
         match &self.address {
             Address::Agent(members) if self.credentials.is_none() && self.tls == TlsOptions::default() => {
                 HostPaths::new(host::agent_dir(&data_dir, members))

@@ -142,7 +142,7 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
 pub const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 
 /// Prefix of an agent's error when its TLS handshake failed with every member.
-pub(crate) const TLS_FAILED: &str = "cfgstore agent: TLS: ";
+pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
 
 /// Prefix of a member's error for a key that changed after the caller's revision.
 pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since revision ";

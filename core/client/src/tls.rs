@@ -18,7 +18,7 @@ pub(crate) struct TlsSocket {
 
 /// Reports whether the server accepted the handshake. In TLS 1.3, a client learns only at its first read that
 /// its certificate was refused. A write that was sent before then would fail with an unknown outcome.
-pub(crate) struct Acceptance(oneshot::Receiver<io::Result<()>>);
+pub(crate) struct Acceptance(pub oneshot::Receiver<io::Result<()>>);
 
 impl Acceptance {
     /// Waits until the task that drives the connection has read from the socket.

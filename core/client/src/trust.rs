@@ -68,7 +68,7 @@ pub(crate) fn check_private(dir: &Path) -> crate::Result<()> {
         {
             let message = format!(
                 "a client with a password or certificate needs an agent of its own, but {} belongs to user {}: \
-                 choose a data directory that belongs to user {}",
+                 set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory that belongs to user {}",
                 path.display(),
                 found.uid(),
                 sys::effective_user_id()

@@ -24,8 +24,8 @@ use crate::error::{Error, ErrorKind};
 use crate::login::has_token;
 use crate::options::Options;
 use crate::pin::ClusterPin;
-pub use crate::refusal::NOTHING_SENT;
-use crate::refusal::{Effect, Failure, TLS_FAILED};
+use crate::refusal::{Effect, Failure};
+pub use crate::refusal::{NOTHING_SENT, TLS_FAILED};
 
 /// If a caller cancels after waiting this long, the member may be stuck, so the next call goes to another
 /// member.

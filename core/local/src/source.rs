@@ -313,7 +313,7 @@ impl Source {
     /// A silent agent is skipped if the request would start it; only reads do that. A failed request is
     /// ignored.
     pub fn refresh_last_error(&mut self) {
-        if self.starts_the_store() && self.heartbeat().silent_ms >= SILENT_MS {
+        if self.starts_the_store() && self.is_silent() {
             return;
         }
         let agent = self
@@ -322,6 +322,15 @@ impl Source {
         if let Ok(Some(agent)) = agent {
             self.record_agent_error(agent);
         }
+    }
+
+    fn is_silent(&mut self) -> bool {
+        if self.reader.is_some() {
+            return self.heartbeat().silent_ms >= SILENT_MS;
+        }
+        // A client with a password keeps no mirror open before its first read.
+        self.locate();
+        !open(&self.mirror_path).is_ok_and(|reader| Heartbeat::of(&reader).silent_ms < SILENT_MS)
     }
 
     fn record_agent_error(&mut self, agent: AgentStatus) {

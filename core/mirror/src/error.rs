@@ -68,7 +68,7 @@ pub enum ReadError {
     },
     /// This process has no permission to read the path.
     #[error(
-        "no permission to read {path}: give cfgstored a --local-access rule for this user",
+        "no permission to read {path}: give cfgstored a --local-access rule for this user, and restart it",
         path = .path.display()
     )]
     Denied {

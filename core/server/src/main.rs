@@ -98,9 +98,9 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
     let name = tokio::select! {
         // An agent that has already been refused must not report that it is ready.
         biased;
-        reason = agent.refused() => {
+        reason = agent.gave_up() => {
             agent.shutdown().await;
-            return Err(format!("{}: {reason}", cfgstore_client::autostart::LOGIN_REFUSED).into());
+            return Err(reason.into());
         }
         name = serving => name,
     };

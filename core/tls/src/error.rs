@@ -39,6 +39,11 @@ impl SettingsError {
 pub struct HandshakeError(pub(crate) String);
 
 impl HandshakeError {
+    /// Returns the error of a client that has sent plain text to a TLS port.
+    pub fn tls_required() -> HandshakeError {
+        HandshakeError("the server requires TLS: use https:// in its URL".to_owned())
+    }
+
     /// Finds a refusal in `error` or its sources. Returns `None` for other failures, such as a lost
     /// connection.
     ///

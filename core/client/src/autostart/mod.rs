@@ -8,8 +8,8 @@
 //! A client running as root starts the server as the owner of the data directory, so that the application
 //! keeps access to the store. The server inherits none of root's secrets, groups or resource limits.
 //!
-//! An agent receives the client's password through a pipe, because other processes can see its arguments and
-//! its environment. Such an agent always runs as the client's user.
+//! An agent receives the client's password file, or else the password through a pipe, because other
+//! processes can see its arguments and its environment. Such an agent always runs as the client's user.
 //!
 //! The server stays in the client's control group. If the client is a systemd service, stopping it also stops
 //! the server until the next client starts it. A separate unit (see `deploy/`) avoids this.
@@ -39,6 +39,9 @@ use spawn::Started;
 
 /// The start of the message with which an agent exits when the members refuse its password.
 pub const LOGIN_REFUSED: &str = "the login of the agent was refused";
+
+/// The start of the message with which an agent exits when it cannot use its TLS files.
+pub const TLS_FILES: &str = "--cacert, --cert or --key";
 
 const POLL: Duration = Duration::from_millis(10);
 
@@ -243,8 +246,11 @@ impl Autostart {
     fn io_error(&self, what: &str, path: &Path, error: &io::Error) -> Error {
         let kind = kind_of(error);
         let advice = match kind {
+            // Write permission for another user's store would bypass all its access rules.
             ErrorKind::Denied => format!(
-                "; give user {} write permission, choose another data directory, or start cfgstored yourself",
+                "; a store that several users share must run as a service, so start that (see \
+                 docs/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
+                 of user {}",
                 sys::effective_user_id()
             ),
             ErrorKind::Exhausted => "; free space on that disk, or choose another data directory".to_owned(),

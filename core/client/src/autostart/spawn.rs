@@ -5,17 +5,17 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, timeout_at};
 
-use super::{LOGIN_REFUSED, kind_of};
+use super::{LOGIN_REFUSED, TLS_FILES, kind_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::HostPaths;
-use crate::{Credentials, TlsOptions, sys};
+use crate::{Credentials, Password, TlsOptions, sys};
 
 /// Maximum length of the readiness line on stdout.
 const LINE_MAX_BYTES: usize = 4096;
@@ -44,11 +44,24 @@ pub(super) struct EarlyExit {
 
 impl EarlyExit {
     pub fn into_error(self, paths: &HostPaths) -> Error {
+        for line in self
+            .log
+            .lines()
+            .filter_map(|line| line.strip_prefix("cfgstored: "))
+        {
+            if line.starts_with(LOGIN_REFUSED) {
+                return Error::new(ErrorKind::Unauthenticated, line);
+            }
+            if let Some(reason) = line.strip_prefix(TLS_FILES) {
+                return Error::new(
+                    ErrorKind::Tls,
+                    format!("the agent cannot use its TLS settings{reason}"),
+                );
+            }
+        }
         let full = self.log.contains("No space left on device")
             || sys::free_bytes(paths.data_dir()).is_ok_and(|free| free < FULL_BELOW_BYTES);
-        let (kind, advice) = if self.log.contains(LOGIN_REFUSED) {
-            (ErrorKind::Unauthenticated, String::new())
-        } else if full {
+        let (kind, advice) = if full {
             (
                 ErrorKind::Exhausted,
                 format!(
@@ -122,6 +135,7 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
     }
     if !members.is_empty() {
         command.arg("--endpoints").arg(members.join(","));
+        command.arg("--give-up-after=5m");
         for (flag, file) in [
             ("--seed", seed),
             ("--cacert", tls.ca_file.as_deref()),
@@ -137,11 +151,14 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         command.args(tls.server_name.iter().map(|name| format!("--server-name={name}")));
         command.args(tls.skip_verify.then_some("--insecure-skip-tls-verify"));
         if let Some(Credentials { user, password }) = credentials {
-            let stdin = pipe_with(password.read()?.expose()).map_err(|error| fault("password", error))?;
-            command
-                .arg(format!("--user={user}"))
-                .arg("--password-file=-")
-                .stdin(stdin);
+            let secret = password.read()?;
+            command.arg(format!("--user={user}"));
+            if let Some(file) = shareable_file(password) {
+                command.arg("--password-file").arg(file);
+            } else {
+                let stdin = pipe_with(secret.expose()).map_err(|error| fault("password", error))?;
+                command.arg("--password-file=-").stdin(stdin);
+            }
         }
     }
     command.current_dir("/").stdout(writer).stderr(written_to);
@@ -181,6 +198,18 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         stdout: String::from_utf8_lossy(&line).into_owned(),
         log: tail(&log, log_start),
     }))
+}
+
+/// Returns the password's file if another process can read it again, and thus follow a change of the password.
+fn shareable_file(password: &Password) -> Option<PathBuf> {
+    let Password::File(path) = password else {
+        return None;
+    };
+    let path = std::path::absolute(path).ok()?;
+    let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc"]
+        .iter()
+        .any(|prefix| path.starts_with(prefix));
+    (path.is_file() && !is_descriptor).then_some(path)
 }
 
 /// Returns a pipe from which `line` can be read.

@@ -66,10 +66,7 @@ fn both_sides_verify_certificates() {
             );
         }
         let missing = client(&|it| it.tls.ca_file = Some(dir.path().join("missing")));
-        assert_eq!(
-            missing.get("a").await.unwrap_err().kind,
-            ErrorKind::InvalidArgument
-        );
+        assert_eq!(missing.get("a").await.unwrap_err().kind, ErrorKind::Tls);
 
         let named = client(&|it| it.tls.server_name = Some("store.test".into()));
         put(&named, "/shop/a").await.unwrap();

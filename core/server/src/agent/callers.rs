@@ -3,6 +3,7 @@
 //! The agent checks no keys itself. It names the roles of the process's rule, and the members enforce them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cfgstore_client::upstream::{AUTHENTICATE, NOTHING_SENT};
 use cfgstore_store::Caller;
@@ -24,6 +25,7 @@ pub(super) const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
 pub(super) struct Callers {
     pub standing: watch::Receiver<Standing>,
     pub audit: Arc<AuditLog>,
+    pub was_called: Arc<AtomicBool>,
 }
 
 /// The condition under which a call was admitted.
@@ -35,6 +37,11 @@ pub(super) enum Admission {
 }
 
 impl Callers {
+    /// Records that the agent is in use.
+    pub fn note_call(&self) {
+        self.was_called.store(true, Ordering::Relaxed);
+    }
+
     /// Sets the headers that identify the caller to the members, or refuses the call.
     pub fn admit(
         &self,
@@ -42,6 +49,7 @@ impl Callers {
         extensions: &Extensions,
         headers: &mut HeaderMap,
     ) -> Result<Admission, Status> {
+        self.note_call();
         headers.remove(ROLES);
         headers.remove(LOCAL_USER);
         let peer = extensions.get::<Peer>();

@@ -42,6 +42,8 @@ pub struct AgentConfig {
     pub max_connections: usize,
     /// How long a clean shutdown waits for calls in flight. Default 5 s.
     pub shutdown_grace: Duration,
+    /// Set if clients start the agent on demand. See [`Agent::gave_up`](super::Agent::gave_up).
+    pub give_up_after: Option<Duration>,
 }
 
 impl AgentConfig {
@@ -60,6 +62,7 @@ impl AgentConfig {
             first_copy_timeout: Duration::from_secs(2),
             max_connections: 10_000,
             shutdown_grace: Duration::from_secs(5),
+            give_up_after: None,
         }
     }
 
@@ -95,7 +98,7 @@ impl AgentConfig {
         }
         if self.tls != TlsOptions::default() {
             cfgstore_tls::Connector::new(&self.tls).map_err(|error| StartError::Config {
-                setting: "--cacert, --cert or --key",
+                setting: cfgstore_client::autostart::TLS_FILES,
                 reason: error.to_string(),
             })?;
         }

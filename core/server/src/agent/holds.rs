@@ -39,6 +39,7 @@ impl agent_server::Agent for Holds {
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
+        self.callers.note_call();
         // A reader asks for the status when it has waited for a revision.
         self.shared.catch_up.notify_one();
         let access = caller::peer_of(&request).local.unwrap_or(LocalAccess::Refused);

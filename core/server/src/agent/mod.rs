@@ -14,6 +14,7 @@
 mod backlog;
 mod callers;
 mod config;
+mod give_up;
 mod holds;
 mod load;
 mod lock_keys;
@@ -27,11 +28,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_client::{Credentials, Password};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
@@ -48,6 +47,7 @@ use crate::net::slots::ConnectionSlots;
 use crate::start_error::StartError;
 use crate::stop::Stop;
 use callers::Callers;
+use give_up::GiveUp;
 use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
@@ -65,11 +65,10 @@ pub struct Agent {
     data_dir: PathBuf,
     socket: PathBuf,
     endpoints: Vec<String>,
-    /// `None` if the agent can recover from refused credentials.
-    sync_state: Option<watch::Receiver<SyncState>>,
 }
 
 struct Running {
+    give_up: GiveUp,
     stop: Arc<Stop>,
     mirror_thread: MirrorThread,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
@@ -101,6 +100,7 @@ impl Agent {
         let rules = Rules::load(&config.local_access, &config.paths())?;
         listener.admit(&rules, &config.data_dir)?;
         let shared = Shared::default();
+        let give_up = GiveUp::new(&config, shared.clone());
         let mut sync_state = shared.sync_state.subscribe();
         let mirror_thread = remote_source::start(&config, &rules, shared.clone()).await?;
         let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
@@ -125,13 +125,6 @@ impl Agent {
         let arrivals = arrivals
             .map(move |arrived| arrived.identified(rules.clone()).map(Ok::<_, Infallible>))
             .buffer_unordered(MAX_UNIDENTIFIED);
-        let has_fixed_password = matches!(
-            config.credentials,
-            Some(Credentials {
-                password: Password::Text(_),
-                ..
-            })
-        );
         let serving = tonic::transport::Server::builder()
             .add_routes(routes)
             .serve_with_incoming_shutdown(arrivals, stop.stopped());
@@ -139,8 +132,8 @@ impl Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
             endpoints: config.upstream.urls(),
-            sync_state: has_fixed_password.then_some(sync_state),
             running: Some(Running {
+                give_up,
                 stop,
                 mirror_thread,
                 serving: tokio::spawn(serving),
@@ -161,6 +154,7 @@ impl Agent {
         let callers = Callers {
             standing: shared.standing.subscribe(),
             audit: Arc::default(),
+            was_called: shared.was_called.clone(),
         };
         let holds = Holds {
             client,
@@ -204,18 +198,16 @@ impl Agent {
         &self.endpoints
     }
 
-    /// Waits until the members refuse a password that the agent cannot read again, and returns the reason.
-    /// The caller should then shut down, so that a client with the new password can start another agent.
-    pub async fn refused(&self) -> String {
-        if let Some(mut state) = self.sync_state.clone()
-            && let Ok(SyncState::Refused(reason)) = state
-                .wait_for(|state| matches!(state, SyncState::Refused(_)))
-                .await
-                .as_deref()
-        {
-            return reason.clone();
+    /// Waits until the agent should be shut down, and returns the reason: the members refuse a password that
+    /// it cannot read again.
+    ///
+    /// With [`AgentConfig::give_up_after`], a wrong or missing password file is also a reason. So is that time
+    /// without a call, if the agent has never reached a member and has no copy to serve.
+    pub async fn gave_up(&self) -> String {
+        match &self.running {
+            Some(running) => running.give_up.reason(running.mirror_thread.mirror()).await,
+            None => std::future::pending().await,
         }
-        std::future::pending().await
     }
 
     /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with
@@ -239,6 +231,7 @@ impl Drop for Agent {
 impl Running {
     async fn end(self) {
         let Running {
+            give_up: _,
             stop,
             mirror_thread,
             mut serving,

@@ -12,6 +12,7 @@ use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -64,6 +65,8 @@ pub(super) struct Shared {
     pub standing: watch::Sender<Standing>,
     /// Signals that a process may wait for a revision that changed no readable key.
     pub catch_up: Arc<Notify>,
+    /// Set by each call of a local process.
+    pub was_called: Arc<AtomicBool>,
 }
 
 impl Default for Shared {
@@ -74,6 +77,7 @@ impl Default for Shared {
             sync_state: watch::Sender::new(SyncState::Starting),
             standing: watch::Sender::new(Standing::Unknown),
             catch_up: Arc::default(),
+            was_called: Arc::default(),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::upstream::TLS_FAILED;
 use cfgstore_client::{Client, Error, ErrorKind};
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::{ReadableRange, RoleAccess, WatchAccessResponse};
@@ -55,7 +56,12 @@ pub(super) async fn follow(client: Client, roles: Vec<String>, standing: watch::
                 REFUSED_BACKOFF
             }
             Err(error) => {
-                set(Standing::Unreachable(error.message));
+                let prefix = if error.kind == ErrorKind::Tls {
+                    TLS_FAILED
+                } else {
+                    ""
+                };
+                set(Standing::Unreachable(format!("{prefix}{}", error.message)));
                 (backoff * 2).min(MAX_BACKOFF)
             }
         };

@@ -11,6 +11,8 @@ use crate::rpc::{self, Needs, Rpc};
 
 /// Number of bytes of a key that the audit log shows.
 const SHOWN_KEY_BYTES: usize = 200;
+/// Number of operations of a transaction whose keys the audit log shows.
+const SHOWN_RANGES: usize = 4;
 
 /// One call and its caller.
 #[derive(Debug)]
@@ -21,6 +23,8 @@ pub(crate) struct Call {
     pub refusal: Option<Status>,
     /// What an administrative call refers to.
     object: OnceLock<String>,
+    /// What any other call refers to, in case it is refused.
+    keys: OnceLock<String>,
 }
 
 impl Call {
@@ -30,6 +34,7 @@ impl Call {
             caller,
             refusal,
             object: OnceLock::new(),
+            keys: OnceLock::new(),
         })
     }
 
@@ -39,9 +44,16 @@ impl Call {
         call.unwrap_or_else(|| Call::new(rpc::properties(""), Caller::default(), None))
     }
 
+    /// Names the keys for the audit line of a refusal. Frequent calls do this only after a failed check.
+    pub fn name_keys<'a>(&self, keys: impl IntoIterator<Item = KeyRange<'a>>) {
+        let mut texts: Vec<_> = keys.into_iter().take(SHOWN_RANGES).map(keys_text).collect();
+        texts.dedup();
+        self.keys.get_or_init(|| texts.join(", "));
+    }
+
     /// Records the result in the audit log if it is a refusal or the call is administrative.
     pub fn audit(&self, log: &AuditLog, error: Option<&Status>) {
-        let object = self.object.get().map(String::as_str);
+        let object = self.object.get();
         let event = if error.is_some_and(|error| self.refusal.is_some() || errors::is_auth_refusal(error)) {
             Event::Refusal
         } else if self.rpc.needs == Needs::Root || object.is_some() {
@@ -53,7 +65,7 @@ impl Call {
             event,
             &self.caller,
             self.rpc.path,
-            object.unwrap_or_default(),
+            object.or(self.keys.get()).map_or("", String::as_str),
             error,
         );
     }

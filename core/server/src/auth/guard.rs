@@ -42,6 +42,7 @@ impl Guard {
         key: &[u8],
         range_end: &[u8],
     ) -> Result<Guard, Status> {
+        call.name_keys([KeyRange::new(key, range_end)]);
         let (key, range_end) = (key.to_vec(), range_end.to_vec());
         Guard::new(ctx, call, move |access| {
             access.check_read(KeyRange::new(&key, &range_end))

@@ -1,10 +1,12 @@
 //! The flags with which an agent identifies itself to the members.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use cfgstore_client::{Credentials, Secret, TlsOptions};
 use clap::Args;
 
+use crate::config::duration;
 use crate::start_error::StartError;
 
 #[derive(Debug, Default, PartialEq, Args)]
@@ -31,6 +33,10 @@ pub(super) struct AgentFlags {
     /// from standard input, and exits when the members refuse it
     #[arg(long, value_name = "FILE", help_heading = "Agent")]
     password_file: Option<PathBuf>,
+    /// Exit after this time without a call, if no member was ever reached and there is no copy to serve. Also
+    /// exit when the password no longer works. Clients set this for the agents that they start
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, help_heading = "Agent")]
+    pub give_up_after: Option<Duration>,
 }
 
 impl AgentFlags {
@@ -75,8 +81,8 @@ impl AgentFlags {
         }
         Err(StartError::Config {
             setting: "--endpoints",
-            reason: "is required with --cacert, --cert, --key, --server-name, --user and --password-file; a member \
-                     uses --cert-file, --key-file and --trusted-ca-file"
+            reason: "is required with --cacert, --cert, --key, --server-name, --user, --password-file and \
+                     --give-up-after; a member uses --cert-file, --key-file and --trusted-ca-file"
                 .to_owned(),
         })
     }

@@ -256,6 +256,7 @@ impl Flags {
         config.local_access = self.local_access.clone();
         config.tls = tls;
         config.credentials = self.agent.credentials()?;
+        config.give_up_after = self.agent.give_up_after;
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();
         let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());

@@ -44,8 +44,30 @@ pub(crate) fn open(paths: &HostPaths) -> Result<DataDirLock, StartError> {
         .map_err(|error| StartError::io("create the data directory", data_dir, error))?;
     trust::check(data_dir).map_err(StartError::Untrusted)?;
     let lock = lock(&paths.lock(), data_dir)?;
+    check_user(paths)?;
     make_private(paths)?;
     Ok(lock)
+}
+
+/// Keeps root from leaving files in a store that another user's clients start, because that user could not open
+/// them. A foreign directory alone is only worth a warning: it is usual for the volume of a container.
+fn check_user(paths: &HostPaths) -> Result<(), StartError> {
+    let owner = paths.data_dir().metadata().map_or(0, |found| found.uid());
+    if owner == 0 || !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let reason = format!(
+        "{} belongs to user {owner}, who cannot open the files that root creates: run cfgstored as that user",
+        paths.data_dir().display()
+    );
+    if paths.autostart_lock().exists() {
+        return Err(StartError::Config {
+            setting: "--data-dir",
+            reason,
+        });
+    }
+    tracing::warn!("{reason}");
+    Ok(())
 }
 
 /// Closes the files that earlier releases left readable for the group, which may include users with a rule.

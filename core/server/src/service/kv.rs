@@ -37,6 +37,16 @@ impl Kv {
         Ok(done)
     }
 
+    async fn authorize(&self, call: &Call, caller: &Caller, command: &Command) -> Result<(), Status> {
+        let result = self.ctx.authorize(caller, command).await;
+        result.inspect_err(|_| match command {
+            Command::Put(put) => call.name_keys([KeyRange::Single(&put.key)]),
+            Command::DeleteRange(delete) => call.name_keys([KeyRange::new(&delete.key, &delete.range_end)]),
+            Command::Txn(txn) => call.name_keys(keys_of(txn)),
+            _ => {}
+        })
+    }
+
     fn check_size(&self, request: &impl Message) -> Result<(), Status> {
         if request.encoded_len() > self.ctx.config.max_request_bytes {
             return Err(errors::too_large());
@@ -45,7 +55,12 @@ impl Kv {
     }
 
     /// Executes a read-only transaction on this member's state.
-    async fn read_txn(&self, caller: &Caller, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn read_txn(
+        &self,
+        call: &Call,
+        caller: &Caller,
+        txn: Txn,
+    ) -> Result<Response<pb::TxnResponse>, Status> {
         let command = Command::Txn(txn);
         cfgstore_store::check(&command, &self.ctx.limits()).map_err(errors::of_command)?;
         let Command::Txn(txn) = command else {
@@ -53,7 +68,10 @@ impl Kv {
         };
         let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
-        state.authorize_txn(caller, &txn).map_err(errors::of_auth)?;
+        state
+            .authorize_txn(caller, &txn)
+            .inspect_err(|_| call.name_keys(keys_of(&txn)))
+            .map_err(errors::of_auth)?;
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
         self.read(keys > INLINE_KEYS, move || {
             let outcome = state.read_txn(&txn).map_err(errors::of_command)?;
@@ -62,9 +80,14 @@ impl Kv {
         .await
     }
 
-    async fn write_txn(&self, caller: Caller, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn write_txn(
+        &self,
+        call: &Call,
+        caller: Caller,
+        txn: Txn,
+    ) -> Result<Response<pb::TxnResponse>, Status> {
         let command = Command::Txn(txn);
-        self.ctx.authorize(&caller, &command).await?;
+        self.authorize(call, &caller, &command).await?;
         let Command::Txn(txn) = command else {
             unreachable!("the command was built as a transaction above")
         };
@@ -94,6 +117,16 @@ impl Kv {
             read()
         }
     }
+}
+
+/// Returns the keys of a transaction's operations, without those of nested transactions.
+fn keys_of(txn: &Txn) -> impl Iterator<Item = KeyRange<'_>> {
+    txn.success.iter().chain(&txn.failure).filter_map(|op| match op {
+        TxnOp::Put(put) => Some(KeyRange::Single(&put.key)),
+        TxnOp::Range(range) => Some(KeyRange::new(&range.key, &range.range_end)),
+        TxnOp::DeleteRange(delete) => Some(KeyRange::new(&delete.key, &delete.range_end)),
+        TxnOp::Txn(_) => None,
+    })
 }
 
 /// Returns the maximum quota cost of a transaction, which is that of its more expensive branch.
@@ -146,7 +179,8 @@ impl kv_server::Kv for Kv {
         let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
         let keys = KeyRange::new(&range.key, &range.range_end);
-        auth::check(&state, &call.caller, |access| access.check_read(keys))?;
+        auth::check(&state, &call.caller, |access| access.check_read(keys))
+            .inspect_err(|_| call.name_keys([keys]))?;
         self.read(state.keys_to_visit(&range) > INLINE_KEYS, move || {
             let outcome = state.range(&range).map_err(errors::of_command)?;
             bounded(convert::range_response(header, &outcome, range.keys_only), true)
@@ -185,12 +219,12 @@ impl kv_server::Kv for Kv {
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let caller = caller::of(&request);
+        let (call, caller) = (Call::of(&request), caller::of(&request));
         let request = request.into_inner();
         self.check_size(&request)?;
         let cost = PUT_COST_BYTES + request.key.len() + request.value.len();
         let command = Command::Put(convert::put(request));
-        self.ctx.authorize(&caller, &command).await?;
+        self.authorize(&call, &caller, &command).await?;
         self.ctx.check_quota(cost).await?;
         let Done { outcome, header } = self.write(caller, command).await?;
         match outcome {
@@ -203,11 +237,11 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let caller = caller::of(&request);
+        let (call, caller) = (Call::of(&request), caller::of(&request));
         let request = request.into_inner();
         self.check_size(&request)?;
         let command = Command::DeleteRange(convert::delete_range(request));
-        self.ctx.authorize(&caller, &command).await?;
+        self.authorize(&call, &caller, &command).await?;
         let Done { outcome, header } = self.write(caller, command).await?;
         let Outcome::DeleteRange(outcome) = outcome else {
             return Err(mismatch(&outcome));
@@ -218,19 +252,19 @@ impl kv_server::Kv for Kv {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let caller = caller::of(&request);
+        let (call, caller) = (Call::of(&request), caller::of(&request));
         let request = request.into_inner();
         self.check_size(&request)?;
         // Clients verify a token with an empty transaction, which as in etcd needs no leader.
         let serializable = is_serializable(&request) || request == pb::TxnRequest::default();
         let txn = convert::txn(request)?;
         if !txn.is_read_only() {
-            return self.write_txn(caller, txn).await;
+            return self.write_txn(&call, caller, txn).await;
         }
         if !serializable {
             self.ctx.linearizable().await?;
         }
-        self.read_txn(&caller, txn).await
+        self.read_txn(&call, &caller, txn).await
     }
 
     async fn compact(

@@ -61,6 +61,7 @@ pub(crate) async fn guard(
     lease: i64,
 ) -> Result<Guard, Status> {
     let ((start, end), key) = (range_of(name), key_of(name, lease));
+    call.name_keys([KeyRange::Single(name)]);
     Guard::new(ctx, call, move |access| {
         access.check_read(KeyRange::new(&start, &end))?;
         access.check_write(KeyRange::Single(&key))

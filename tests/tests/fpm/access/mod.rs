@@ -2,6 +2,7 @@
 
 mod agents;
 mod faults;
+mod mistakes;
 mod pools;
 
 use std::os::unix::process::CommandExt;

@@ -65,7 +65,7 @@ async fn each_event_is_one_line_without_a_secret() {
         "admin||Auth/RoleGrantPermission|role b, ReadWrite on [b/, b0)|ok",
         "admin||Auth/AuthEnable||ok",
         "login|a|Auth/Authenticate||ok",
-        "refusal|a|KV/Put||permission denied",
+        "refusal|a|KV/Put|b/k|permission denied",
         "refusal|a|Watch/Watch|b/k|permission denied",
         "refusal||Auth/UserList||invalid auth token",
         "login|x\ny|Auth/Authenticate||authentication failed, invalid user ID or password",

@@ -1,0 +1,77 @@
+//! Decides when an agent exits by itself, so that wrong settings leave no process behind, and so that a client
+//! with the right password can start another agent.
+
+use std::future::pending;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cfgstore_client::Password;
+use cfgstore_client::autostart::LOGIN_REFUSED;
+
+use super::AgentConfig;
+use super::remote_source::{Shared, SyncState};
+use crate::host::mirror::Mirror;
+
+/// The conditions under which an agent exits.
+pub(super) struct GiveUp {
+    /// `None` if the agent has no password, or waits for its file to be corrected.
+    password: Option<Password>,
+    unused_for: Option<Duration>,
+    shared: Shared,
+}
+
+impl GiveUp {
+    pub fn new(config: &AgentConfig, shared: Shared) -> GiveUp {
+        let unused_for = config.give_up_after;
+        let password = config.credentials.clone().map(|credentials| credentials.password);
+        GiveUp {
+            password: password
+                .filter(|password| unused_for.is_some() || matches!(password, Password::Text(_))),
+            unused_for,
+            shared,
+        }
+    }
+
+    /// Waits until a condition holds, and describes it.
+    pub async fn reason(&self, mirror: &Mirror) -> String {
+        tokio::select! {
+            Some(reason) = self.failed_login() => reason,
+            Some(reason) = self.unused(mirror) => reason,
+            else => pending().await,
+        }
+    }
+
+    async fn failed_login(&self) -> Option<String> {
+        let password = self.password.as_ref()?;
+        let mut states = self.shared.sync_state.subscribe();
+        loop {
+            let state = states.borrow_and_update().clone();
+            match state {
+                SyncState::Refused(reason) => return Some(format!("{LOGIN_REFUSED}: {reason}")),
+                // The file may have been temporary, and the next client may have another one.
+                SyncState::Failed(_) => {
+                    if let Err(error) = password.read() {
+                        return Some(error.message);
+                    }
+                }
+                SyncState::Starting | SyncState::Following => {}
+            }
+            states.changed().await.ok()?;
+        }
+    }
+
+    async fn unused(&self, mirror: &Mirror) -> Option<String> {
+        let period = self.unused_for?;
+        loop {
+            tokio::time::sleep(period).await;
+            if self.shared.cluster.id() != 0 || mirror.progress().borrow().revision > 0 {
+                return None;
+            }
+            if !self.shared.was_called.swap(false, Relaxed) {
+                return Some(format!(
+                    "no member was ever reached, and no client has called for {period:?}"
+                ));
+            }
+        }
+    }
+}
