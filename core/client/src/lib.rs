@@ -55,6 +55,7 @@ mod notification_target;
 mod notifications;
 mod options;
 mod pin;
+mod plain;
 mod readable;
 mod refusal;
 mod replaced;

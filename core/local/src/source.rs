@@ -221,6 +221,7 @@ impl Source {
                 let paths = HostPaths::new(self.socket.with_file_name(""));
                 paths
                     .own_rule_link()
+                    .or_else(|| rule_link_beside(self.options.mirror_dir.as_deref()?))
                     .or_else(|| self.options.mirror_dir.clone())
                     .unwrap_or_else(|| paths.mirror_link())
             }
@@ -312,7 +313,7 @@ impl Source {
     /// A silent agent is skipped if the request would start it; only reads do that. A failed request is
     /// ignored.
     pub fn refresh_last_error(&mut self) {
-        if self.starts_the_store() && self.heartbeat().silent_ms >= SILENT_MS {
+        if self.starts_the_store() && self.is_silent() {
             return;
         }
         let agent = self
@@ -321,6 +322,15 @@ impl Source {
         if let Ok(Some(agent)) = agent {
             self.record_agent_error(agent);
         }
+    }
+
+    fn is_silent(&mut self) -> bool {
+        if self.reader.is_some() {
+            return self.heartbeat().silent_ms >= SILENT_MS;
+        }
+        // A client with a password keeps no mirror open before its first read.
+        self.locate();
+        !open(&self.mirror_path).is_ok_and(|reader| Heartbeat::of(&reader).silent_ms < SILENT_MS)
     }
 
     fn record_agent_error(&mut self, agent: AgentStatus) {
@@ -360,6 +370,12 @@ impl Source {
     fn cluster_id(&self) -> u64 {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.cluster_id())
     }
+}
+
+/// Searches for the link of this process's rule, if `mirror` is the main link of a data directory.
+fn rule_link_beside(mirror: &Path) -> Option<PathBuf> {
+    let paths = HostPaths::new(mirror.parent()?);
+    (paths.mirror_link() == mirror).then(|| paths.own_rule_link())?
 }
 
 /// Opens a mirror, unless an untrusted user could have created it.

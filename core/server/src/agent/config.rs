@@ -55,6 +55,8 @@ pub struct AgentConfig {
     pub host_whitelist: Vec<String>,
     /// Optional metrics, and where metrics are pushed.
     pub metrics: MetricsConfig,
+    /// Set if clients start the agent on demand. See [`Agent::gave_up`](super::Agent::gave_up).
+    pub give_up_after: Option<Duration>,
 }
 
 impl AgentConfig {
@@ -78,6 +80,7 @@ impl AgentConfig {
             metrics_tls: TlsConfig::default(),
             host_whitelist: Vec::new(),
             metrics: MetricsConfig::default(),
+            give_up_after: None,
         }
     }
 
@@ -113,7 +116,7 @@ impl AgentConfig {
         }
         if self.tls != TlsOptions::default() {
             cfgstore_tls::Connector::new(&self.tls).map_err(|error| StartError::Config {
-                setting: "--cacert, --cert or --key",
+                setting: cfgstore_client::autostart::TLS_FILES,
                 reason: error.to_string(),
             })?;
         }

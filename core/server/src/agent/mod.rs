@@ -16,6 +16,7 @@ mod backlog;
 mod callers;
 mod change_lag;
 mod config;
+mod give_up;
 mod holds;
 mod load;
 mod lock_keys;
@@ -30,11 +31,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_client::{Credentials, Password};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
 use tonic::service::Routes;
 
 pub use config::AgentConfig;
@@ -51,6 +50,7 @@ use crate::role::Role;
 use crate::start_error::StartError;
 use crate::trace::{SpanKind, Tracer};
 use callers::Callers;
+use give_up::GiveUp;
 use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
@@ -68,13 +68,12 @@ pub struct Agent {
     endpoints: Vec<String>,
     metrics_urls: Vec<String>,
     registry: Registry,
-    /// `None` if the agent can recover from refused credentials.
-    sync_state: Option<watch::Receiver<SyncState>>,
 }
 
 struct Running {
     monitor: Arc<Monitor>,
     tracer: Tracer,
+    give_up: GiveUp,
     mirror_thread: MirrorThread,
     reporting: Reporting,
     serving: Serving,
@@ -125,13 +124,6 @@ impl Agent {
                 return Err(error);
             }
         };
-        let has_fixed_password = matches!(
-            config.credentials,
-            Some(Credentials {
-                password: Password::Text(_),
-                ..
-            })
-        );
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
         let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, |arrivals| {
             tonic::transport::Server::builder()
@@ -144,7 +136,6 @@ impl Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
             endpoints: config.upstream.urls(),
-            sync_state: has_fixed_password.then_some(sync_state),
             metrics_urls: monitor
                 .listening
                 .listen_metrics
@@ -156,6 +147,7 @@ impl Agent {
                 pushing: Pushing::start(&monitor.registry, &config.metrics, &config.otlp),
                 monitor,
                 tracer,
+                give_up: GiveUp::new(&config),
                 mirror_thread,
                 reporting,
                 serving,
@@ -173,6 +165,7 @@ impl Agent {
         let callers = Callers {
             standing: shared.standing.subscribe(),
             audit: Arc::default(),
+            was_called: shared.was_called.clone(),
         };
         monitor.registry.register(&callers.audit);
         let holds = Holds {
@@ -228,18 +221,16 @@ impl Agent {
         &self.registry
     }
 
-    /// Waits until the members refuse a password that the agent cannot read again, and returns the reason.
-    /// The caller should then shut down, so that a client with the new password can start another agent.
-    pub async fn refused(&self) -> String {
-        if let Some(mut state) = self.sync_state.clone()
-            && let Ok(SyncState::Refused(reason)) = state
-                .wait_for(|state| matches!(state, SyncState::Refused(_)))
-                .await
-                .as_deref()
-        {
-            return reason.clone();
+    /// Waits until the agent should be shut down, and returns the reason: the members refuse a password that
+    /// it cannot read again.
+    ///
+    /// With [`AgentConfig::give_up_after`], a wrong or missing password file is also a reason. So is that time
+    /// without a call, if the agent has never reached a member and has no copy to serve.
+    pub async fn gave_up(&self) -> String {
+        match &self.running {
+            Some(running) => running.give_up.reason(&running.monitor).await,
+            None => std::future::pending().await,
         }
-        std::future::pending().await
     }
 
     /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with
@@ -265,6 +256,7 @@ impl Running {
         let Running {
             monitor,
             tracer,
+            give_up: _,
             mirror_thread,
             reporting,
             mut serving,

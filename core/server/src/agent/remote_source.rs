@@ -11,6 +11,7 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -70,6 +71,8 @@ pub(super) struct Shared {
     /// Signals that a process may wait for a revision that changed no readable key.
     pub catch_up: Arc<Notify>,
     pub upstream: Arc<Upstream>,
+    /// Set by each call of a local process.
+    pub was_called: Arc<AtomicBool>,
 }
 
 impl Default for Shared {
@@ -81,6 +84,7 @@ impl Default for Shared {
             standing: watch::Sender::new(Standing::Unknown),
             catch_up: Arc::default(),
             upstream: Arc::default(),
+            was_called: Arc::default(),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Who may read and write what on a host: rules, agents with a user, and the withdrawal of permissions.
 
 mod agents;
+mod faults;
 mod metrics;
+mod mistakes;
 mod pools;
 
 use std::os::unix::process::CommandExt;
