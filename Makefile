@@ -3,8 +3,8 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 
-.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions soak
-.PHONY: bench bench-php bench-languages bench-cluster fmt clean
+.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring soak
+.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -15,11 +15,13 @@ help:
 	@echo "make test               Builds and runs every test (needs root; under 35 minutes on 2 cores)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
+	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
 	@echo "make bench-cluster      Measures three members beside three of etcd (MODE=full loads a million keys)."
+	@echo "make bench-monitoring   Measures the CPU share of metrics and spans on a busy member (needs root)."
 
 setup:
 	@scripts/setup.sh
@@ -55,6 +57,9 @@ test-php-debug: setup-test build
 test-php-versions: setup-test build
 	@scripts/test-php-versions.sh
 
+test-monitoring: setup-test build
+	@scripts/test-monitoring.sh --full
+
 bench-php: setup-test build
 	@php-ext/bench/bench.sh
 
@@ -64,6 +69,9 @@ bench-languages: build
 
 bench-cluster: setup-test build
 	@scripts/bench-cluster.sh $(MODE)
+
+bench-monitoring: setup-test build
+	@unshare --net tests/foreign/monitoring/bench.py
 
 bench: setup
 	@scripts/bench.sh

@@ -89,6 +89,7 @@ beside "build of the tests" "build of foreign clients" scripts/foreign.sh "$CFGS
 beside "build of the tests" "extension tests under valgrind" env CFGSTORE_BUILD_DIR="$checked" php-ext/run-tests.sh --valgrind
 beside "build of foreign clients" "documentation and its examples" \
     env RUSTDOC="$PWD/scripts/rustdoc-and-tests.sh" scripts/cargo-checked.sh "$checked/profile.toml" test --doc
+beside "build of the tests" "monitoring" scripts/test-monitoring.sh
 step "extension tests"             php-ext/run-tests.sh
 step "php examples"                scripts/test-examples.sh
 step "python tests"                scripts/test-python.sh
@@ -105,6 +106,7 @@ join "build of foreign clients"
 step "whole-system tests"          scripts/test-package.py cfgstore-tests --without $loaded -- --test-threads=1
 join "extension tests under valgrind"
 join "documentation and its examples"
+join "monitoring"
 step "tests under load"            scripts/test-package.py cfgstore-tests $loaded -- --test-threads=1
 
 echo

@@ -33,7 +33,7 @@ show() { # show COMMAND…: prints the command, then its output
     printf '%s\n' "$line"
     "$@" | sed 's/^/  /'
 }
-page() { curl --silent --fail --max-time 10 "http://127.0.0.1:$port/"; }
+page() { curl --silent --fail --max-time 10 "http://127.0.0.1:$port/${1:-}"; }
 field() { page | sed -n "s/.*id=\"$1\">\(.*\)/\1/p"; }
 until_true() { local tries; for tries in {1..400}; do "$@" && return; sleep 0.05; done; return 1; }
 soon() { # soon COMMAND…: retries with remote members, whose writes reach this host's mirror after a short delay
@@ -52,6 +52,14 @@ await() { # await FILE TEXT: waits until the file contains the text
 }
 in_queue() { # in_queue COUNT: checks the number of workers that hold or wait for the lock; each has one key
     [ "$("$build/cfgctl" get --prefix --keys-only /_cfgstore/lock//shop/nightly-export/ | wc -l)" -eq "$1" ]
+}
+link_metrics() { # points nginx to the socket of the embedded store or the agent, whichever counts the shop's requests
+    local socket
+    for socket in "$CFGSTORE_DATA_DIR"/{.,agents*/*}/cfgstore.sock; do
+        ln -sf "$socket" "$run/metrics.sock"
+        page metrics | grep '^cfgstore_php_requests_total{pool="shop"} [1-9]' >/dev/null && return
+    done
+    return 1
 }
 fill() { sed -e "s|@RUN@|$run|g" -e "s|@SHOP@|$shop|g" -e "s|@PORT@|$port|g" -e "s|@USER@|$2|g" "$1"; }
 
@@ -111,6 +119,10 @@ INI
     local order="first: waits first: holds second: waits first: releases second: holds second: releases"
     [ "$(cut -d' ' -f1,2 "$run/lock.log" | xargs)" = "$order" ] || { echo "demo: the workers did not take turns" >&2; exit 1; }
 
+    say "5. The host reports requests, errors and the revision in use. The shop has no code for that."
+    until_true link_metrics || { echo "demo: the metrics page does not show the shop's requests" >&2; exit 1; }
+    page metrics | grep -E '^cfgstore_(php_(requests_total|request_errors_total|revision).*"shop"|locks_acquired)' | sed 's/^/  /'
+
     say "Done. The page reads its configuration from shared memory, and sees every change on the next request."
     cat <<END
   Open:        http://127.0.0.1:$port/
@@ -119,6 +131,7 @@ INI
   Watch it:    tail -f $run/watch.log
   In PHP:      PHP_INI_SCAN_DIR=:$run/php.d $php -r 'print_r((new Cfgstore\Client())->get("database"));'
   Stop it:     make demo-stop        (the data stays in $run/store; make demo runs it again)
+  Metrics:     http://127.0.0.1:$port/metrics
 END
 }
 

@@ -1,0 +1,105 @@
+# scripts/monitoring-files.py turns each entry into a Prometheus rule and a Datadog monitor.
+# "and on (job, instance) cfgstore_build_info" keeps a rule from firing for an etcd in the same Prometheus.
+PhpErrors:
+  severity: critical
+  summary: More than 5% of the requests of a PHP pool fail.
+  action: Look for a recent change with `cfgctl log`, and undo it with `cfgctl rollback`.
+  prometheus: >-
+    sum by (job, pool) (rate(cfgstore_php_request_errors_total[5m]))
+    / sum by (job, pool) (rate(cfgstore_php_requests_total[5m])) > 0.05
+  for: 5m
+  datadog: >-
+    sum(last_5m):sum:cfgstore.php.request.errors.count{*} by {pool}.as_count()
+    / sum:cfgstore.php.requests.count{*} by {pool}.as_count() > 0.05
+OldConfiguration:
+  severity: warning
+  summary: A host reads a configuration that has not been confirmed for 30 seconds.
+  action: Read the log of the host's cfgstored, and run `cfgctl endpoint health` against the members.
+  prometheus: cfgstore_mirror_age_seconds > 30
+  for: 2m
+  datadog: min(last_2m):max:cfgstore.mirror.age{*} by {host} > 30
+MirrorFailing:
+  severity: critical
+  summary: A host cannot publish changes to its processes.
+  action: Check the free space with `df /dev/shm`.
+  prometheus: cfgstore_mirror_failing == 1
+  for: 1m
+  datadog: min(last_1m):max:cfgstore.mirror.failing{*} by {host} > 0
+MembersUnreachable:
+  severity: warning
+  summary: An agent does not follow the members.
+  action: Read the agent's log, and run `cfgctl endpoint health` against the members.
+  prometheus: cfgstore_upstream_connected == 0
+  for: 1m
+  datadog: max(last_1m):min:cfgstore.upstream.connected{*} by {host} < 1
+AgentDown:
+  severity: warning
+  summary: An agent or an embedded store does not report.
+  action: Check it with `systemctl status cfgstore-agent`.
+  prometheus: up{job=~"cfgstore-agent.*"} == 0
+  for: 3m
+  datadog: max(last_5m):max:cfgstore.build_info{!role:member} by {host} < 1
+  datadog_options: {notify_no_data: true, no_data_timeframe: 10}
+MemberDown:
+  severity: warning
+  summary: A member does not respond.
+  action: Restart or replace it before another member fails.
+  prometheus: up{job=~"cfgstore-member.*"} == 0
+  for: 3m
+  datadog: '"etcd.prometheus.health".over("*").by("host","endpoint").last(5).count_by_status()'
+  datadog_options: {thresholds: {critical: 4, ok: 1}, notify_no_data: true, no_data_timeframe: 3}
+NoLeader:
+  severity: critical
+  summary: A member has no leader and accepts no writes.
+  action: Check with `cfgctl endpoint status` whether a majority of the members is running.
+  prometheus: etcd_server_has_leader == 0 and on (job, instance) cfgstore_build_info
+  for: 1m
+  datadog: max(last_1m):min:etcd.server.has_leader{*} by {host} < 1
+QuotaLow:
+  severity: warning
+  summary: The store uses more than 80% of its quota.
+  action: Discard old revisions with `cfgctl compaction`, and set `--auto-compaction-retention`.
+  prometheus: >-
+    etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.8
+    and on (job, instance) cfgstore_build_info
+  for: 10m
+  datadog: >-
+    min(last_10m):max:etcd.mvcc.db.total.size.in_use.bytes{*} by {host}
+    / max:etcd.server.quota.backend.bytes{*} by {host} > 0.8
+DiskLow:
+  severity: warning
+  summary: A member's disk has less free space than two snapshots and 256 MiB.
+  action: Free space in the file system of the data directory, or enlarge it.
+  prometheus: cfgstore_disk_free_bytes - 2 * (cfgstore_store_live_bytes + cfgstore_store_history_bytes) < 268435456
+  for: 5m
+  datadog: >-
+    max(last_5m):min:cfgstore.disk.free_bytes{*} by {host}
+    - 2 * (max:cfgstore.store.live_bytes{*} by {host} + max:cfgstore.store.history_bytes{*} by {host}) < 268435456
+NoSpace:
+  severity: critical
+  summary: The quota is exhausted or a member's disk is full.
+  action: Free space, and run `cfgctl alarm disarm` if the cause was the quota.
+  prometheus: cfgstore_alarm{kind="nospace"} == 1
+  for: 1m
+  datadog: min(last_1m):max:cfgstore.alarm{kind:nospace} by {host} > 0
+Corrupt:
+  severity: critical
+  summary: The corruption alarm is active.
+  action: Find the member with `cfgctl alarm list`, and replace it.
+  prometheus: cfgstore_alarm{kind="corrupt"} == 1
+  for: 0m
+  datadog: max(last_1m):max:cfgstore.alarm{kind:corrupt} by {host} > 0
+LocksLost:
+  severity: warning
+  summary: A process lost a lock while it held it.
+  action: Check whether the protected job ran twice, and read the log of the host's cfgstored.
+  prometheus: increase(cfgstore_locks_lost_total[10m]) > 0
+  for: 0m
+  datadog: sum(last_10m):sum:cfgstore.locks.lost.count{*} by {host}.as_count() > 0
+NotificationsFailing:
+  severity: warning
+  summary: A notification rule cannot deliver.
+  action: Read the error with `cfgctl notify list`.
+  prometheus: max by (job, rule) (cfgstore_notifications_failing) == 1
+  for: 15m
+  datadog: min(last_15m):max:cfgstore.notifications.failing{*} by {rule} > 0

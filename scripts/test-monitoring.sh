@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Runs tests/foreign/monitoring against Prometheus and Datadog's tools, which it installs first. It needs root.
+# usage: test-monitoring.sh [--full] [TEST…]
+#   --full  also builds a DogStatsD server and Grafana's schema with Go, and tests the alerts with 150 MB of data
+#   TEST    a part of the names of the tests to run
+set -euo pipefail
+cd "$(dirname "$0")/.."
+root=$PWD
+tools=${CFGSTORE_FOREIGN_DIR:-$root/target/foreign}/monitoring
+mkdir -p "$tools"
+cd tests/foreign/monitoring
+
+if ! cmp -s requirements.txt "$tools/python/requirements.txt"; then
+    rm -rf "$tools/python"
+    /usr/bin/python3 -m venv --without-pip "$tools/python"
+    # pip runs from its wheel and compiles nothing, because the tests import few of the modules.
+    "$tools/python/bin/python" "$(echo /usr/share/python-wheels/pip-*.whl)/pip" install -q --disable-pip-version-check \
+        --no-compile --no-deps --only-binary=:all: -r requirements.txt
+    cp requirements.txt "$tools/python/"
+fi
+# The package is only unpacked, so that the machine gets no new service.
+if [ ! -d "$tools/prometheus" ]; then
+    (
+        cd "$tools"
+        apt-get download -qq prometheus || { apt-get update -qq && apt-get download -qq prometheus; }
+        dpkg -x prometheus_*.deb unpacked
+        rm prometheus_*.deb
+        mv unpacked prometheus
+    )
+fi
+if [ "${1:-}" = --full ]; then
+    (cd go && "$root/scripts/go.sh" build -o "$tools/bin/" ./grafana github.com/prometheus/statsd_exporter)
+fi
+
+export PATH=$tools/python/bin:$tools/prometheus/usr/bin:$tools/bin:$PATH:/usr/sbin
+# In a network namespace, the shipped files work with their standard ports.
+exec unshare --net --mount python run.py "$@"

@@ -1,0 +1,123 @@
+"""Each fault raises exactly the right alerts in Prometheus, and they end with it."""
+import contextlib
+import os
+import shutil
+
+from datadog_checks.base.stubs import aggregator
+
+import fpm
+from datadog import Etcd, attempt
+from harness import FULL, equal, eventually, kill, run
+from system import put, query
+
+FAILURES = "Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"
+SIZE, IN_USE = "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"
+# The conditions of etcd's standard alerts, with shorter windows.
+ETCD_ALERTS = {
+    "members down": "up == 0 or rate(etcd_network_peer_sent_failures_total[10s]) > 0.01",
+    "no majority": 'avg(up{job="cfgstore-member"}) <= 0.5',
+    "no leader": "etcd_server_has_leader == 0",
+    "elections": "increase(etcd_server_leader_changes_seen_total[30s]) >= 4",
+    "failed calls": f'rate(grpc_server_handled_total{{job="cfgstore-member", grpc_code=~"{FAILURES}"}}[10s]) > 0',
+    "failed proposals": "rate(etcd_server_proposals_failed_total[30s]) > 5",
+    "quota": f"{SIZE} > 0.95 * etcd_server_quota_backend_bytes",
+    "growth": f"predict_linear({SIZE}[1m], 60) > etcd_server_quota_backend_bytes",
+    "fragmentation": f"{IN_USE} < {SIZE} / 2",
+}
+# These conditions are rightly true on an overloaded machine, so only the full run checks them.
+if FULL:
+    for metric, limit in ("network_peer_round_trip_time", 0.15), ("disk_wal_fsync_duration", 0.5), ("disk_backend_commit_duration", 0.25):
+        ETCD_ALERTS[metric] = f"histogram_quantile(0.99, rate(etcd_{metric}_seconds_bucket[10s])) > {limit}"
+
+
+def etcd_alerts():
+    return {name for name, condition in ETCD_ALERTS.items() if query(condition)}
+
+
+def firing(**expected):
+    """Asserts that these alerts fire for these servers or pools, and that no other alert is even pending."""
+    equal(len(query("up")), 5)
+    equal(
+        {(alert["alertname"], alert.get("instance", alert.get("pool")), alert["alertstate"]) for alert in query("ALERTS")},
+        {(f"Cfgstore{name}", getattr(where, "instance", where), "firing") for name in expected for where in expected[name]},
+    )
+
+
+@contextlib.contextmanager
+def stopped(*servers):
+    for server in servers:
+        kill(server.process)
+    try:
+        yield
+    finally:
+        for server in servers:
+            server.start()
+    eventually(firing)
+
+
+def test_a_healthy_cluster_raises_no_alert(system):
+    megabytes = 150 if FULL else 2
+    for number in range(2 * megabytes):
+        eventually(lambda: put(system.members[number % 3].client_url, b"data/%d" % number, os.urandom(500_000)))
+
+    @eventually
+    def _():
+        equal(len(query(f"{SIZE} > {megabytes}e6")), 3)
+        firing()
+        equal(etcd_alerts(), set())
+
+
+def test_a_killed_leader_is_only_a_member_that_is_down(system):
+    leader = system.leader()
+    with stopped(leader):
+        assert attempt(Etcd, prometheus_url=f"{leader.client_url}/metrics")
+        aggregator.assert_service_check("etcd.prometheus.health", Etcd.CRITICAL)
+
+        @eventually
+        def _():
+            firing(MemberDown=[leader])
+            equal(etcd_alerts(), {"members down"})
+            equal(len(query("etcd_server_is_leader == 1")), 1)
+            equal(len(query('rate(etcd_server_heartbeat_send_failures_total[6s]) == 0 and up{job="cfgstore-member"} == 1')), 2)
+
+
+def test_a_lost_majority_raises_alerts_on_member_and_agent(system):
+    survivor, agents = system.leader(), [system.agent]
+    others = [member for member in system.members if member is not survivor]
+    with stopped(*others):
+        eventually(lambda: firing(MemberDown=others, NoLeader=[survivor], MembersUnreachable=agents, OldConfiguration=agents))
+        eventually(lambda: equal({"members down", "no majority", "no leader"} - etcd_alerts(), set()))
+
+
+def test_a_full_disk_raises_alerts_on_its_member(system):
+    member = system.members[2]
+
+    def resize(size):
+        run("mount", "-o", f"remount,size={size}", member.dir)
+
+    try:
+        @eventually
+        def _():
+            # The member deletes files to gain space, and its current log segment is allocated in advance.
+            resize(shutil.disk_usage(member.dir).used)
+            if not member['cfgstore_alarm{kind="nospace"}']:
+                for _ in range(4):
+                    put(system.members[0].client_url, b"filler", os.urandom(1_000_000))
+            firing(DiskLow=[member], NoSpace=[member])
+    finally:
+        resize("4g")
+    eventually(firing)
+
+
+def full_test_failing_requests_raise_an_alert_for_their_pool(_system):
+    @eventually
+    def _():
+        fpm.request(fpm.COUNTED, "fail")
+        firing(PhpErrors=["counted"])
+
+    eventually(firing)
+
+
+def full_test_a_stopped_agent_raises_one_alert(system):
+    with stopped(system.agent):
+        eventually(lambda: firing(AgentDown=[system.agent]))

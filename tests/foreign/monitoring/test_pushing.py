@@ -1,0 +1,116 @@
+"""What DogStatsD servers and Datadog's test agent receive."""
+import base64
+import functools
+import json
+import re
+
+import requests
+
+from datadog import pushed, scraped
+from fpm import php_flags
+from harness import ROOT, SCRATCH, Server, equal, eventually, fetch, kill, run, samples, spawn
+
+
+def received(signal):
+    """Returns the spans or metrics that the test agent has received by OTLP."""
+    batches = json.loads(fetch(f"http://127.0.0.1:4318/test/session/{'traces' if signal == 'spans' else signal}"))
+    resources = (resource for batch in batches for resource in batch[f"resource_{signal}"])
+    return [item for resource in resources for scope in resource[f"scope_{signal}"] for item in scope[signal]]
+
+
+@functools.cache
+def start_test_agent():
+    spawn("ddapm", "ddapm-test-agent", ENABLED_CHECKS="trace_count_header,trace_content_length")
+    eventually(lambda: received("spans"))
+
+
+def traced_php(server, code):
+    """Runs PHP in span 9 of trace 7, with a stand-in for Datadog's tracer."""
+    start = f"require '{ROOT}/php-ext/tests/tracers.inc'; Tracers::$datadog = 9; $config = new Cfgstore\\Client();"
+    return eventually(lambda: run("php8.2", *php_flags(server), "-r", start + code))
+
+
+def test_otlp_delivers_spans_and_metrics(_system):
+    start_test_agent()
+    otlp = ["--otlp-endpoint=http://127.0.0.1:4318", "--metrics-push-interval=3s"]
+    # The member sends its spans by gRPC, and the agent by HTTP.
+    member = Server(14, "--listen-client-urls=http://127.0.0.14:2379", "--enable-distributed-tracing", *otlp).ready()
+    agent = Server(15, f"--endpoints={member.client_url}", *otlp).ready()
+
+    @eventually
+    def _():
+        # A batch that times out is not sent again, so each attempt makes a new call.
+        traced_php(agent, "$config->put('key', 1);")
+        spans = {span["span_id"]: span for span in received("spans") if span["name"] == "etcdserverpb.KV/Put"}
+        pairs = [(spans[span["parent_span_id"]], span) for span in spans.values() if span["parent_span_id"] in spans]
+        assert pairs, spans
+        outer, inner = pairs[0]
+        ids = outer["trace_id"], inner["trace_id"], outer["parent_span_id"]
+        equal([int.from_bytes(base64.b64decode(id), "big") for id in ids], [7, 7, 9])
+        equal((outer["kind"], inner["kind"]), ("SPAN_KIND_CLIENT", "SPAN_KIND_SERVER"))
+        equal([event["name"] for event in inner["events"]], ["proposed", "committed", "applied"])
+
+    @eventually
+    def _():
+        metrics = {metric["name"]: metric for metric in received("metrics")}
+        for name, kind, _tags in scraped([member, agent]):
+            assert {"g": "gauge", "c": "sum", "d": "histogram"}[kind] in metrics.get(name.removesuffix(".count"), {}), name
+        [point] = metrics["cfgstore.mirror.revision"]["gauge"]["data_points"]
+        equal(point["as_double"], member["cfgstore_store_revision"])
+        [point] = metrics["cfgstore.write.visible.duration"]["histogram"]["data_points"]
+        equal(sum(map(int, point["bucket_counts"])), agent["cfgstore_write_visible_duration_seconds_count"])
+
+    kill(agent.process)
+    kill(member.process)
+
+
+def test_datadog_accepts_the_revision_tag(system):
+    def submit(meta):
+        span = {"name": "web.request", "trace_id": 7, "span_id": 9, "start": 1, "duration": 1, "meta": meta}
+        url = "http://127.0.0.1:8126/v0.4/traces"
+        return requests.post(url, json=[[span]], headers={"X-Datadog-Trace-Count": "1"}, timeout=60).status_code
+
+    start_test_agent()
+    meta = json.loads(traced_php(system.embedded, "$config->get('key', 0); echo json_encode(Tracers::$root->meta);"))
+    equal(int(meta["cfgstore.revision"]), system.embedded["cfgstore_store_revision"])
+    eventually(lambda: equal((submit(meta), submit({"cfgstore.revision": 1})), (200, 400)))
+
+
+def test_dogstatsd_has_the_series_of_the_openmetrics_check(system):
+    @eventually
+    def _():
+        # A histogram without observations sends no line.
+        series = scraped([system.leader(), system.agent])
+        expected = {(name, kind, tags | {"env:test"}) for name, kind, tags in series if kind != "d"}
+        equal(expected - pushed(system.dogstatsd), set())
+
+
+def test_a_change_is_a_dogstatsd_event(system):
+    @eventually
+    def _():
+        events = [line for line in system.dogstatsd if line.startswith("_e{")]
+        assert events
+        title_bytes, text_bytes, title, text = re.match(r"_e{(\d+),(\d+)}:(.*?)\|(.*?)\|", events[0]).groups()
+        equal((title, int(title_bytes), int(text_bytes)), ("configuration changed", len(title), len(text.encode())))
+
+
+def full_test_statsd_exporter_shows_the_values_of_the_page(_system):
+    path, page = SCRATCH / "dsd.socket", "http://127.0.0.1:9102/metrics"
+    spawn("statsd", "statsd_exporter", f"--statsd.listen-unixgram={path}")
+    eventually(lambda: fetch(page))
+    for number, url in (16, "udp://127.0.0.1:9125"), (17, f"unix://{path}"):
+        server = Server(number, f"--dogstatsd-url={url}", "--metrics-push-interval=1s", f"--metrics-tags=n={number}").ready()
+        # The second round shows that a push contains increments.
+        for locks in 49, 98:
+            traced_php(server, "$config->get('key', 0); for ($i = 0; $i < 49; $i++) $config->lock('job')->release();")
+            assert server["cfgstore_locks_acquired_total"] >= locks
+            for theirs, ours in [
+                ("store_revision", "store_revision"),
+                ("mirror_size", "mirror_size_bytes"),
+                ("locks_acquired_count", "locks_acquired_total"),
+                ("lock_wait_duration_count", "lock_wait_duration_seconds_count"),
+            ]:
+                eventually(lambda: equal(samples(page).get(f'cfgstore_{theirs}{{n="{number}"}}'), server[f"cfgstore_{ours}"]))
+        kill(server.process)
+    errors = {series: value for series, value in samples(page).items() if re.match("statsd_.*(error|conflict)", series)}
+    assert errors and not any(errors.values()), errors
