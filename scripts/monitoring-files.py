@@ -25,6 +25,8 @@ instances:
     raw_metric_prefix: cfgstore_
     histogram_buckets_as_distributions: true
     tag_by_endpoint: false
+    # Each PHP pool adds 59 samples, and by default the check drops all after the first 2,000.
+    max_returned_metrics: 70000
     metrics:
 """
 

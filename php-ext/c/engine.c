@@ -18,10 +18,20 @@ bool cfg_is_preloading(void)
 	return (CG(compiler_options) & ZEND_COMPILE_PRELOAD) != 0;
 }
 
-/* A fatal error does not set the status if errors are displayed or the headers have been sent. */
+/* Some SAPIs keep the exit status of the previous request. */
+void cfg_reset_exit_status(void)
+{
+	EG(exit_status) = 0;
+}
+
+/*
+ * A fatal error does not set the HTTP status if errors are displayed or the headers have been sent. It sets the
+ * exit status and the last error, and a shutdown function can replace either.
+ */
 bool cfg_request_has_failed(void)
 {
 	return SG(sapi_headers).http_response_code >= 500
+		|| EG(exit_status) == 255
 		|| (PG(last_error_message) && (PG(last_error_type) & E_FATAL_ERRORS));
 }
 

@@ -115,7 +115,7 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
-    ignore_panic(|| globals().registry.end_request());
     ignore_panic(|| globals().stats.end());
+    ignore_panic(|| globals().registry.end_request());
     SUCCESS
 }

@@ -26,6 +26,7 @@ pub struct RequestStats {
 
 impl RequestStats {
     pub fn begin(&self) {
+        sys::cfg_reset_exit_status();
         self.began.set(globals().settings.stats.get().then(Instant::now));
     }
 
@@ -34,6 +35,7 @@ impl RequestStats {
         self.has_failed.set(sys::cfg_request_has_failed());
     }
 
+    /// Counts the request. The stores must end it afterwards, which flushes their slots.
     pub fn end(&self) {
         if let Some(began) = self.began.take() {
             globals().registry.with_stats_slot(|slot| {
@@ -96,6 +98,7 @@ impl StoreStats {
             slot.add(counter::HITS, hits);
             slot.add(counter::MISSES, misses);
             slot.set_held(is_held);
+            slot.flush();
         }
     }
 
@@ -112,6 +115,7 @@ impl StoreStats {
         }
         if let Some(slot) = self.slot() {
             slot.set_revision(snapshot.revision());
+            slot.flush();
         }
     }
 }

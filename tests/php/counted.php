@@ -18,6 +18,8 @@ foreach ([fn () => $config['absent'], fn () => $config->put('absent', NAN)] as $
 }
 // PHP then responds to a fatal error with status 200.
 ini_set('display_errors', '1');
+// This warning replaces a fatal error as the last error.
+register_shutdown_function(fn () => @trigger_error('late', E_USER_WARNING));
 match ($_GET['end'] ?? '') {
     '' => null,
     '404', '503' => http_response_code((int) $_GET['end']),

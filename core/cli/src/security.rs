@@ -26,7 +26,9 @@ pub fn of_endpoints(given: &Security) -> Result<Resolved, Failure> {
         key_file: given.key_file.clone(),
         server_name: given.server_name.clone(),
     };
-    let settings = with_user(settings, given.user.as_ref()).or(SecuritySettings::from_environment());
+    let mut environment = SecuritySettings::from_environment();
+    let login = environment.user.take().map(Secret::new);
+    let settings = with_user(settings, given.user.as_ref()).or(with_user(environment, login.as_ref()));
     let (mut tls, credentials) = resolve(settings, "")?;
     tls.skip_verify = given.insecure_skip_tls_verify;
     Ok(RESOLVED.get_or_init(|| (tls, credentials)).clone())

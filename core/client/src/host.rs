@@ -34,7 +34,7 @@ pub(crate) fn default_private_data_dir() -> PathBuf {
 }
 
 fn path_variable(name: &str) -> Option<PathBuf> {
-    std::env::var_os(name)
+    crate::environment::variable(name)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
 }

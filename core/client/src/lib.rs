@@ -37,6 +37,7 @@ mod connections;
 mod credentials;
 mod difference;
 mod endpoint;
+mod environment;
 mod error;
 pub mod fleet;
 mod follow;

@@ -1,11 +1,10 @@
 //! The settings for TLS and the login, in the form in which programs and language bindings receive them.
 
-use std::env;
 use std::path::{self, PathBuf};
 
-use crate::TlsOptions;
 use crate::credentials::{Credentials, Secret};
 use crate::error::{Error, Result};
+use crate::{TlsOptions, environment};
 
 /// Name of the environment variable that holds a password.
 pub const PASSWORD_VARIABLE: &str = "CFGSTORE_PASSWORD";
@@ -31,9 +30,9 @@ pub struct SecuritySettings {
 }
 
 impl SecuritySettings {
-    /// Reads the environment. An empty variable counts as unset.
+    /// Reads the environment. An empty variable counts as unset, and so do all in a setuid program.
     pub fn from_environment() -> SecuritySettings {
-        let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+        let variable = |name| environment::variable(name).filter(|value| !value.is_empty());
         let text = |name| variable(name).map(|value| value.to_string_lossy().into_owned());
         let path = |name| variable(name).map(PathBuf::from);
         SecuritySettings {
@@ -48,9 +47,10 @@ impl SecuritySettings {
     }
 
     /// Takes the missing settings from `next`. The two forms of the password come from one source, and so do
-    /// a certificate and its key.
+    /// a certificate and its key. The password of another user is not taken.
     pub fn or(mut self, next: SecuritySettings) -> SecuritySettings {
-        if !self.has_password() && self.user.as_deref() != Some("") {
+        let is_other_user = matches!((&self.user, &next.user), (Some(own), Some(other)) if own != other);
+        if !self.has_password() && !is_other_user && self.user.as_deref() != Some("") {
             (self.password, self.password_file) = (next.password, next.password_file);
         }
         if self.cert_file.is_none() && self.key_file.is_none() {
@@ -136,6 +136,8 @@ mod tests {
             resolve(|it| it.cert_file = Some("".into())).unwrap().0,
             TlsOptions::default()
         );
+        resolve(|it| it.user = Some("shop".into())).unwrap();
+        resolve(|it| it.user = Some("alice".into())).unwrap_err();
         resolve(|it| it.cert_file = Some("/other.crt".into())).unwrap_err();
         resolve(|it| it.ca_file = Some("-----BEGIN PRIVATE KEY-----".into())).unwrap_err();
     }

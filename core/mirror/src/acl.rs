@@ -109,6 +109,15 @@ pub fn group_may_search(path: &Path) -> bool {
     effective_entries(path).is_ok_and(|entries| entries[&OWNING_GROUP] & SEARCH != 0)
 }
 
+/// Returns whether no user but the file's owner and `user` has `permission`.
+pub(crate) fn is_limited_to(path: &Path, user: u32, permission: u16) -> bool {
+    effective_entries(path).is_ok_and(|entries| {
+        entries
+            .iter()
+            .all(|(key, granted)| granted & permission == 0 || [OWNER, (USER_TAG, user)].contains(key))
+    })
+}
+
 fn entries_of_mode(mode: u32) -> BTreeMap<Key, u16> {
     [(OWNER, 6), (OWNING_GROUP, 3), (OTHERS, 0)]
         .map(|(key, shift)| (key, (mode >> shift) as u16 & 7))

@@ -33,6 +33,7 @@ pub use files::KeyFiles;
 pub use protocol::{Protocol, Version};
 pub use server::{Alpn, ServerSettings, ServerTls, Socket};
 pub use stream::Stream;
+pub use sys::is_environment_trusted;
 pub use tokio_rustls::client::TlsStream as ClientStream;
 pub use tokio_rustls::rustls;
 pub use trust::share_an_authority;

@@ -30,3 +30,10 @@ pub(crate) fn host_name(address: IpAddr) -> Option<String> {
     let name = CStr::from_bytes_until_nul(&name).ok()?.to_str().ok()?;
     (status == 0).then(|| name.trim_end_matches('.').to_ascii_lowercase())
 }
+
+/// Returns whether this process may trust its environment. A less privileged user controls that of a program
+/// that is setuid or setgid, or has file capabilities.
+pub fn is_environment_trusted() -> bool {
+    // SAFETY: the call has no preconditions.
+    unsafe { libc::getauxval(libc::AT_SECURE) == 0 }
+}

@@ -71,7 +71,13 @@ impl Trust {
 
     fn system() -> Trust {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        // The library always obeys these variables.
+        let is_redirected = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+            .iter()
+            .any(|name| std::env::var_os(name).is_some());
+        if !is_redirected || crate::is_environment_trusted() {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        }
         Trust {
             system: Some(Arc::new(roots)),
             anchors: Vec::new(),

@@ -41,6 +41,7 @@ unsafe extern "C" {
     pub safe fn cfg_has_exception() -> bool;
     pub safe fn cfg_has_encoding_exception() -> bool;
     pub safe fn cfg_request_has_failed() -> bool;
+    pub safe fn cfg_reset_exit_status();
     pub safe fn cfg_peak_memory() -> usize;
     pub safe fn cfg_has_interrupt() -> bool;
     pub safe fn cfg_is_preloading() -> bool;

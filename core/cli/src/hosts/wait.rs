@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::fleet::{Fleet, Host};
 use cfgstore_client::{Client, Range};
+use serde_json::json;
 
-use super::{cell, discover, state};
+use super::{cell, discover, state, to_json};
 use crate::arguments::Wait;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -38,7 +39,8 @@ impl Waiter {
         }))
     }
 
-    /// Succeeds only if all members respond and each live host has reported `revision` or a later one.
+    /// Succeeds only if all members respond and each live host has reported `revision` or a later one. If
+    /// hosts are known, at least one must have done so.
     pub async fn wait(&self, revision: i64, output: &mut Output) -> Result<(), Failure> {
         let (began, mut pause) = (Instant::now(), MIN_PAUSE);
         loop {
@@ -46,15 +48,29 @@ impl Waiter {
             let behind = survey.hosts.iter().filter(|host| host.revision < revision);
             let (gone, live): (Vec<&Host>, Vec<&Host>) =
                 behind.partition(|host| host.is_stopped || host.reported_ago > self.lost_after);
-            let is_confirmed = live.is_empty() && survey.gaps.is_empty();
+            let awaited = survey.hosts.len() - gone.len();
+            let are_all_gone = awaited == 0 && !gone.is_empty();
+            let is_confirmed = live.is_empty() && !are_all_gone && survey.gaps.is_empty();
             let left = self.timeout.saturating_sub(began.elapsed());
             if !is_confirmed && !left.is_zero() {
                 tokio::time::sleep(pause.min(left)).await;
                 pause = (pause * 2).min(MAX_PAUSE);
                 continue;
             }
-            warn_about(&gone, revision, output);
-            let awaited = survey.hosts.len() - gone.len();
+            let printed = if output.is_json() {
+                let list = |hosts: &[&Host]| Vec::from_iter(hosts.iter().map(|host| to_json(host, revision)));
+                output.json(&json!({
+                    "revision": revision,
+                    "confirmed": is_confirmed,
+                    "complete": survey.gaps.is_empty(),
+                    "current": awaited - live.len(),
+                    "behind": list(&live),
+                    "not_awaited": list(&gone),
+                }))
+            } else {
+                warn_about(&gone, revision, output);
+                Ok(())
+            };
             let count = format!(
                 "{} of {awaited} live hosts show revision {revision}",
                 awaited - live.len()
@@ -63,11 +79,12 @@ impl Waiter {
                 if !output.is_json() {
                     output.warn(&count);
                 }
-                return Ok(());
+                return printed.map_err(Failure::from);
             }
             let reasons = Vec::from_iter(
                 live.iter()
                     .map(|host| describe(host, revision))
+                    .chain(are_all_gone.then(|| "all known hosts are lost or stopped".to_owned()))
                     .chain(survey.gaps),
             );
             return Err(Failure::unconfirmed(&format!(

@@ -75,8 +75,17 @@ fn a_write_waits_for_the_hosts_of_all_members() {
         &format!("({}) is stopped", directory(&healthy)),
     );
 
+    signal("-TERM", &frozen.child);
+    wait_for_state(&first, "", &frozen, "stopped");
+    let put = "put k 6 --wait --wait-timeout 0.1";
+    expect(&first, put, 8, "all known hosts are lost or stopped");
+    let printed = String::from_utf8(first.run(&words(&format!("{put} --json"))).stdout).unwrap();
+    let result: Value = serde_json::from_str(printed.lines().last().unwrap()).unwrap();
+    assert_eq!(result["confirmed"], false);
+    assert_eq!(result["not_awaited"][1]["state"], "stopped");
+
     third.kill();
-    for (line, expected) in [("put k 6 --wait --wait-timeout 0.1", 8), ("hosts", 3)] {
+    for (line, expected) in [(put, 8), ("hosts", 3)] {
         wait_until("the remaining members have a leader", || {
             let (code, text) = outcome(&first, &format!("{line} --timeout 1"));
             assert_ne!(code, 0, "{text}");

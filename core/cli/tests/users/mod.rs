@@ -1,5 +1,6 @@
 //! `cfgctl auth`, `user` and `role`, and the options for a login.
 
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use crate::support::*;
@@ -104,6 +105,24 @@ assert output.read(3) == b'\\r\\n1'
             .status
             .success()
     );
+    let as_shop = |line: &str| {
+        let mut command = server.command(&words(line));
+        command.env("CFGSTORE_USER", "shop:s");
+        command
+    };
+    assert!(as_shop("get /shop/a").output().unwrap().status.success());
+    let other = as_shop("get /shop/a --user root").output().unwrap();
+    assert!(String::from_utf8_lossy(&other.stderr).contains("without a password"));
+    // The kernel treats a program whose real and effective groups differ as setgid.
+    let mut setgid = as_shop("get /shop/a");
+    // SAFETY: the child only makes a system call.
+    unsafe {
+        setgid.pre_exec(|| match libc::setegid(1) {
+            0 => Ok(()),
+            _ => Err(std::io::Error::last_os_error()),
+        });
+    }
+    assert!(!setgid.output().unwrap().status.success());
     let get = words("get /shop/a --user shop");
     assert!(server.fails(&get).1.contains("without a password"));
     let typed = Command::new("python3")

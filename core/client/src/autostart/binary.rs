@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::environment::variable;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sys;
 
@@ -24,7 +25,7 @@ const PATH_WITHOUT_ENVIRONMENT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin
 /// # Errors
 /// Returns [`ErrorKind::Unavailable`] if no binary is found. The message lists the searched directories.
 pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
-    let environment = env::var_os("CFGSTORE_CFGSTORED").filter(|path| !path.is_empty());
+    let environment = variable("CFGSTORE_CFGSTORED").filter(|path| !path.is_empty());
     if let Some((path, source)) = explicit
         .map(|path| (path.to_owned(), "from the settings"))
         .or(environment.map(|path| (path.into(), "from $CFGSTORE_CFGSTORED")))
@@ -39,7 +40,7 @@ pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
         };
     }
     let mut tried = candidates_near_library();
-    let path = env::var_os("PATH").unwrap_or_else(|| OsString::from(PATH_WITHOUT_ENVIRONMENT));
+    let path = variable("PATH").unwrap_or_else(|| OsString::from(PATH_WITHOUT_ENVIRONMENT));
     tried.extend(
         env::split_paths(&path)
             .filter(|dir| dir.is_absolute())

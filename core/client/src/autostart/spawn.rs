@@ -164,7 +164,7 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
     command.current_dir("/").stdout(writer).stderr(written_to);
     command
         .env_clear()
-        .envs(environment(std::env::vars_os(), owner.is_some()));
+        .envs(environment(crate::environment::variables(), owner.is_some()));
     sys::detach_before_exec(&mut command, owner);
     let mut starter = command.spawn().map_err(|error| fault("run", error))?;
     // Closes this side's copy of the pipe's writing end.

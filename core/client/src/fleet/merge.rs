@@ -1,6 +1,7 @@
 //! Removes the reports that an agent leaves behind when it moves to another member or restarts.
 
 use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use super::Host;
@@ -17,11 +18,7 @@ pub(super) fn newest(mut hosts: Vec<Host>) -> Vec<Host> {
     hosts.dedup_by(|a, b| process(a) == process(b));
     hosts
         .chunk_by(|a, b| a.name == b.name && a.data_dir == b.data_dir)
-        .flat_map(|alike| {
-            alike
-                .iter()
-                .filter(move |old| !alike.iter().any(|new| replaces(new, old)))
-        })
+        .flat_map(without_replaced)
         .cloned()
         .collect()
 }
@@ -30,14 +27,48 @@ fn process(host: &Host) -> (&str, &str, &str, u64) {
     (&host.name, &host.data_dir, &host.user, host.instance)
 }
 
-/// Cloned machines can have the same name, so processes that ran at the same time stay separate hosts.
-fn replaces(new: &Host, old: &Host) -> bool {
-    let started_later = new.uptime + new.reported_ago <= old.reported_ago + SKEW;
-    // A report without a user stems from before authentication was enabled.
-    (old.user == new.user || old.user.is_empty())
-        && (old.is_stopped || old.is_silent())
-        && new.reported_ago < old.reported_ago
-        && (started_later || new.instance == old.instance)
+/// Filters hosts with the same name and directory. A user can invent thousands, so no pairs are compared.
+fn without_replaced(alike: &[Host]) -> Vec<&Host> {
+    let mut by_age = Vec::from_iter(alike);
+    by_age.sort_by_key(|host| host.reported_ago);
+    let (mut newer, mut kept) = (NewerReports::default(), Vec::<&Host>::new());
+    for same_age in by_age.chunk_by(|a, b| a.reported_ago == b.reported_ago) {
+        kept.extend(same_age.iter().copied().filter(|host| !newer.replace(host)));
+        for &host in same_age {
+            newer.add(host);
+        }
+    }
+    kept.sort_by_key(|&host| process(host));
+    kept
+}
+
+#[derive(Default)]
+struct NewerReports<'a> {
+    /// The time since the latest start of a process, by user.
+    started_ago: HashMap<&'a str, Duration>,
+    instances: HashSet<(&'a str, u64)>,
+}
+
+impl<'a> NewerReports<'a> {
+    fn add(&mut self, host: &'a Host) {
+        // A report without a user stems from before authentication was enabled, so any user can replace it.
+        for user in [host.user.as_str(), ""] {
+            let latest = self.started_ago.entry(user).or_insert(Duration::MAX);
+            *latest = (host.uptime + host.reported_ago).min(*latest);
+            self.instances.insert((user, host.instance));
+        }
+    }
+
+    /// Cloned machines can have the same name, so processes that ran at the same time stay separate hosts.
+    fn replace(&self, old: &Host) -> bool {
+        let user = old.user.as_str();
+        let started_later = self
+            .started_ago
+            .get(user)
+            .is_some_and(|&ago| ago <= old.reported_ago + SKEW);
+        (old.is_stopped || old.is_silent())
+            && (started_later || self.instances.contains(&(user, old.instance)))
+    }
 }
 
 #[cfg(test)]
@@ -71,5 +102,11 @@ mod tests {
                 "{case}: {merged:?}"
             );
         }
+    }
+
+    #[test]
+    fn the_full_tables_of_five_members_can_have_one_name() {
+        let clones = (0..50_000).map(|instance| host("a", instance, 100_000, instance));
+        assert_eq!(newest(clones.collect()).len(), 50_000);
     }
 }

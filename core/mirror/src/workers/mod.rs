@@ -1,12 +1,13 @@
 //! The workers page, in which the readers of a mirror count their requests for its publisher.
 //!
-//! Each worker locks a [`Slot`] and updates it without system calls. The publisher reads the whole [`Page`].
+//! Each worker locks a [`Slot`] and is its only writer. The publisher reads the whole [`Page`].
 //! Counters outlive their worker, and the next worker of the same pool continues them, so the publisher
 //! neither frees slots nor misses a short-lived process. `docs/workers-format.md` specifies the format.
 
 mod format;
 mod page;
 mod slot;
+mod storage;
 #[cfg(test)]
 mod tests;
 

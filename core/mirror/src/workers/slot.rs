@@ -4,26 +4,24 @@ use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::Ordering::{Relaxed, Release};
-use std::sync::atomic::{AtomicU64, fence};
+use std::sync::atomic::fence;
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, fstatfs};
 
 use super::format::{
     COUNTERS, DURATION_BOUNDS_US, IS_HELD, MEMORY_BOUNDS_KIB, PAGE_BYTES, PAGE_NAME, POOL, POOL_BYTES,
-    REVISION, Record, SERIES, SLOT_BYTES, SLOT_WORDS, SLOTS, counter, offset_of, pool_name,
+    REVISION, Record, SERIES, SLOT_BYTES, SLOTS, counter, offset_of, pool_name,
 };
-use crate::sys::{self, SharedWords};
+use super::storage::Storage;
+use crate::sys;
 
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
-/// The slot of one thread. Only [`Slot::claim`] makes system calls.
-///
-/// The mapping keeps the slot's lock, so the worker needs no descriptor. If another writer of the page
-/// truncates it, an access raises `SIGBUS` until the publisher has restored its size.
+/// The slot of one thread. Only [`Slot::claim`] and [`Slot::flush`] make system calls.
 #[derive(Debug)]
 pub struct Slot {
-    words: SharedWords<SLOT_WORDS>,
+    words: Storage,
     series: u64,
     forks: u32,
 }
@@ -52,10 +50,11 @@ impl Slot {
             SLOT_BYTES as u64,
         )
         .ok()?;
-        let words = SharedWords::new(&file, number * SLOT_WORDS).ok()?;
-        let series = match read(number) {
+        let previous = read(number);
+        let words = Storage::new(dir, file, number)?;
+        let series = match previous {
             Some(record) if record.pool == pool => record.series,
-            _ => start_series(words.get(), &pool)?,
+            _ => start_series(&words, &pool)?,
         };
         let slot = Slot {
             words,
@@ -63,6 +62,7 @@ impl Slot {
             forks: sys::forks(),
         };
         slot.set_held(false);
+        slot.flush();
         Some(slot)
     }
 
@@ -70,6 +70,13 @@ impl Slot {
     #[inline]
     pub fn is_own(&self) -> bool {
         self.forks == sys::forks() && self.words.get()[SERIES].load(Relaxed) == self.series
+    }
+
+    /// Makes the changes visible to the publisher. This costs a system call only if other unix users can write
+    /// to the page.
+    #[inline]
+    pub fn flush(&self) {
+        self.words.flush();
     }
 
     /// Records the revision that the worker uses.
@@ -124,7 +131,8 @@ fn open(dir: &Path) -> Option<File> {
 }
 
 /// Resets a slot. The new id is written last, so that it never appears with the old counters.
-fn start_series(words: &[AtomicU64; SLOT_WORDS], pool: &str) -> Option<u64> {
+fn start_series(storage: &Storage, pool: &str) -> Option<u64> {
+    let words = storage.get();
     let series = sys::random_u64().ok()?.max(1);
     words[SERIES].store(0, Relaxed);
     fence(Release);
@@ -134,6 +142,7 @@ fn start_series(words: &[AtomicU64; SLOT_WORDS], pool: &str) -> Option<u64> {
     for (word, bytes) in words[POOL].iter().zip(name.as_chunks().0) {
         word.store(u64::from_le_bytes(*bytes), Relaxed);
     }
+    storage.flush();
     words[SERIES].store(series, Release);
     Some(series)
 }

@@ -1,3 +1,4 @@
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -5,10 +6,20 @@ use tempfile::TempDir;
 use super::format::{PAGE_BYTES, SLOTS, offset_of};
 use super::*;
 use crate::PublisherOptions;
+use crate::acl::Grantee;
 
 fn page() -> (TempDir, Page) {
+    page_with(0o700, None)
+}
+
+fn page_with(dir_mode: u32, reader: Option<Grantee>) -> (TempDir, Page) {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
-    let page = Page::open(dir.path(), &PublisherOptions::directory(dir.path())).unwrap();
+    std::fs::set_permissions(&dir, PermissionsExt::from_mode(dir_mode)).unwrap();
+    let options = PublisherOptions {
+        reader,
+        ..PublisherOptions::directory(dir.path())
+    };
+    let page = Page::open(dir.path(), &options).unwrap();
     (dir, page)
 }
 
@@ -66,4 +77,27 @@ fn a_damaged_page_recovers() {
         std::fs::write(dir.path().join(PAGE_NAME), vec![0xff; size]).unwrap();
         assert_eq!((page.read().unwrap().len(), slot.is_own()), (0, false));
     }
+}
+
+#[test]
+fn a_worker_survives_the_truncation_of_a_page_that_other_users_can_write() {
+    let stranger = Grantee::User(crate::sys::effective_uid() + 1);
+    for reader in [None, Some(Grantee::Group(7)), Some(stranger)] {
+        let (dir, page) = page_with(0o750, reader);
+        for hits in 1..=2 {
+            let slot = Slot::claim(dir.path(), b"a").unwrap();
+            std::fs::write(dir.path().join(PAGE_NAME), "").unwrap();
+            slot.add(counter::HITS, 1);
+            slot.flush();
+            assert_eq!(page.read().unwrap()[0].1.counters[counter::HITS], hits);
+            assert!(slot.is_own() && page.is_owned(0));
+        }
+    }
+}
+
+#[test]
+fn the_page_of_a_single_user_needs_no_flush() {
+    let (dir, page) = page_with(0o750, Some(Grantee::User(crate::sys::effective_uid())));
+    Slot::claim(dir.path(), b"a").unwrap().add(counter::HITS, 1);
+    assert_eq!(page.read().unwrap()[0].1.counters[counter::HITS], 1);
 }

@@ -1,15 +1,16 @@
 //! The endpoint `/metrics`.
 
 use std::io::Write;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http_body_util::Full;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
 use tonic::codegen::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, VARY};
-use tonic::codegen::http::{HeaderMap, HeaderValue, Response, StatusCode, Version, request};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Response, StatusCode, request};
 
 use super::response::text;
 use crate::host::rules::LocalAccess;
@@ -21,14 +22,23 @@ const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const CONFINED: &str = "this host has --local-access rules, so its socket shows metrics only to root and to the \
                         server's user: use an address of --listen-metrics-urls\n";
 
-/// Limits the pages that HTTP/2 clients have requested but not read, because one connection can request
-/// thousands. An HTTP/1 connection has only one page at a time.
-static UNREAD_PAGES: Semaphore = Semaphore::const_new(64);
+const MAX_UNREAD_PAGES: usize = 4;
+
+/// Limits the pages that one connection has requested but not read, because HTTP/2 allows thousands. A limit
+/// for the whole process would let one client lock out all others.
+#[derive(Clone, Debug)]
+pub(crate) struct UnreadPages(Arc<Semaphore>);
+
+impl Default for UnreadPages {
+    fn default() -> UnreadPages {
+        UnreadPages(Arc::new(Semaphore::new(MAX_UNREAD_PAGES)))
+    }
+}
 
 /// A page that counts as unread until the connection has sent it.
 struct Unread {
     page: Vec<u8>,
-    _permit: Option<SemaphorePermit<'static>>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl AsRef<[u8]> for Unread {
@@ -38,8 +48,9 @@ impl AsRef<[u8]> for Unread {
 }
 
 pub(super) async fn respond(registry: &Registry, head: &request::Parts) -> Response<Body> {
+    let peer = head.extensions.get::<Peer>();
     // The page shows the activity of all users of the host.
-    let access = head.extensions.get::<Peer>().and_then(|peer| peer.local.as_ref());
+    let access = peer.and_then(|peer| peer.local.as_ref());
     if matches!(access, Some(LocalAccess::Rule(_) | LocalAccess::Refused)) {
         return text(StatusCode::FORBIDDEN, CONFINED);
     }
@@ -49,7 +60,7 @@ pub(super) async fn respond(registry: &Registry, head: &request::Parts) -> Respo
             "too many scrapes are in progress: try again later\n",
         )
     };
-    let permit = (head.version == Version::HTTP_2).then(|| UNREAD_PAGES.try_acquire());
+    let permit = peer.map(|peer| peer.pages.0.clone().try_acquire_owned());
     let Ok(_permit) = permit.transpose() else {
         return busy();
     };
@@ -118,19 +129,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unread_pages_are_bounded_and_do_not_block_http1() {
+    async fn unread_pages_are_bounded_and_do_not_block_other_connections() {
         let registry = Registry::new("member");
-        let get = async |version| {
-            let request = Request::builder().version(version).body(()).unwrap();
+        let (stranger, scraper) = (Peer::default(), Peer::default());
+        let get = async |peer: &Peer| {
+            let request = Request::builder().extension(peer.clone()).body(()).unwrap();
             respond(&registry, &request.into_parts().0).await
         };
         let mut unread = Vec::new();
-        for _ in 0..UNREAD_PAGES.available_permits() {
-            unread.push(get(Version::HTTP_2).await);
+        for _ in 0..MAX_UNREAD_PAGES {
+            unread.push(get(&stranger).await);
         }
-        assert_eq!(get(Version::HTTP_2).await.status(), 503);
-        assert_eq!(get(Version::HTTP_11).await.status(), 200);
+        assert_eq!(get(&stranger).await.status(), 503);
+        assert_eq!(get(&scraper).await.status(), 200);
         unread.pop();
-        assert_eq!(get(Version::HTTP_2).await.status(), 200);
+        assert_eq!(get(&stranger).await.status(), 200);
     }
 }

@@ -30,6 +30,7 @@ pub(crate) use access::refuse_origin;
 use gateway::Gateway;
 pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};
+pub(crate) use metrics::UnreadPages;
 use response::{json, not_get, text};
 
 pub(crate) const METRICS: &str = "/metrics";

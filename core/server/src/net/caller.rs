@@ -12,6 +12,7 @@ use tonic::codegen::http::HeaderMap;
 
 use crate::auth::Call;
 use crate::host::rules::LocalAccess;
+use crate::http::UnreadPages;
 use crate::net::budget::ConnectionBytes;
 use crate::watch::WaitingBytes;
 
@@ -46,6 +47,8 @@ pub(crate) struct Peer {
     pub requests: Arc<ConnectionBytes>,
     /// Memory used by the connection's large responses.
     pub responses: Arc<ConnectionBytes>,
+    /// The pages of `/metrics` that the client has not read yet.
+    pub pages: UnreadPages,
 }
 
 /// Returns the state of the request's connection, or a fresh state if the request carries no connection.

@@ -150,9 +150,9 @@ impl HostsService {
         mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
     ) -> Result<Response<pb::HostsResponse>, Status> {
         let (ctx, now) = (&self.ctx, Instant::now());
-        let (mut entries, has_overflowed) = {
+        let (mut entries, missing) = {
             let table = ctx.hosts.table.lock().ignore_poison();
-            (table.entries(now), table.has_overflowed(now))
+            (table.entries(now), table.missing(now))
         };
         if self.mirror.is_kept() {
             let report = ctx.hosts.own.report(&self.mirror);
@@ -165,13 +165,14 @@ impl HostsService {
         // Clients with a password start private agents, even for a store that serves only its own socket.
         let expects_agents = !ctx.config.listen.is_empty() || ctx.member.state().auth().is_enabled();
         let is_settled = !expects_agents || ctx.hosts.availability.lock().ignore_poison().is_settled(now);
-        let incomplete = match () {
-            () if has_overflowed => "it has no room for further hosts",
-            () if !is_settled => "it has just started, or it has been unavailable",
-            () => "",
-        };
         let (cluster_id, member_id) = (ctx.cluster_id(), ctx.member_id);
         let build = move || {
+            let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
+            let incomplete = match () {
+                () if has_overflowed => "it has no room for further hosts",
+                () if !is_settled => "it has just started, or it has been unavailable",
+                () => "",
+            };
             let hosts = entries.iter().filter_map(|entry| {
                 Some(pb::KnownHost {
                     report: Some(select(entry)?),

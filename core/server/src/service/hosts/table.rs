@@ -25,12 +25,46 @@ pub(super) struct Entry {
     pub received: Instant,
 }
 
+/// The reports of one user.
+#[derive(Default)]
+struct Share {
+    by_instance: HashMap<u64, Arc<Entry>>,
+    /// A report for which there was no room, and the time until which such a host counts as missing.
+    missing: Option<(Arc<Entry>, Instant)>,
+}
+
+impl Share {
+    fn note_missing(&mut self, entry: Arc<Entry>, period: Duration) {
+        let until = entry.received + period;
+        if self.missing_at(until).is_none() {
+            self.missing = Some((entry, until));
+        }
+    }
+
+    fn missing_at(&self, now: Instant) -> Option<Arc<Entry>> {
+        let (entry, until) = self.missing.as_ref()?;
+        (now < *until).then(|| entry.clone())
+    }
+
+    fn evict_oldest(&mut self) {
+        if let Some(oldest) = self
+            .by_instance
+            .values()
+            .min_by_key(|entry| entry.received)
+            .cloned()
+        {
+            self.by_instance.remove(&oldest.report.instance);
+            // A frozen host does not report again, and a client may wait for it this long.
+            self.note_missing(oldest, RETENTION_WHEN_FULL);
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Table {
-    /// The key includes the user, so that no user can replace the report of another.
-    entries: HashMap<(Option<String>, u64), Arc<Entry>>,
+    /// Users are separate, so that no user can replace the report of another.
+    shares: HashMap<Option<String>, Share>,
     swept: Option<Instant>,
-    overflowed: Option<Instant>,
 }
 
 impl Table {
@@ -41,52 +75,94 @@ impl Table {
                 "cfgstore: the report of a host has at most {MAX_REPORTED_POOLS} pools and {MAX_REPORT_BYTES} bytes"
             )));
         }
-        let key = (entry.user.clone(), report.instance);
-        match self.entries.get(&key) {
+        let own = self.shares.get(&entry.user);
+        let has_room = match own.and_then(|share| share.by_instance.get(&report.instance)) {
             // The report was delayed on a stream that the agent has given up.
             Some(known) if known.report.uptime_ms > report.uptime_ms => return Ok(()),
-            Some(_) => {}
+            Some(_) => true,
             None => {
                 // The agent may have reported before authentication was enabled.
-                self.entries.remove(&(None, report.instance));
-                self.make_room(entry.received)?;
+                if let Some(anonymous) = self.shares.get_mut(&None) {
+                    anonymous.by_instance.remove(&report.instance);
+                }
+                self.make_room(&entry)
             }
+        };
+        let share = self.shares.entry(entry.user.clone()).or_default();
+        if !has_room {
+            share.note_missing(Arc::new(entry), OVERFLOW_PERIOD);
+            return Err(Status::failed_precondition(format!(
+                "cfgstore: a member keeps the reports of at most {MAX_HOSTS} hosts"
+            )));
         }
-        self.entries.insert(key, Arc::new(entry));
+        share.by_instance.insert(entry.report.instance, Arc::new(entry));
         Ok(())
     }
 
-    /// Never evicts a recent report, because a client would then not wait for its host.
-    fn make_room(&mut self, now: Instant) -> Result<(), Status> {
-        if self.swept.is_none_or(|swept| now - swept >= SWEEP_INTERVAL) {
-            self.swept = Some(now);
-            let retention = if self.entries.len() < MAX_HOSTS {
-                RETENTION
-            } else {
-                RETENTION_WHEN_FULL
-            };
-            self.entries.retain(|_, entry| now - entry.received < retention);
+    fn is_full(&self) -> bool {
+        self.shares
+            .values()
+            .map(|share| share.by_instance.len())
+            .sum::<usize>()
+            >= MAX_HOSTS
+    }
+
+    /// A full table evicts from the user with the most reports, so that no user can lock out the others.
+    fn make_room(&mut self, entry: &Entry) -> bool {
+        self.sweep(entry.received);
+        if !self.is_full() {
+            return true;
         }
-        if self.entries.len() < MAX_HOSTS {
-            return Ok(());
+        let own = self
+            .shares
+            .get(&entry.user)
+            .map_or(0, |share| share.by_instance.len());
+        match self
+            .shares
+            .values_mut()
+            .max_by_key(|share| share.by_instance.len())
+        {
+            Some(largest) if largest.by_instance.len() > own + 1 => {
+                largest.evict_oldest();
+                true
+            }
+            _ => false,
         }
-        self.overflowed = Some(now);
-        Err(Status::failed_precondition(format!(
-            "cfgstore: a member keeps the reports of at most {MAX_HOSTS} hosts"
-        )))
+    }
+
+    fn sweep(&mut self, now: Instant) {
+        if self.swept.is_some_and(|swept| now - swept < SWEEP_INTERVAL) {
+            return;
+        }
+        self.swept = Some(now);
+        let retention = if self.is_full() {
+            RETENTION_WHEN_FULL
+        } else {
+            RETENTION
+        };
+        self.shares.retain(|_, share| {
+            share
+                .by_instance
+                .retain(|_, entry| now - entry.received < retention);
+            !share.by_instance.is_empty() || share.missing_at(now).is_some()
+        });
     }
 
     pub fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
-        self.entries
+        self.shares
             .values()
+            .flat_map(|share| share.by_instance.values())
             .filter(|entry| now - entry.received < RETENTION)
             .cloned()
             .collect()
     }
 
-    /// Returns whether a running agent may be missing for lack of room.
-    pub fn has_overflowed(&self, now: Instant) -> bool {
-        self.overflowed.is_some_and(|at| now - at < OVERFLOW_PERIOD)
+    /// Returns one report of each user whose running agents may be missing for lack of room.
+    pub fn missing(&self, now: Instant) -> Vec<Arc<Entry>> {
+        self.shares
+            .values()
+            .filter_map(|share| share.missing_at(now))
+            .collect()
     }
 }
 
@@ -119,18 +195,26 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_refuses_new_hosts_and_says_so() {
+    fn a_full_table_limits_only_its_largest_user_and_says_so() {
         let (mut table, now) = (Table::default(), Instant::now());
         for instance in 0..MAX_HOSTS as u64 {
             table.record(entry("a", instance, 0, now)).unwrap();
         }
         table.record(entry("a", 0, 1, now)).unwrap();
-        assert!(!table.has_overflowed(now));
-        table.record(entry("b", 0, 0, now)).unwrap_err();
-        assert!(table.has_overflowed(now));
+        assert!(table.missing(now).is_empty());
+        table.record(entry("a", u64::MAX, 0, now)).unwrap_err();
+        assert_eq!(table.missing(now).len(), 1);
+        assert!(table.missing(now + OVERFLOW_PERIOD).is_empty());
+
+        table.record(entry("b", 0, 0, now)).unwrap();
+        table.record(entry("a", u64::MAX, 0, now)).unwrap_err();
+        assert_eq!(table.entries(now).len(), MAX_HOSTS);
+        let missing = table.missing(now + OVERFLOW_PERIOD);
+        assert_eq!((missing.len(), missing[0].user.as_deref()), (1, Some("a")));
+
         let later = now + RETENTION_WHEN_FULL;
-        table.record(entry("b", 0, 0, later)).unwrap();
-        assert!(!table.has_overflowed(later));
+        table.record(entry("a", u64::MAX, 0, later)).unwrap();
+        assert!(table.missing(later).is_empty());
     }
 
     #[test]
