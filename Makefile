@@ -71,7 +71,7 @@ bench-cluster: setup-test build
 	@scripts/bench-cluster.sh $(MODE)
 
 bench-monitoring: setup-test build
-	@unshare --net tests/foreign/monitoring/bench.py
+	@unshare --net --mount tests/foreign/monitoring/bench.py
 
 bench: setup
 	@scripts/bench.sh

@@ -3,7 +3,7 @@
 
 One per cent is below the noise between two runs. Each export therefore runs at least 100 times as often as
 usual, and its cost is scaled down to the usual rate. The counters themselves cannot be turned off and are not measured.
-usage: unshare --net bench.py [ROUNDS [SECONDS]]
+usage: unshare --net --mount bench.py [ROUNDS [SECONDS]]
 """
 import collections
 import http.server

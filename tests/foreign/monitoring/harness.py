@@ -1,4 +1,4 @@
-"""Processes, HTTP and waiting. The caller provides a network namespace, so all ports are free."""
+"""Processes, HTTP and waiting. The caller provides a network and a mount namespace."""
 import contextlib
 import json
 import os
@@ -24,11 +24,12 @@ SCRATCH = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="cfgstor
 
 @contextlib.contextmanager
 def session():
-    """Prepares the network, and finally stops everything that was started."""
+    """Prepares the namespaces, and finally stops everything that was started."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ["no_proxy"] = "*"
     with cleanup:
         run("ip", "link", "set", "lo", "up")
+        run("mount", "-t", "tmpfs", "tmpfs", "/dev/shm")
         yield
 
 
@@ -100,7 +101,7 @@ class Server:
 
     def start(self):
         self.process = spawn(
-            self.name, BUILD / "cfgstored", f"--data-dir={self.dir}", f"--mirror-dir={self.dir}-mirror",
+            self.name, BUILD / "cfgstored", f"--data-dir={self.dir}",
             f"--listen-metrics-urls=http://{self.instance}", *self.flags,
         )
 

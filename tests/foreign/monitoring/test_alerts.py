@@ -77,7 +77,7 @@ def test_a_killed_leader_is_only_a_member_that_is_down(system):
         def _():
             firing(MemberDown=[leader])
             equal(etcd_alerts(), {"members down"})
-            equal(len(query("etcd_server_is_leader == 1")), 1)
+            equal(len(query('etcd_server_is_leader{job="cfgstore-member"} == 1')), 1)
             equal(len(query('rate(etcd_server_heartbeat_send_failures_total[6s]) == 0 and up{job="cfgstore-member"} == 1')), 2)
 
 

@@ -52,13 +52,15 @@ def test_otlp_delivers_spans_and_metrics(_system):
 
     @eventually
     def _():
-        metrics = {metric["name"]: metric for metric in received("metrics")}
+        # The test agent lists the newest request first.
+        metrics = {metric["name"]: metric for metric in reversed(received("metrics"))}
         for name, kind, _tags in scraped([member, agent]):
             assert {"g": "gauge", "c": "sum", "d": "histogram"}[kind] in metrics.get(name.removesuffix(".count"), {}), name
-        [point] = metrics["cfgstore.mirror.revision"]["gauge"]["data_points"]
+        [point] = metrics["cfgstore.store.revision"]["gauge"]["data_points"]
         equal(point["as_double"], member["cfgstore_store_revision"])
-        [point] = metrics["cfgstore.write.visible.duration"]["histogram"]["data_points"]
-        equal(sum(map(int, point["bucket_counts"])), agent["cfgstore_write_visible_duration_seconds_count"])
+        waits = [metric for metric in received("metrics") if metric["name"] == "cfgstore.write.visible.duration"]
+        writes = max(sum(map(int, metric["histogram"]["data_points"][0]["bucket_counts"])) for metric in waits)
+        equal(writes, agent["cfgstore_write_visible_duration_seconds_count"])
 
     kill(agent.process)
     kill(member.process)

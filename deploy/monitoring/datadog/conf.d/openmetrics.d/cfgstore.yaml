@@ -33,6 +33,16 @@ instances:
       - locks_timed_out: locks.timed_out
       - locks_lost: locks.lost
       - lock_wait_duration_seconds: lock.wait.duration
+      - php_processes: php.processes
+      - php_requests: php.requests
+      - php_request_errors: php.request.errors
+      - php_request_duration_seconds: php.request.duration
+      - php_request_memory_peak_bytes: php.request.memory.peak
+      - php_reads: php.reads
+      - php_decodes: php.decodes
+      - php_exceptions: php.exceptions
+      - php_revision: php.revision
+      - php_view_age_seconds: php.view.age
       - store_revision: store.revision
       - store_keys: store.keys
       - store_leases: store.leases
