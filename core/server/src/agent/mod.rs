@@ -5,7 +5,7 @@
 //! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
-//! - [`monitor`] reports its health and metrics.
+//! - [`monitor`] reports its health and metrics, and [`reporter`] sends its revision to a member.
 //!
 //! The mirror never mixes revisions of two stores. The agent checks the cluster id of every connection and
 //! treats members of another cluster as unreachable. Only a cluster that lists the current one among its
@@ -16,12 +16,14 @@ mod backlog;
 mod callers;
 mod change_lag;
 mod config;
+mod give_up;
 mod holds;
 mod load;
 mod lock_keys;
 mod monitor;
 mod proxy;
 mod remote_source;
+mod reporter;
 mod rights;
 mod stored_copy;
 
@@ -29,11 +31,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_client::{Credentials, Password};
 use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
 use tonic::service::Routes;
 
 pub use config::AgentConfig;
@@ -50,9 +50,11 @@ use crate::role::Role;
 use crate::start_error::StartError;
 use crate::trace::{SpanKind, Tracer};
 use callers::Callers;
+use give_up::GiveUp;
 use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
+use reporter::Reporting;
 
 /// A running agent. It runs on the tokio runtime that started it.
 ///
@@ -66,14 +68,14 @@ pub struct Agent {
     endpoints: Vec<String>,
     metrics_urls: Vec<String>,
     registry: Registry,
-    /// `None` if the agent can recover from refused credentials.
-    sync_state: Option<watch::Receiver<SyncState>>,
 }
 
 struct Running {
     monitor: Arc<Monitor>,
     tracer: Tracer,
+    give_up: GiveUp,
     mirror_thread: MirrorThread,
+    reporting: Reporting,
     serving: Serving,
     pushing: Pushing,
     grace: std::time::Duration,
@@ -103,10 +105,13 @@ impl Agent {
         let mut listeners = Listeners::bind(&mut listening, &rules).await?;
         let shared = Shared::default();
         let mut sync_state = shared.sync_state.subscribe();
-        let mirror_thread = remote_source::start(&config, &rules, shared.clone()).await?;
+        let (mirror_thread, reporting) = remote_source::start(&config, &rules, shared.clone()).await?;
         let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
         // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
+        if *sync_state.borrow() == SyncState::Following {
+            reporting.announced().await;
+        }
 
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
         let started =
@@ -114,17 +119,11 @@ impl Agent {
         let routes = match started {
             Ok(routes) => routes,
             Err(error) => {
+                reporting.finish().await;
                 mirror_thread.stop().await;
                 return Err(error);
             }
         };
-        let has_fixed_password = matches!(
-            config.credentials,
-            Some(Credentials {
-                password: Password::Text(_),
-                ..
-            })
-        );
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
         let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, |arrivals| {
             tonic::transport::Server::builder()
@@ -137,7 +136,6 @@ impl Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
             endpoints: config.upstream.urls(),
-            sync_state: has_fixed_password.then_some(sync_state),
             metrics_urls: monitor
                 .listening
                 .listen_metrics
@@ -149,7 +147,9 @@ impl Agent {
                 pushing: Pushing::start(&monitor.registry, &config.metrics, &config.otlp),
                 monitor,
                 tracer,
+                give_up: GiveUp::new(&config),
                 mirror_thread,
+                reporting,
                 serving,
                 grace: config.shutdown_grace,
                 _lock: lock,
@@ -165,6 +165,7 @@ impl Agent {
         let callers = Callers {
             standing: shared.standing.subscribe(),
             audit: Arc::default(),
+            was_called: shared.was_called.clone(),
         };
         monitor.registry.register(&callers.audit);
         let holds = Holds {
@@ -220,18 +221,16 @@ impl Agent {
         &self.registry
     }
 
-    /// Waits until the members refuse a password that the agent cannot read again, and returns the reason.
-    /// The caller should then shut down, so that a client with the new password can start another agent.
-    pub async fn refused(&self) -> String {
-        if let Some(mut state) = self.sync_state.clone()
-            && let Ok(SyncState::Refused(reason)) = state
-                .wait_for(|state| matches!(state, SyncState::Refused(_)))
-                .await
-                .as_deref()
-        {
-            return reason.clone();
+    /// Waits until the agent should be shut down, and returns the reason: the members refuse a password that
+    /// it cannot read again.
+    ///
+    /// With [`AgentConfig::give_up_after`], a wrong or missing password file is also a reason. So is that time
+    /// without a call, if the agent has never reached a member and has no copy to serve.
+    pub async fn gave_up(&self) -> String {
+        match &self.running {
+            Some(running) => running.give_up.reason(&running.monitor).await,
+            None => std::future::pending().await,
         }
-        std::future::pending().await
     }
 
     /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with
@@ -257,7 +256,9 @@ impl Running {
         let Running {
             monitor,
             tracer,
+            give_up: _,
             mirror_thread,
+            reporting,
             mut serving,
             pushing,
             grace,
@@ -266,6 +267,7 @@ impl Running {
         monitor.stop.stop();
         serving.finish(grace).await;
         pushing.finish().await;
+        reporting.finish().await;
         mirror_thread.stop().await;
         tracer.flush().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next

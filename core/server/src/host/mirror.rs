@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::{Layout, Mirrors};
+use super::pools::{self, PoolStatus};
 use super::rules::{LocalAccess, NO_RULE};
 use crate::metrics::Registry;
 use crate::start_error::StartError;
@@ -72,9 +73,45 @@ impl Mirror {
         registry.register(&self.layout);
     }
 
+    /// Returns the PHP pools that have processes. This does no I/O, and the result may be a few seconds old.
+    pub fn pools(&self) -> Vec<PoolStatus> {
+        pools::status(&self.layout)
+    }
+
     /// Returns the published revision, or 0 before the first.
     pub fn revision(&self) -> i64 {
         self.progress.borrow().revision
+    }
+
+    /// Returns the cluster id, and the revision of that cluster which all mirrors of the host have reached.
+    pub fn shown_everywhere(&self) -> (u64, i64) {
+        let cluster_id = self.progress.borrow().cluster_id;
+        let revision = |mirror: MirrorProgress| {
+            if mirror.cluster_id == cluster_id {
+                mirror.revision
+            } else {
+                0
+            }
+        };
+        (
+            cluster_id,
+            self.layout.progress().map(revision).min().unwrap_or(0),
+        )
+    }
+
+    /// Waits until the main mirror shows `revision`.
+    pub async fn reached(&self, revision: i64) {
+        // The layout owns the sender, so the channel stays open.
+        let _ = self
+            .progress
+            .clone()
+            .wait_for(|now| now.revision >= revision)
+            .await;
+    }
+
+    /// Returns `false` for a mirror on demand that no process has requested.
+    pub fn is_kept(&self) -> bool {
+        self.metrics().confirmed_boot_ms.load(Relaxed) != 0
     }
 
     /// Returns whether any of the host's mirrors cannot be published.
@@ -193,6 +230,7 @@ impl MirrorThread {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(Err(failed(error)))),
             };
+            runtime.spawn(pools::scan_periodically(opened.clone()));
             let open = || Mirrors::open(&opened);
             let mut inbox = Inbox { requests, stopped };
             runtime.block_on(async {
