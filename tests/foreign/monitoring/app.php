@@ -15,7 +15,7 @@ switch ($_SERVER['QUERY_STRING']) {
     case 'work':
         try {
             $config->put('app/time', ['now' => hrtime(true)]);
-        } catch (Cfgstore\Exception) {
+        } catch (Exception) {
             // The page still works while the cluster accepts no writes.
         }
 }
