@@ -179,6 +179,7 @@ async fn a_certificate_is_useless_without_its_key() {
         &Protocol::default().provider(),
         Arc::new(verifier::AnyServer),
         Some(&stolen.unwrap()),
+        b"h2",
     )
     .unwrap();
     for version in [Version::Tls12, Version::Tls13] {
