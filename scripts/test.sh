@@ -79,15 +79,16 @@ loaded="agent_kills apache fpm lock mirror_in_php soak stored_copy"
 
 step "format"                      cargo fmt --all --check
 step "dependency policy"           scripts/audit.sh --allow-offline
+# The release build leaves a core idle while it compiles the server.
+beside - "build of foreign clients" nice -n 10 scripts/foreign.sh "$CFGSTORE_FOREIGN_DIR"
 step "release build"               scripts/build.sh build
 
 # Everything below uses the release profile, so that dependencies are compiled once.
 # Cargo locks its target folder, so the steps that use it run in sequence, and foreground steps do not use cargo.
 beside - "build of the tests"      scripts/build-tests.sh "$checked"
-beside "build of the tests" "build of foreign clients" scripts/foreign.sh "$CFGSTORE_FOREIGN_DIR"
 # Valgrind runs the build with assertions. The release build is tested below.
 beside "build of the tests" "extension tests under valgrind" env CFGSTORE_BUILD_DIR="$checked" php-ext/run-tests.sh --valgrind
-beside "build of foreign clients" "documentation and its examples" \
+beside "build of the tests" "documentation and its examples" \
     env RUSTDOC="$PWD/scripts/rustdoc-and-tests.sh" scripts/cargo-checked.sh "$checked/profile.toml" test --doc
 beside "build of the tests" "monitoring" scripts/test-monitoring.sh
 step "extension tests"             php-ext/run-tests.sh
