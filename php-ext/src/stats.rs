@@ -98,7 +98,10 @@ impl StoreStats {
             slot.add(counter::HITS, hits);
             slot.add(counter::MISSES, misses);
             slot.set_held(is_held);
-            slot.flush();
+            // A request takes its revision in its first read, which must not make a system call.
+            if !is_held {
+                slot.flush();
+            }
         }
     }
 

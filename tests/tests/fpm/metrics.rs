@@ -35,9 +35,10 @@ pub fn await_samples(host: &Host, pool: &str, expected: &[&str]) {
     }
 }
 
-/// Starts a pool, and lets it start the embedded store.
-fn start(workers: usize, max_requests: usize) -> (Host, Fpm) {
+/// Starts a pool, and lets it start the embedded store in a directory with the given mode.
+fn start(workers: usize, max_requests: usize, mode: u32) -> (Host, Fpm) {
     let host = Host::new();
+    host.create_dir("store", mode);
     let settings = vec!["cfgstore.timeout=60".to_owned()];
     let fpm = Fpm::start(
         &host,
@@ -56,7 +57,7 @@ fn start(workers: usize, max_requests: usize) -> (Host, Fpm) {
 
 #[test]
 fn counts_are_exact_although_workers_are_replaced() {
-    let (host, fpm) = start(2, 7);
+    let (host, fpm) = start(2, 7, 0o750);
     for end in ["404", "503", "throw", "limit", "large"]
         .into_iter()
         .chain([""; 95])
@@ -80,9 +81,9 @@ fn counts_are_exact_although_workers_are_replaced() {
 
 #[test]
 fn busy_workers_show_their_revision_and_killed_workers_keep_their_counts() {
-    let (host, fpm) = start(2, 0);
+    let (host, fpm) = start(2, 0, 0o700);
     let paused = PausedRequests::start(&host, fpm.port(), 2);
-    let busy = ["processes 2", "revision 3", "requests_total 0"];
+    let busy = ["processes 2", "revision 3", "requests_total 0", "decodes_total 2"];
     await_samples(&host, "app", &busy);
     await_samples(&host, "app", &["view_age_seconds 0"]);
     host.cfgctl(&["put", "other", "1"]);
@@ -102,8 +103,6 @@ fn busy_workers_show_their_revision_and_killed_workers_keep_their_counts() {
         "app",
         &["requests_total 2", "revision 6", "view_age_seconds 0"],
     );
-
-    assert!(!samples(&host, "app").contains(&"decodes_total 0".to_owned()));
 
     for _ in 0..10 {
         fpm.get("/pair.php");
