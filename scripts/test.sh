@@ -86,8 +86,9 @@ step "release build"               scripts/build.sh build
 # Everything below uses the release profile, so that dependencies are compiled once.
 # Cargo locks its target folder, so the steps that use it run in sequence, and foreground steps do not use cargo.
 beside - "build of the tests"      scripts/build-tests.sh "$checked"
-# Valgrind runs the build with assertions. The release build is tested below.
-beside "build of the tests" "extension tests under valgrind" env CFGSTORE_BUILD_DIR="$checked" php-ext/run-tests.sh --valgrind
+# Valgrind runs the release build, which is faster there. The build with assertions runs without it.
+beside "build of the tests" "extension tests under valgrind" php-ext/run-tests.sh --valgrind
+beside "build of the tests" "extension tests with assertions" env CFGSTORE_BUILD_DIR="$checked" php-ext/run-tests.sh
 beside "build of the tests" "documentation and its examples" \
     env RUSTDOC="$PWD/scripts/rustdoc-and-tests.sh" scripts/cargo-checked.sh "$checked/profile.toml" test --doc
 beside "build of the tests" "monitoring" scripts/test-monitoring.sh
@@ -105,6 +106,7 @@ step "client against three members" env CFGSTORE_TEST_CFGSTORED="$PWD/build/cfgs
     scripts/test-package.py cfgstore-client failover kv lock watch
 join "build of foreign clients"
 step "whole-system tests"          scripts/test-package.py cfgstore-tests --without $loaded -- --test-threads=1
+join "extension tests with assertions"
 join "extension tests under valgrind"
 join "documentation and its examples"
 join "monitoring"
