@@ -40,6 +40,7 @@ Tracers::$hook = null;
 echo $client->get('a'), "\n", failure(fn () => trigger_error('the handler is back')), "\n";
 
 // Each of two requests in one process ends inside the tracer.
+putenv('USE_ZEND_ALLOC=1'); // valgrind runs disable the Zend allocator, which memory_limit needs
 foreach (['$client->get("a")' => 'str_repeat("x", 64 << 20)', '$client->put("a", 0)' => 'exit'] as $call => $end) {
     $output = php('require "' . __DIR__ . '/tracers.inc";
         $client = new Cfgstore\Client(prefix: "' . test_prefix() . '");
