@@ -203,11 +203,14 @@ async fn writes_refused_by_a_space_alarm_are_not_logged() {
             member.propose(Caller::default(), command)
         };
         set(true).await.unwrap().result.unwrap();
-        let last = member.status().last_log_index;
-        let error = member.propose(Caller::default(), put("a".into(), vec![])).await;
-        assert_eq!(error.unwrap_err(), ProposeError::NoSpace);
-        assert_eq!(member.status().last_log_index, last);
+        // The leader also appends entries of its own, to record the time. Logged writes would add one each.
+        let (raised_at, writes) = (member.status().applied_index, 20);
+        for _ in 0..writes {
+            let error = member.propose(Caller::default(), put("a".into(), vec![])).await;
+            assert_eq!(error.unwrap_err(), ProposeError::NoSpace);
+        }
         set(false).await.unwrap().result.unwrap();
+        assert!(member.status().applied_index < raised_at + writes);
     }
     member
         .propose(Caller::default(), put("a".into(), vec![]))
