@@ -23,7 +23,7 @@ use crate::maintenance::Maintenance;
 use crate::membership::forward::Changes;
 use crate::membership::publish::MembershipStatus;
 use crate::membership::{self, Change};
-use crate::proposal::queue::{Origin, Proposer};
+use crate::proposal::queue::{Origin, Proposer, Response};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::Raft;
@@ -106,6 +106,28 @@ impl Member {
         self.propose_by(Origin::Client, caller, command).await
     }
 
+    /// Proposes a group of commands like [`Member::propose`], and returns the result of each.
+    ///
+    /// The commands are applied in the given order, with no other command between them. They are not a
+    /// transaction: if the store refuses one, it still applies the following ones. An error concerns the whole
+    /// group, which is written completely or not at all. Together, the commands may not exceed
+    /// [`MemberConfig::max_request_bytes`].
+    ///
+    /// Concurrent groups may be applied in any order, so a client that needs an order waits for each group.
+    pub async fn propose_in_order(
+        &self,
+        mut commands: Vec<(Caller, Command)>,
+    ) -> Result<Vec<Applied>, ProposeError> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        for (caller, command) in &mut commands {
+            self.admit(caller, command).await?;
+        }
+        let receiver = self.0.proposer.enqueue_group(commands)?;
+        self.await_outcome(receiver).await
+    }
+
     /// Returns a mandate if this member leads and a majority responds to it.
     ///
     /// A task that acts as the leader, for example to compact history, must first get the mandate, then read
@@ -163,20 +185,30 @@ impl Member {
         mut caller: Caller,
         command: Command,
     ) -> Result<Applied, ProposeError> {
-        let inner = &self.0;
-        if FeatureLevel::of(&caller, &command) > FeatureLevel::Keys {
+        self.admit(&mut caller, &command).await?;
+        let receiver = self.0.proposer.enqueue(caller, command, origin)?;
+        self.await_outcome(receiver).await
+    }
+
+    /// Checks that all members can apply a command and that there is space for it.
+    async fn admit(&self, caller: &mut Caller, command: &Command) -> Result<(), ProposeError> {
+        if FeatureLevel::of(caller, command) > FeatureLevel::Keys {
             let current = self.state().feature_level();
-            current.adapt(&mut caller);
-            let needed = FeatureLevel::of(&caller, &command);
+            current.adapt(caller);
+            let needed = FeatureLevel::of(caller, command);
             if needed > current {
                 // Boxing keeps this rare step out of the future of every write.
                 Box::pin(self.check_support(needed)).await?;
             }
         }
-        if self.is_forbidden(&command).await || !self.has_space_for(&command).await {
+        if self.is_forbidden(command).await || !self.has_space_for(command).await {
             return Err(ProposeError::NoSpace);
         }
-        let receiver = inner.proposer.enqueue(caller, command, origin)?;
+        Ok(())
+    }
+
+    async fn await_outcome<T>(&self, receiver: Response<T>) -> Result<T, ProposeError> {
+        let inner = &self.0;
         let _pending = InProgress::new(&inner.counters.proposals_pending);
         let timeout_ms = inner.config.propose_timeout_ms;
         let outcome = match tokio::time::timeout(Duration::from_millis(timeout_ms), receiver).await {
@@ -231,6 +263,12 @@ impl Member {
     /// revisions may be skipped. A change of users or roles sends the current revision again.
     pub fn applied(&self) -> watch::Receiver<i64> {
         self.0.published.revision()
+    }
+
+    /// Subscribes to the index of the last applied log entry. Unlike [`Member::applied`], it also reports
+    /// changes that create no revision, such as the end of a lease without keys.
+    pub fn applied_index(&self) -> watch::Receiver<u64> {
+        self.0.published.applied_index()
     }
 
     /// Subscribes to the users and roles. Each version is sent after [`Member::state`] contains it, and
@@ -320,9 +358,18 @@ impl Member {
 
     /// Renews a lease. Returns its TTL in seconds, or 0 if the lease does not exist.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<i64, ReadError> {
-        let receiver = self.0.lease_requests.request(LeaseOperation::Renew, vec![id])?;
-        let responses = self.await_response(receiver).await?;
-        Ok(responses.first().copied().unwrap_or(0))
+        let ttls_secs = self.renew_leases(vec![id]).await?;
+        Ok(ttls_secs.first().copied().unwrap_or(0))
+    }
+
+    /// Renews leases with one call to the leader. Returns the TTL of each in seconds, in the order of `ids`.
+    /// A renewed lease does not expire until its TTL has passed since the start of this call.
+    ///
+    /// The TTL is 0 if the lease does not exist or the leader has decided to revoke it. That decision is
+    /// dropped if the leader changes first, so only [`Member::state`] shows that a lease is gone for good.
+    pub async fn renew_leases(&self, ids: Vec<i64>) -> Result<Vec<i64>, ReadError> {
+        let receiver = self.0.lease_requests.request(LeaseOperation::Renew, ids)?;
+        self.await_response(receiver).await
     }
 
     /// Returns the members in the locally applied membership, ordered by id.

@@ -58,6 +58,38 @@ async fn writes_are_applied_published_and_kept_over_a_restart() {
 }
 
 #[tokio::test]
+async fn a_group_is_applied_in_order_in_one_entry_or_not_at_all() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = config(&dir);
+    config.max_batch_commands = 2;
+    config.max_request_bytes = 1000;
+    let member = Member::open(config).await.unwrap();
+    let group = |keys: &[&str], value: &str| {
+        member.propose_in_order(
+            keys.iter()
+                .map(|key| (Caller::default(), put(*key, value)))
+                .collect(),
+        )
+    };
+    let (before, too_large, applied, after) = tokio::join!(
+        apply(&member, put("before", "1")),
+        group(&["x", "y"], &"v".repeat(600)),
+        group(&["a", "", "b", "a"], "1"),
+        apply(&member, put("after", "1")),
+    );
+    assert!(matches!(too_large, Err(ProposeError::TooLarge { .. })));
+    let applied = applied.unwrap();
+    let results: Vec<_> = applied
+        .iter()
+        .map(|applied| (applied.result.is_ok(), applied.revision))
+        .collect();
+    assert_eq!(results, [(true, 3), (false, 3), (true, 4), (true, 5)]);
+    assert_eq!(applied[0].applying, applied[3].applying);
+    assert_eq!((before, after), (2, 6));
+    member.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn many_proposers_share_syncs_and_lose_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(config(&dir)).await.unwrap();

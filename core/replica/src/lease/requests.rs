@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::barrier::Barrier;
 use crate::error::ReadError;
-use crate::leadership::{Leader, Leadership};
+use crate::leadership::Leadership;
 use crate::lease::lessor::Lessor;
 use crate::peer::leader;
 use crate::peer::link::Peers;
@@ -60,8 +60,8 @@ pub(crate) struct LeaseService {
     pub(crate) counters: Arc<Counters>,
 }
 
-/// Maximum number of lookups for one request.
-const MAX_LOOKUPS: usize = 4;
+/// Maximum number of attempts to serve one request.
+const MAX_ATTEMPTS: usize = 3;
 
 impl LeaseService {
     /// Serves a request, or fails if this member is not the leader.
@@ -74,35 +74,35 @@ impl LeaseService {
         operation: LeaseOperation,
         ids: &[i64],
     ) -> Result<Vec<i64>, ReadError> {
-        let mut before = self.look_up(operation, ids);
-        for _ in 1..MAX_LOOKUPS {
+        for _ in 0..MAX_ATTEMPTS {
+            let leader = self.lessor.leader();
+            let mut leases: Vec<_> = ids.iter().map(|id| self.look_up(operation, *id)).collect();
             self.confirm().await?;
-            // Only now does the state contain every revocation that was acknowledged before the request.
-            let is_known = |id: &i64| self.lessor.remaining_secs(*id).is_some();
-            let all_known = before.1.iter().all(Option::is_some) && ids.iter().all(is_known);
-            if all_known && self.lessor.leader() == before.0 {
-                return Ok(self.finish(operation, before.1));
+            // Only now does the state contain every grant and revocation that was acknowledged before the
+            // request. A revocation needs no new attempt, or a request for many leases might never finish.
+            let mut has_new = false;
+            for (id, lease) in ids.iter().zip(&mut leases) {
+                if lease.is_none() {
+                    has_new |= self.look_up(operation, *id).is_some();
+                } else if self.lessor.remaining_secs(*id).is_none() {
+                    *lease = None;
+                }
             }
-            // A lease that was granted just before the request may have been applied only now.
-            let after = self.look_up(operation, ids);
-            if after == before && after.0.is_some() {
-                return Ok(self.finish(operation, after.1));
+            if !has_new && leader.is_some() && self.lessor.leader() == leader {
+                return Ok(self.finish(operation, leases));
             }
-            before = after;
         }
         Err(ReadError::Unavailable {
             reason: "the leader or the leases changed repeatedly".to_owned(),
         })
     }
 
-    /// Renews or queries the leases, and returns the results with the term in which they were obtained.
-    fn look_up(&self, operation: LeaseOperation, ids: &[i64]) -> (Option<Leader>, Vec<Option<i64>>) {
-        let leader = self.lessor.leader();
-        let look_up = |id: &i64| match operation {
-            LeaseOperation::Renew => self.lessor.renew(*id),
-            LeaseOperation::Times => self.lessor.remaining_secs(*id),
-        };
-        (leader, ids.iter().map(look_up).collect())
+    /// Renews or queries a lease.
+    fn look_up(&self, operation: LeaseOperation, id: i64) -> Option<i64> {
+        match operation {
+            LeaseOperation::Renew => self.lessor.renew(id),
+            LeaseOperation::Times => self.lessor.remaining_secs(id),
+        }
     }
 
     /// Waits until a majority has confirmed this member's leadership and the state has reached the read
@@ -280,6 +280,7 @@ mod tests {
     use cfgstore_store::Store;
 
     use super::*;
+    use crate::leadership::Leader;
     use crate::position::Position;
     use crate::raft::types::from_wal_id;
     use crate::wal::format::LogId;
@@ -355,6 +356,20 @@ mod tests {
             let unknown = if operation == LeaseOperation::Renew { 0 } else { -1 };
             assert_eq!(response, Ok(vec![unknown]));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_revocation_does_not_delay_the_renewal_of_other_leases() {
+        let lease_service = lease_service();
+        lease_service.lessor.granted(8, 20);
+        let revoking = async {
+            tokio::task::yield_now().await;
+            lease_service.lessor.revoked(7);
+            confirm(&lease_service).await;
+        };
+        let renewing = lease_service.respond(LeaseOperation::Renew, &[7, 8, 9]);
+        let (response, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(1), renewing), revoking);
+        assert_eq!(response, Ok(Ok(vec![0, 20, 0])));
     }
 
     /// While the process was paused, another leader revoked the lease. Then this member was elected again.

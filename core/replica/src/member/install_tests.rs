@@ -82,7 +82,7 @@ fn batch(index: u64) -> Batch {
     });
     let mut builder = BatchBuilder::new();
     builder
-        .push(Caller::default(), command, usize::MAX)
+        .push([(Caller::default(), command)], usize::MAX)
         .expect("the command is within the limit");
     builder.finish(0, origin)
 }

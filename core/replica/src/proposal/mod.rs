@@ -17,6 +17,9 @@
 //! while its clients still wait. In all other cases the error reports that the outcome is unknown
 //! ([`ProposeError::maybe_committed`](crate::ProposeError::maybe_committed)), and the caller decides what to
 //! do.
+//!
+//! A batch that is proposed again may be applied after a later batch of the same member. Only the commands
+//! within one batch keep their order, which [`Member::propose_in_order`](crate::Member::propose_in_order) uses.
 
 pub(crate) mod append;
 pub(crate) mod deliver;

@@ -16,7 +16,51 @@ use crate::proposal::MAX_IN_FLIGHT;
 use crate::raft::codec::{self, BatchBuilder};
 use crate::raft::types::{Batch, BatchOrigin, BatchReply};
 
-type Reply = oneshot::Sender<Result<Applied, ProposeError>>;
+/// Receives the outcome of a proposal. A dropped sender means that the outcome is unknown.
+pub(crate) type Response<T> = oneshot::Receiver<Result<T, ProposeError>>;
+
+/// The response channel of one caller.
+enum Reply {
+    One(oneshot::Sender<Result<Applied, ProposeError>>),
+    /// The channel for this number of adjacent commands.
+    Group(usize, oneshot::Sender<Result<Vec<Applied>, ProposeError>>),
+}
+
+// Send errors are ignored, because callers may have cancelled.
+impl Reply {
+    fn commands(&self) -> usize {
+        match self {
+            Reply::One(_) => 1,
+            Reply::Group(commands, _) => *commands,
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        match self {
+            Reply::One(sender) => sender.is_closed(),
+            Reply::Group(_, sender) => sender.is_closed(),
+        }
+    }
+
+    /// Takes this caller's results from the front of `results` and sends them.
+    fn succeed(self, results: &mut impl Iterator<Item = Applied>) {
+        match self {
+            Reply::One(sender) => {
+                if let Some(applied) = results.next() {
+                    let _ = sender.send(Ok(applied));
+                }
+            }
+            Reply::Group(commands, sender) => drop(sender.send(Ok(results.take(commands).collect()))),
+        }
+    }
+
+    fn fail(self, error: ProposeError) {
+        match self {
+            Reply::One(sender) => drop(sender.send(Err(error))),
+            Reply::Group(_, sender) => drop(sender.send(Err(error))),
+        }
+    }
+}
 
 /// Limits of the queue, from the settings.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +77,7 @@ pub(crate) struct Proposal {
     content: Content,
     origin: Origin,
     replies: Vec<Reply>,
+    commands: usize,
     /// Arrival time of the first command.
     since: Instant,
 }
@@ -49,6 +94,7 @@ impl Proposal {
             content: Content::Collecting(BatchBuilder::new()),
             origin,
             replies: Vec::new(),
+            commands: 0,
             since: Instant::now(),
         }
     }
@@ -85,26 +131,26 @@ impl Proposal {
 
     /// Returns the number of commands.
     pub(crate) fn len(&self) -> usize {
-        self.replies.len()
+        self.commands
     }
 
     /// Sends each caller its result.
     pub(crate) fn respond(self, result: Result<(BatchReply, u64), ProposeError>) {
-        // Send errors are ignored, because callers may have cancelled.
         match result {
             Ok((BatchReply { outcomes, applying }, term)) => {
-                for ((result, revision), reply) in outcomes.into_iter().zip(self.replies) {
-                    let _ = reply.send(Ok(Applied {
-                        result,
-                        revision,
-                        term,
-                        applying: applying.clone(),
-                    }));
+                let mut results = outcomes.into_iter().map(|(result, revision)| Applied {
+                    result,
+                    revision,
+                    term,
+                    applying: applying.clone(),
+                });
+                for reply in self.replies {
+                    reply.succeed(&mut results);
                 }
             }
             Err(error) => {
                 for reply in self.replies {
-                    let _ = reply.send(Err(error.clone()));
+                    reply.fail(error.clone());
                 }
             }
         }
@@ -170,14 +216,36 @@ impl Proposer {
         self.queue.lock().ignore_poison()
     }
 
-    /// Queues a command; its outcome arrives on the receiver. A dropped sender means that the outcome is
-    /// unknown.
+    /// Queues a command.
     pub(crate) fn enqueue(
         &self,
         caller: Caller,
         command: Command,
         origin: Origin,
-    ) -> Result<oneshot::Receiver<Result<Applied, ProposeError>>, ProposeError> {
+    ) -> Result<Response<Applied>, ProposeError> {
+        let (sender, receiver) = oneshot::channel();
+        self.push([(caller, command)], Reply::One(sender), origin)?;
+        Ok(receiver)
+    }
+
+    /// Queues a client's commands in one batch. A batch is never split, so they keep their order and are
+    /// written together or not at all.
+    pub(crate) fn enqueue_group(
+        &self,
+        commands: Vec<(Caller, Command)>,
+    ) -> Result<Response<Vec<Applied>>, ProposeError> {
+        let (sender, receiver) = oneshot::channel();
+        let reply = Reply::Group(commands.len(), sender);
+        self.push(commands, reply, Origin::Client)?;
+        Ok(receiver)
+    }
+
+    fn push(
+        &self,
+        added: impl IntoIterator<Item = (Caller, Command)>,
+        reply: Reply,
+        origin: Origin,
+    ) -> Result<(), ProposeError> {
         let mut queue = self.lock();
         if queue.closed {
             return Err(ProposeError::ShuttingDown);
@@ -195,16 +263,16 @@ impl Proposer {
         if !queue.proposals.back().is_some_and(has_capacity) {
             queue.proposals.push_back(Proposal::new(origin));
         }
-        let (sender, receiver) = oneshot::channel();
         let Some(Proposal {
             content: Content::Collecting(builder),
             replies,
+            commands,
             ..
         }) = queue.proposals.back_mut()
         else {
             unreachable!("an open proposal was pushed above")
         };
-        let size = match builder.push(caller, command, self.limits.request_bytes) {
+        let size = match builder.push(added, self.limits.request_bytes) {
             Ok(size) => size,
             Err(size_bytes) => {
                 if replies.is_empty() {
@@ -216,15 +284,17 @@ impl Proposer {
                 });
             }
         };
-        replies.push(sender);
-        queue.commands += 1;
+        let count = reply.commands();
+        replies.push(reply);
+        *commands += count;
+        queue.commands += count;
         queue.bytes += size;
         let wake = queue.in_flight < MAX_IN_FLIGHT;
         drop(queue);
         if wake {
             self.wake.notify_one();
         }
-        Ok(receiver)
+        Ok(())
     }
 
     /// Rejects new commands.

@@ -58,34 +58,38 @@ impl BatchBuilder {
         self.encoded.len()
     }
 
-    /// Adds a command and returns its encoded size. If the size exceeds `limit_bytes`, returns it as the
-    /// error instead.
+    /// Adds all commands or none, and returns their encoded size, which includes the length prefixes between
+    /// them. If the size exceeds `limit_bytes`, returns it as the error instead.
     pub(crate) fn push(
         &mut self,
-        caller: Caller,
-        command: Command,
+        commands: impl IntoIterator<Item = (Caller, Command)>,
         limit_bytes: usize,
     ) -> Result<usize, usize> {
-        let start = self.encoded.len();
-        self.encoded.put_u32_le(0);
-        codec::encode_command(&caller, &command, &mut self.encoded);
-        let size = self.encoded.len() - start - 4;
-        match u32::try_from(size) {
-            Ok(prefix) if size <= limit_bytes => {
-                self.encoded[start..start + 4].copy_from_slice(&prefix.to_le_bytes());
-                self.commands.push((caller, command));
-                Ok(size)
-            }
-            _ => {
-                self.encoded.truncate(start);
-                Err(size)
+        let (first, first_byte) = (self.commands.len(), self.encoded.len());
+        let mut size = 0;
+        for (caller, command) in commands {
+            let start = self.encoded.len();
+            self.encoded.put_u32_le(0);
+            codec::encode_command(&caller, &command, &mut self.encoded);
+            size = self.encoded.len() - first_byte - 4;
+            match u32::try_from(self.encoded.len() - start - 4) {
+                Ok(prefix) if size <= limit_bytes => {
+                    self.encoded[start..start + 4].copy_from_slice(&prefix.to_le_bytes());
+                    self.commands.push((caller, command));
+                }
+                _ => {
+                    self.commands.truncate(first);
+                    self.encoded.truncate(first_byte);
+                    return Err(size);
+                }
             }
         }
+        Ok(size)
     }
 
     /// Closes the batch.
     pub(crate) fn finish(mut self, time_unix_ms: i64, origin: BatchOrigin) -> Batch {
-        let count = u32::try_from(self.commands.len()).expect("a batch holds at most max_batch_commands");
+        let count = u32::try_from(self.commands.len()).expect("a batch is far below 4 GiB");
         put_header(&mut self.encoded, time_unix_ms, origin);
         self.encoded[32..36].copy_from_slice(&count.to_le_bytes());
         Batch(Arc::new(BatchContent {
@@ -437,7 +441,9 @@ mod tests {
                 key: format!("k{sequence}").into(),
                 ..Put::default()
             };
-            builder.push(Caller::default(), Command::Put(put), 1000).unwrap();
+            builder
+                .push([(Caller::default(), Command::Put(put))], 1000)
+                .unwrap();
             let origin = BatchOrigin {
                 member: sequence % 2,
                 session: 2,
@@ -480,10 +486,10 @@ mod tests {
         };
         let mut builder = BatchBuilder::new();
         for n in 0..3 {
-            builder.push(caller.clone(), command(n), 1000).unwrap();
+            builder.push([(caller.clone(), command(n))], 1000).unwrap();
         }
         let before = builder.size_bytes();
-        let size = builder.push(caller.clone(), command(3), 10).unwrap_err();
+        let size = builder.push([(caller.clone(), command(3))], 10).unwrap_err();
         assert!(size > 10);
         assert_eq!(builder.size_bytes(), before);
         let origin = BatchOrigin {
