@@ -55,7 +55,7 @@ pub mod grpc {
 
 /// cfgstore's extensions to the etcd API.
 pub mod cfgstore {
-    /// Version 1: the host agent, access rights, hosts, history, schemas and notifications.
+    /// Version 1: the host agent, access rights, hosts, history, schemas, notifications and imports.
     pub mod v1 {
         tonic::include_proto!("cfgstore.v1");
     }

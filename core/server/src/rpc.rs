@@ -122,6 +122,8 @@ pub(crate) static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Schemas/Unbind", Root),
     rpc("/cfgstore.v1.Schemas/List", User),
     rpc("/cfgstore.v1.Schemas/Check", Keys),
+    rpc("/cfgstore.v1.ZooKeeper/Import", Root),
+    rpc("/cfgstore.v1.ZooKeeper/List", Root).retryable(),
 ];
 
 /// Applies to paths without a row. A member, even a learner, responds to these with `Unimplemented`. It
