@@ -238,6 +238,24 @@ pub fn build_dir() -> PathBuf {
         .expect("the build directory: run `make build` first")
 }
 
+/// Returns the path of a third-party program that `scripts/foreign.sh` has fetched.
+///
+/// # Panics
+/// Panics if it is missing.
+pub fn foreign(name: &str) -> PathBuf {
+    let directory = std::env::var_os("CFGSTORE_FOREIGN_DIR").map_or_else(
+        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/foreign"),
+        PathBuf::from,
+    );
+    let path = directory.join(name);
+    assert!(
+        path.exists(),
+        "{} is not there: run scripts/foreign.sh",
+        path.display()
+    );
+    path
+}
+
 /// Runs a command to its end and returns its standard output.
 ///
 /// # Panics

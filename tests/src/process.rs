@@ -44,6 +44,19 @@ impl Process {
         }
     }
 
+    /// Like [`Process::spawn`], but the process is killed when the calling thread exits, so that it cannot
+    /// survive a killed test.
+    pub(crate) fn spawn_for_thread(command: &mut Command) -> Process {
+        let die_with_me = || {
+            // SAFETY: PR_SET_PDEATHSIG takes a signal and touches no memory.
+            unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
+            Ok(())
+        };
+        // SAFETY: between fork and exec, one system call is made, and nothing is allocated.
+        unsafe { command.pre_exec(die_with_me) };
+        Process::spawn(command)
+    }
+
     /// Waits for the next line of standard output. Returns `None` at the end of the output.
     ///
     /// # Panics

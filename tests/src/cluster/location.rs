@@ -11,6 +11,7 @@ use crate::netns::Namespace;
 pub(super) struct Location {
     pub client_url: String,
     pub peer_url: String,
+    pub zookeeper_address: Option<String>,
     namespace: Option<Namespace>,
 }
 
@@ -21,6 +22,7 @@ impl Location {
         Location {
             client_url: format!("{scheme}://127.0.0.1:{client}"),
             peer_url: format!("{scheme}://127.0.0.1:{peer}"),
+            zookeeper_address: None,
             namespace: None,
         }
     }
@@ -30,8 +32,17 @@ impl Location {
         Location {
             client_url: format!("http://{}:2379", namespace.address()),
             peer_url: format!("http://{}:2380", namespace.address()),
+            zookeeper_address: None,
             namespace: Some(namespace),
         }
+    }
+
+    /// Adds an address for ZooKeeper's clients.
+    pub fn add_zookeeper_address(&mut self) {
+        self.zookeeper_address = Some(match &self.namespace {
+            None => format!("127.0.0.1:{}", free_port()),
+            Some(namespace) => format!("{}:2181", namespace.address()),
+        });
     }
 
     /// Builds a command that runs `program` at this location.

@@ -38,6 +38,15 @@ impl Member {
         &self.location.peer_url
     }
 
+    /// Returns `address:port` for ZooKeeper's clients.
+    ///
+    /// # Panics
+    /// Panics if the member does not serve them.
+    pub fn zookeeper_address(&self) -> &str {
+        let address = self.location.zookeeper_address.as_deref();
+        address.expect("a member of Cluster::with_zookeeper")
+    }
+
     /// Returns the value of `--data-dir`.
     pub fn data_dir(&self) -> PathBuf {
         self.directory.join(format!("{}.data", self.name))
@@ -80,6 +89,9 @@ impl Member {
         flag("--initial-cluster", cluster.initial_cluster);
         flag("--initial-cluster-state", cluster.state);
         flag("--initial-cluster-token", cluster.token);
+        if let Some(address) = &self.location.zookeeper_address {
+            flag("--listen-zookeeper-urls", &format!("http://{address}"));
+        }
         if kind == Kind::Etcd {
             flag("--logger", "zap");
         }

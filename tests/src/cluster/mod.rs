@@ -6,7 +6,6 @@ mod location;
 mod member;
 mod tls;
 
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -82,6 +81,23 @@ impl Cluster {
     /// Like [`Cluster::with_flags`], with a network namespace for each member. Requires root.
     pub fn in_namespaces(count: usize, kind: Kind, flags: &[&str]) -> Cluster {
         Cluster::not_started(count, kind, flags, Some(Bridge::new())).started()
+    }
+
+    /// Like [`Cluster::with_flags`], for members of cfgstored that also serve ZooKeeper's clients.
+    pub fn with_zookeeper(count: usize, flags: &[&str]) -> Cluster {
+        Cluster::not_started(count, Kind::Cfgstored, flags, None).serve_zookeeper()
+    }
+
+    /// Starts the members of [`Cluster::not_started`] and waits until they serve ZooKeeper's clients.
+    pub fn serve_zookeeper(mut self) -> Cluster {
+        for member in &mut self.members {
+            member.location.add_zookeeper_address();
+        }
+        let cluster = self.started();
+        for member in &cluster.members {
+            crate::zookeeper::wait_serving(member.zookeeper_address());
+        }
+        cluster
     }
 
     fn started(mut self) -> Cluster {
@@ -231,17 +247,9 @@ impl Cluster {
     /// # Panics
     /// Panics if the member is already running.
     pub fn run(&mut self, index: usize, mut command: Command) {
-        // Ensures that no member survives a killed test.
-        let die_with_me = || {
-            // SAFETY: PR_SET_PDEATHSIG takes a signal and touches no memory.
-            unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
-            Ok(())
-        };
-        // SAFETY: between fork and exec, one system call is made, and nothing is allocated.
-        unsafe { command.pre_exec(die_with_me) };
         let member = &mut self.members[index];
         assert!(member.process.is_none(), "{} runs already", member.name);
-        member.process = Some(Process::spawn(&mut command));
+        member.process = Some(Process::spawn_for_thread(&mut command));
     }
 
     /// Kills a member with SIGKILL.

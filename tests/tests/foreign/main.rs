@@ -6,27 +6,12 @@
 
 mod security;
 
-use cfgstore_tests::{Cluster, Kind, Process, succeed};
+use cfgstore_tests::{Cluster, Kind, Process, foreign, succeed};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const MEMBERS: usize = 3;
 const FLAGS: &[&str] = &["--bcrypt-cost=4"];
-
-/// Where `scripts/foreign.sh` put the clients.
-fn foreign(name: &str) -> PathBuf {
-    let directory = std::env::var_os("CFGSTORE_FOREIGN_DIR").map_or_else(
-        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/foreign"),
-        PathBuf::from,
-    );
-    let path = directory.join(name);
-    assert!(
-        path.exists(),
-        "{} is not there: run scripts/foreign.sh",
-        path.display()
-    );
-    path
-}
 
 /// Returns a file of `tests/foreign`.
 fn scenario(name: &str) -> PathBuf {

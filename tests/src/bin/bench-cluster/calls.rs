@@ -9,7 +9,7 @@ use crate::wire::{Arrival, Connection, Endpoint};
 
 /// Number of keys that the load reads and writes.
 pub const KEYS: u64 = 10_000;
-const VALUE: [u8; 256] = [b'v'; 256];
+pub const VALUE: [u8; 256] = [b'v'; 256];
 /// Maximum number of connections per member.
 const CONNECTIONS: usize = 6;
 
@@ -134,15 +134,15 @@ pub async fn fill(endpoint: &Endpoint) -> io::Result<()> {
     Ok(())
 }
 
-fn key(number: u64) -> String {
+pub fn key(number: u64) -> String {
     format!("bench/{number:010}")
 }
 
 /// A linear congruential generator of key numbers.
-struct Sequence(u64);
+pub struct Sequence(pub u64);
 
 impl Sequence {
-    fn next(&mut self) -> u64 {
+    pub fn draw(&mut self) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -170,7 +170,7 @@ async fn drive(
     let mut ended: Vec<u32> = Vec::new();
     loop {
         while slots.len() < loops && Instant::now() < end {
-            let message = operation.message(&key(keys.next()));
+            let message = operation.message(&key(keys.draw()));
             if !connection.can_send(message.len()) {
                 break;
             }

@@ -1,14 +1,17 @@
-//! `make bench-cluster`: runs the same load alternately against three members of cfgstored and of etcd.
+//! `make bench-cluster`: runs the same load alternately against three members of cfgstored and of etcd, and
+//! then over ZooKeeper's protocol against cfgstored and ZooKeeper.
 //!
 //! Absolute figures depend on the machine, so compare only the ratios. The load generator shares the machine
 //! with the servers, and its CPU time is printed too.
 
 mod calls;
+mod line;
 mod restart;
 mod secure;
 mod usage;
 mod watching;
 mod wire;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -16,6 +19,7 @@ use std::time::Duration;
 
 use calls::Operation;
 use cfgstore_tests::{Cluster, Kind};
+use line::{Line, verdict};
 use wire::Endpoint;
 
 /// Size of a benchmark run.
@@ -25,6 +29,8 @@ struct Plan {
     each: Duration,
     keys: u64,
     restarts: usize,
+    /// Number of writes, and of reads, before the comparison with ZooKeeper starts.
+    warm_up: usize,
 }
 
 const SHORT: Plan = Plan {
@@ -32,12 +38,14 @@ const SHORT: Plan = Plan {
     each: Duration::from_millis(1_000),
     keys: 200_000,
     restarts: 2,
+    warm_up: 200_000,
 };
 const FULL: Plan = Plan {
     rounds: 4,
     each: Duration::from_secs(4),
     keys: 1_000_000,
     restarts: 3,
+    warm_up: 1_000_000,
 };
 
 const MEMBERS: usize = 3;
@@ -49,51 +57,6 @@ const PUT_ROW: usize = 0;
 const WATCH_ROW: usize = Operation::ALL.len();
 const SECURE_PUT_ROW: usize = WATCH_ROW + 1;
 
-/// Sums over all rounds of one line of the table.
-#[derive(Default)]
-struct Line {
-    operations: u64,
-    failed: u64,
-    elapsed: Duration,
-    servers: Duration,
-    own: Duration,
-    /// In microseconds.
-    latencies: Vec<u32>,
-}
-
-impl Line {
-    /// Runs a load that takes `duration`, and adds its results.
-    async fn add(
-        &mut self,
-        pids: &[i32],
-        duration: Duration,
-        load: impl Future<Output = std::io::Result<calls::Calls>>,
-    ) {
-        let (servers, own) = (usage::cpu(pids), usage::own_cpu());
-        let calls = load.await.expect("calls");
-        self.servers += usage::cpu(pids) - servers;
-        self.own += usage::own_cpu() - own;
-        self.operations += calls.latencies.len() as u64;
-        self.failed += calls.failed;
-        self.elapsed += duration;
-        self.latencies.extend(calls.latencies);
-    }
-
-    fn per_second(&self) -> f64 {
-        self.operations as f64 / self.elapsed.as_secs_f64()
-    }
-
-    fn microseconds(&self, cpu: Duration) -> f64 {
-        cpu.as_secs_f64() * 1e6 / self.operations.max(1) as f64
-    }
-
-    fn percentile(&self, share: f64) -> f64 {
-        let last = self.latencies.len().saturating_sub(1);
-        let index = (last as f64 * share) as usize;
-        f64::from(self.latencies.get(index).copied().unwrap_or(0)) / 1000.0
-    }
-}
-
 /// Results for each kind of server: lines by operation and client count, and memory in MiB.
 #[derive(Default)]
 struct Table {
@@ -102,11 +65,12 @@ struct Table {
 }
 
 fn main() -> ExitCode {
-    let plan = match std::env::args().nth(1).as_deref() {
-        None | Some("short") => SHORT,
-        Some("full") => FULL,
+    let (plan, with_etcd) = match std::env::args().nth(1).as_deref() {
+        None | Some("short") => (SHORT, true),
+        Some("full") => (FULL, true),
+        Some("zookeeper") => (SHORT, false),
         Some(other) => {
-            eprintln!("bench-cluster: unknown mode {other:?}: use short or full");
+            eprintln!("bench-cluster: unknown mode {other:?}: use short, full or zookeeper");
             return ExitCode::FAILURE;
         }
     };
@@ -114,18 +78,25 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
         .expect("runtime");
+    if with_etcd {
+        compare_with_etcd(&plan, &runtime);
+    }
+    zookeeper::compare(&plan, &runtime);
+    ExitCode::SUCCESS
+}
+
+fn compare_with_etcd(plan: &Plan, runtime: &tokio::runtime::Runtime) {
     let mut table = Table::default();
     for round in 0..plan.rounds {
         for (side, kind) in KINDS.into_iter().enumerate() {
             eprintln!("round {} of {}: {}", round + 1, plan.rounds, name(kind));
-            measure(&Cluster::start(MEMBERS, kind), side, &plan, &runtime, &mut table);
-            measure_secure_puts(side, &plan, &runtime, &mut table);
+            measure(&Cluster::start(MEMBERS, kind), side, plan, runtime, &mut table);
+            measure_secure_puts(side, plan, runtime, &mut table);
         }
     }
     table.print();
     table.print_cost_of_security();
-    restarts(&plan, &runtime);
-    ExitCode::SUCCESS
+    restarts(plan, runtime);
 }
 
 fn name(kind: Kind) -> &'static str {
@@ -185,11 +156,6 @@ fn pids(cluster: &Cluster) -> Vec<i32> {
     running.filter_map(|index| cluster.member(index).pid()).collect()
 }
 
-fn verdict(ratio: f64, target: f64) -> String {
-    let outcome = if ratio <= target { "met" } else { "MISSED" };
-    format!("  (target {target:.2}: {outcome})")
-}
-
 impl Table {
     fn print_cost_of_security(&self) {
         for clients in CLIENTS {
@@ -210,50 +176,15 @@ impl Table {
     }
 
     fn print(&mut self) {
-        println!(
-            "{:<18}{:>8}  {:<10}{:>9}{:>9}{:>9}{:>9}{:>10}{:>10}{:>8}",
-            "operation",
-            "clients",
-            "server",
-            "per s",
-            "p50 ms",
-            "p99 ms",
-            "p99.9 ms",
-            "CPU µs/op",
-            "own µs/op",
-            "failed"
-        );
+        line::print_heading();
         for ((operation, clients), lines) in &mut self.lines {
             let name_of = match *operation {
                 WATCH_ROW => "watch event",
                 SECURE_PUT_ROW => "put, TLS and user",
                 index => Operation::ALL[index].name(),
             };
-            for (line, kind) in lines.iter_mut().zip(KINDS) {
-                line.latencies.sort_unstable();
-                println!(
-                    "{name_of:<18}{clients:>8}  {:<10}{:>9.0}{:>9.2}{:>9.2}{:>9.2}{:>10.1}{:>10.1}{:>8}",
-                    name(kind),
-                    line.per_second(),
-                    line.percentile(0.5),
-                    line.percentile(0.99),
-                    line.percentile(0.999),
-                    line.microseconds(line.servers),
-                    line.microseconds(line.own),
-                    line.failed,
-                );
-            }
-            let [ours, theirs] = lines;
-            let cpu = ours.microseconds(ours.servers) / theirs.microseconds(theirs.servers);
-            let target = match clients {
-                256 if *operation != SECURE_PUT_ROW => verdict(cpu, 0.5),
-                _ => String::new(),
-            };
-            println!(
-                "{:<28}ratio: throughput {:.2}, CPU per operation {cpu:.2}{target}",
-                "",
-                ours.per_second() / theirs.per_second(),
-            );
+            let cpu_target = (*clients == 256 && *operation != SECURE_PUT_ROW).then_some(0.5);
+            line::print_pair(name_of, *clients, KINDS.map(name), lines, cpu_target);
         }
         println!(
             "memory of three, at most: cfgstored {} MiB, etcd {} MiB, ratio {:.2}",
