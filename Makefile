@@ -3,7 +3,8 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 
-.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring soak
+.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
+.PHONY: test-zookeeper soak
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
 help:
@@ -16,6 +17,7 @@ help:
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
+	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
@@ -59,6 +61,9 @@ test-php-versions: setup-test build
 
 test-monitoring: setup-test build
 	@scripts/test-monitoring.sh --full
+
+test-zookeeper: setup-test build
+	@scripts/test-zookeeper.sh --full
 
 bench-php: setup-test build
 	@php-ext/bench/bench.sh

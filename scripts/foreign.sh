@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fetches and builds the clients of other projects that the tests run, unpatched, in pinned versions: etcdctl and etcdutl, a
-# program over etcd's Go client, jetcd, python-etcd3. Downloads are kept in the folder; a second run takes seconds.
+# program over etcd's Go client, jetcd, python-etcd3, ZooKeeper and Kafka. A second run reuses the downloads.
 # usage: foreign.sh FOLDER
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -38,3 +38,5 @@ if ! fresh "$out/python" requirements.txt; then
     "$out/python/bin/pip" install -q --disable-pip-version-check -r requirements.txt
     sha256sum requirements.txt >"$out/python/made-from"
 fi
+
+CFGSTORE_FOREIGN_DIR=$out "$root/scripts/test-zookeeper.sh" --fetch

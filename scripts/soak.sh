@@ -12,6 +12,7 @@ CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --relea
 php-ext/run-tests.sh --valgrind tests
 scripts/test-php-debug.sh
 scripts/test-etcd-e2e.sh
+scripts/test-zookeeper.sh --full
 scripts/test-monitoring.sh --full
 for round in $(seq "${CFGSTORE_SOAK_ROUNDS:-20}"); do
     echo "== round $round"

@@ -1,0 +1,61 @@
+#!/usr/bin/python3
+"""Becomes the server that a zoo.cfg describes: cfgstored, or the ZooKeeper that $BASELINE_PROFILE names.
+
+usage: server.py [-DPROPERTY=VALUE…] ZOO_CFG
+Other arguments are ignored, so that the suites can call this file as bin/java or bin/zkServer.sh.
+"""
+import os
+import sys
+from pathlib import Path
+
+from paths import BUILD, class_path, java
+
+FLAG_BY_SETTING = {
+    "minSessionTimeout": "--zookeeper-min-session-timeout={}ms",
+    "maxSessionTimeout": "--zookeeper-max-session-timeout={}ms",
+    "znode.container.checkIntervalMs": "--zookeeper-reap-interval={}ms",
+    "zookeeper.DigestAuthenticationProvider.superDigest": "--zookeeper-super-digest={}",
+    "jute.maxbuffer": "--zookeeper-max-packet-bytes={}",
+}
+
+
+def cluster_flags(settings):
+    peers = {
+        name.removeprefix("server."): f"http://127.0.0.1:{address.split(':')[1]}"
+        for name, address in settings.items() if name.startswith("server.")
+    }
+    if not peers:
+        return []
+    name = Path(settings["dataDir"], "myid").read_text().strip()
+    return [
+        f"--name={name}", f"--listen-peer-urls={peers[name]}", f"--initial-advertise-peer-urls={peers[name]}",
+        "--initial-cluster=" + ",".join(map("=".join, sorted(peers.items()))),
+    ]
+
+
+def cfgstored(settings):
+    tick_ms = int(settings["tickTime"])
+    settings = {"minSessionTimeout": 2 * tick_ms, "maxSessionTimeout": 20 * tick_ms} | settings
+    return [
+        BUILD / "cfgstored", f"--data-dir={settings['dataDir']}/store", f"--mirror-dir={settings['dataDir']}/mirror",
+        f"--listen-zookeeper-urls=http://127.0.0.1:{settings['clientPort']}", *cluster_flags(settings),
+        *(flag.format(settings[name]) for name, flag in FLAG_BY_SETTING.items() if name in settings),
+    ]
+
+
+def main():
+    config = Path(sys.argv[-1])
+    words = sys.argv + os.environ.get("SERVER_JVMFLAGS", "").split()
+    properties = [word for word in words if word.startswith("-D")]
+    if profile := os.environ.get("BASELINE_PROFILE"):
+        command = java(
+            class_path(profile), "-Dzookeeper.admin.enableServer=false", "-Dzookeeper.4lw.commands.whitelist=*",
+            *properties, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config,
+        )
+    else:
+        lines = config.read_text().splitlines() + [word.removeprefix("-D") for word in properties]
+        command = cfgstored(dict(line.split("=", 1) for line in lines if "=" in line))
+    os.execv(command[0], command)
+
+
+main()
