@@ -48,8 +48,10 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
             command @ (Command::Put(_) | Command::Txn(_) | Command::Rollback(_)) if command.has_puts() => {
                 check(command, limits)
             }
+            Command::Tree(command) => Ok(command.check()?),
             _ => Err(CommandError::NothingToValidate),
         },
+        Command::Tree(command) => Ok(command.check()?),
         Command::Rollback(rollback) => check_not_empty(&rollback.key),
         Command::SetSchema(set) => check_not_empty(&set.pattern),
         Command::SetNotification(set) => check_not_empty(set.name.as_bytes()),

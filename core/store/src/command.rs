@@ -11,6 +11,7 @@ use crate::auth::AuthCommand;
 use crate::change_log::Retention;
 use crate::error::CommandError;
 use crate::rules::{DeadLetter, SchemaRule};
+use crate::tree::TreeCommand;
 
 /// An atomic change to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,9 +44,11 @@ pub enum Command {
     Rollback(Rollback),
     /// Changes users or roles.
     Auth(AuthCommand),
+    /// Changes ZooKeeper's nodes or sessions.
+    Tree(Box<TreeCommand>),
 }
 
-/// A put, transaction or rollback together with the result of its schema validation.
+/// A put, transaction, rollback or tree command together with the result of its schema validation.
 ///
 /// The proposing member validates the values. The store never does, because members of different versions
 /// could disagree, and a slow schema would block all of them. The store only checks that the schemas are
@@ -56,7 +59,8 @@ pub struct Validated {
     pub schema_revision: i64,
     /// The puts whose values violate a schema, sorted by index.
     pub violations: Vec<PutViolation>,
-    /// The wrapped command. It must contain puts ([`Command::has_puts`]) and must not be wrapped itself.
+    /// The wrapped command. It must be a tree command or contain puts ([`Command::has_puts`]), and must not
+    /// be wrapped itself.
     pub command: Box<Command>,
 }
 
@@ -64,6 +68,7 @@ pub struct Validated {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutViolation {
     /// Index of the put in the command. Puts are counted depth-first from 0, `success` before `failure`.
+    /// In a tree command, this is the index of the operation or of the imported node.
     pub put: u32,
     /// The validator's report, which is opaque to the store.
     pub report: Bytes,
@@ -119,6 +124,8 @@ impl Command {
             Command::LeaseGrant(_) => true,
             Command::SetSchema(set) => set.schema.is_some(),
             Command::SetNotification(set) => set.rule.is_some(),
+            Command::Tree(command) => command.grows(),
+            Command::Validated(validated) => validated.command.grows(),
             command => command.has_puts(),
         }
     }
@@ -129,8 +136,22 @@ impl Command {
             Command::Put(_) => true,
             Command::Txn(txn) => txn.has_puts(),
             Command::Validated(validated) => validated.command.has_puts(),
+            Command::Tree(command) => command.has_puts(),
             Command::Rollback(_) => true,
             _ => false,
+        }
+    }
+
+    /// Returns the lease that the command ends if it succeeds.
+    pub fn revoked_lease(&self) -> Option<i64> {
+        match self {
+            Command::LeaseRevoke(revoke) => Some(revoke.id),
+            Command::Validated(validated) => validated.command.revoked_lease(),
+            Command::Tree(command) => match **command {
+                TreeCommand::SessionClose { id, .. } => Some(id),
+                _ => None,
+            },
+            _ => None,
         }
     }
 }

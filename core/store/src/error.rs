@@ -4,6 +4,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::auth::AuthError;
+use crate::tree::TreeError;
 
 /// The reason a command or read failed. The server maps each variant to etcd's exact text and code.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -159,4 +160,15 @@ pub enum CommandError {
     /// The caller lacks a right, or a change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] AuthError),
+    /// A command of the tree failed as a whole.
+    #[error(transparent)]
+    Tree(#[from] TreeError),
+    /// A node made its batch of an import fail.
+    #[error("cannot import {path:?}: {error}")]
+    Import {
+        /// The node.
+        path: String,
+        /// The reason.
+        error: TreeError,
+    },
 }

@@ -15,11 +15,13 @@ pub enum FeatureLevel {
     Keys = 0,
     /// Users and roles, and the fields of a [`Caller`] that access control needs.
     Users = 1,
+    /// ZooKeeper's nodes and sessions.
+    Tree = 2,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 2] = [FeatureLevel::Keys, FeatureLevel::Users];
+    pub(crate) const ALL: [FeatureLevel; 3] = [FeatureLevel::Keys, FeatureLevel::Users, FeatureLevel::Tree];
 
     /// The highest level that this program supports.
     pub const SUPPORTED: FeatureLevel = FeatureLevel::ALL[FeatureLevel::ALL.len() - 1];
@@ -31,10 +33,13 @@ impl FeatureLevel {
             || caller.auth_revision != 0
             || caller.roles.is_some()
             || caller.local_user.is_some();
-        if needs_users {
-            FeatureLevel::Users
-        } else {
-            FeatureLevel::Keys
+        match command {
+            Command::Tree(_) => FeatureLevel::Tree,
+            Command::Validated(validated) if matches!(*validated.command, Command::Tree(_)) => {
+                FeatureLevel::Tree
+            }
+            _ if needs_users => FeatureLevel::Users,
+            _ => FeatureLevel::Keys,
         }
     }
 

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use crate::auth::names_cost_bytes;
 use crate::key::Key;
 use crate::map::Map;
+use crate::tree::Session;
 
 /// The amount that each lease adds to the size of the state, without its owner.
 const LEASE_COST_BYTES: u64 = 128;
+/// The amount that a session adds to its lease.
+const SESSION_COST_BYTES: u64 = 64;
 
 /// A lease and the keys attached to it. Cloning is O(1).
 #[derive(Clone)]
@@ -19,6 +22,7 @@ pub struct Lease {
     /// The set of live keys attached to this lease.
     pub(crate) attached: Map<Key, ()>,
     pub(crate) owner: Option<Arc<[String]>>,
+    pub(crate) session: Option<Arc<Session>>,
 }
 
 impl Lease {
@@ -28,6 +32,7 @@ impl Lease {
             ttl_secs,
             attached: Map::default(),
             owner: None,
+            session: None,
         }
     }
 
@@ -40,8 +45,17 @@ impl Lease {
         self.owner.as_deref()
     }
 
+    /// Returns the ZooKeeper session that the lease keeps alive, if any.
+    ///
+    /// Every reader of an ephemeral node learns the id of such a lease. Therefore only root can renew or
+    /// revoke it through etcd's API, and no put can attach a further key to it.
+    pub fn session(&self) -> Option<&Session> {
+        self.session.as_deref()
+    }
+
     pub(crate) fn cost_bytes(&self) -> u64 {
-        LEASE_COST_BYTES + self.owner().map_or(0, names_cost_bytes) as u64
+        let session_bytes = self.session().map_or(0, |_| SESSION_COST_BYTES);
+        LEASE_COST_BYTES + session_bytes + self.owner().map_or(0, names_cost_bytes) as u64
     }
 
     /// Returns the number of attached keys.

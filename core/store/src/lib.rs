@@ -3,7 +3,7 @@
 //! [`Store`] is the single writer and applies [`Command`]s in order. Readers use a [`State`], an immutable
 //! version of the store that is built from persistent maps and cloned in O(1). Ranges, watches, snapshots and
 //! checkpoints therefore never block the writer and are never blocked by it. [`codec`] defines the byte
-//! formats, and [`StateLoader`] rebuilds a store.
+//! formats, and [`StateLoader`] rebuilds a store. [`tree`] presents the same keys as ZooKeeper's nodes.
 //!
 //! ```
 //! use cfgstore_store::{Caller, Command, Put, Range, Store};
@@ -51,6 +51,7 @@ mod rules;
 mod snapshot;
 mod state;
 mod store;
+pub mod tree;
 mod txn;
 mod write;
 mod write_set;

@@ -16,6 +16,7 @@ use crate::log::Log;
 use crate::record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta, Skip};
 use crate::state::State;
 use crate::store::Store;
+use crate::tree::{NodeItem, Tree};
 use crate::write::NextRecord;
 
 /// The counters at the start of a snapshot or checkpoint.
@@ -76,6 +77,14 @@ pub enum LoadError {
         /// A description of the problem.
         fault: &'static str,
     },
+    /// A node of the tree is invalid, missing, or inconsistent with the keys.
+    #[error("node {path:?}: {fault}")]
+    Node {
+        /// Its path.
+        path: String,
+        /// A description of the problem.
+        fault: &'static str,
+    },
     /// A rule is invalid.
     #[error("invalid rule: {0}")]
     Rule(CommandError),
@@ -91,8 +100,8 @@ pub enum LoadError {
     },
 }
 
-/// Rebuilds a [`Store`]. Pass it the header, the leases, the rules, the records in sequence order and the
-/// logged changes, then call [`finish`](Self::finish).
+/// Rebuilds a [`Store`]. Pass it the header, the leases, the rules, the records in sequence order, the
+/// logged changes and the nodes, then call [`finish`](Self::finish).
 ///
 /// The loader rejects any state that commands could not have produced, with one exception. Records of the
 /// compact revision may be missing (even all of them, if it is the current revision), because etcd before
@@ -218,7 +227,7 @@ impl StateLoader {
     /// snapshot from etcd, the history before this state is marked as unknown.
     ///
     /// # Errors
-    /// [`LoadError::Rule`].
+    /// [`LoadError::Rule`], and [`LoadError::Node`] for the header of the tree.
     pub fn rule(&mut self, item: RuleItem) -> Result<(), LoadError> {
         let state = &mut self.state;
         match item {
@@ -264,6 +273,17 @@ impl StateLoader {
                 // The lease may be gone if etcd has used the backup since.
                 if let Some(mut lease) = state.remove_lease(id) {
                     lease.owner = Some(roles.into());
+                    state.add_lease(lease);
+                }
+                Ok(())
+            }
+            RuleItem::Tree(header) => {
+                state.tree = Some(Arc::new(Tree::load_header(header, state.revision)?));
+                Ok(())
+            }
+            RuleItem::Session { id, session } => {
+                if let Some(mut lease) = state.remove_lease(id) {
+                    lease.session = Some(Arc::new(session));
                     state.add_lease(lease);
                 }
                 Ok(())
@@ -334,6 +354,18 @@ impl StateLoader {
         Ok(())
     }
 
+    /// Adds a node of the tree, after the rules, all records and the node's parent.
+    ///
+    /// # Errors
+    /// [`LoadError::Node`].
+    pub fn node(&mut self, item: NodeItem<'_>) -> Result<(), LoadError> {
+        let tree = self.state.tree.as_mut().ok_or_else(|| LoadError::Node {
+            path: String::from_utf8_lossy(item.path).into_owned(),
+            fault: "the header of the tree is missing",
+        })?;
+        Arc::make_mut(tree).load_node(&self.state.live, item)
+    }
+
     /// Checks that the oldest retained record of a key does not link to a retained record. That record would
     /// belong to another key, and reads follow links without comparing keys.
     fn check_first_link(&self, newest: Option<&Record>, meta: &RecordMeta) -> Option<&'static str> {
@@ -348,7 +380,8 @@ impl StateLoader {
     /// Checks that nothing is missing at the end.
     ///
     /// # Errors
-    /// [`LoadError::Incomplete`], and [`LoadError::Record`] for a live record whose lease is missing.
+    /// [`LoadError::Incomplete`], [`LoadError::Node`], and [`LoadError::Record`] for a live record whose
+    /// lease is missing.
     pub fn finish(self) -> Result<Store, LoadError> {
         let StateLoader {
             header,
@@ -382,6 +415,9 @@ impl StateLoader {
                     fault: "its lease is missing",
                 });
             }
+        }
+        if let Some(tree) = &state.tree {
+            tree.check_loaded(&state.live)?;
         }
         Ok(Store { state })
     }

@@ -10,6 +10,7 @@ use crate::alarm::Alarm;
 use crate::command::Range;
 use crate::record::Record;
 use crate::state::State;
+use crate::tree::TreeOutcome;
 
 /// The result of an applied [`Command`](crate::Command).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,8 @@ pub enum Outcome {
     Rollback,
     /// Result of [`Command::Auth`](crate::Command::Auth).
     Auth,
+    /// Result of [`Command::Tree`](crate::Command::Tree), unless it opens or closes a session.
+    Tree(TreeOutcome),
 }
 
 /// The result of a put.

@@ -99,6 +99,20 @@ impl Rules {
         self.schemas.get(pattern)
     }
 
+    /// Returns whether a pattern matches a key and ignores fewer than `tail_bytes` at its end.
+    pub fn has_schema_for(&self, key: &[u8], tail_bytes: usize) -> bool {
+        if self.schemas.len() == 0 {
+            return false;
+        }
+        let mut pattern = key.to_vec();
+        let is_bound = |length| {
+            pattern.truncate(length);
+            pattern.push(b'*');
+            self.schemas.contains_key(&pattern[..])
+        };
+        self.schemas.contains_key(key) || (0..=key.len()).rev().take(tail_bytes).any(is_bound)
+    }
+
     pub fn set_schema(&mut self, pattern: &Bytes, rule: Option<&SchemaRule>) -> Result<(), CommandError> {
         let cost = |rule: &SchemaRule| (pattern.len() + rule.schema.len()) as u64;
         let before = self.schemas.get(pattern).map_or(0, cost);

@@ -17,6 +17,7 @@ use crate::map::Map;
 use crate::queues::Queues;
 use crate::record::Record;
 use crate::rules::{NotificationRule, Rules, SchemaRule};
+use crate::tree::Tree;
 use crate::written::Written;
 
 /// An immutable version of the store. Cloning is O(1). A reader may keep it for any time, on any thread,
@@ -46,6 +47,9 @@ pub struct State {
     pub(crate) auth: Arc<Auth>,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) lineage: Lineage,
+    pub(crate) tree: Option<Arc<Tree>>,
+    /// Number of leases that have a session.
+    pub(crate) session_count: usize,
     pub(crate) written: Written,
     pub(crate) record_count: u64,
     pub(crate) size_bytes: u64,
@@ -71,6 +75,8 @@ impl State {
             auth: Arc::default(),
             feature_level: FeatureLevel::default(),
             lineage: Lineage::default(),
+            tree: None,
+            session_count: 0,
             written: Written::default(),
             record_count: 0,
             size_bytes: 0,
@@ -110,10 +116,10 @@ impl State {
         self.record_count
     }
 
-    /// Returns the approximate memory use of records and leases. Equal states have equal sizes, so a quota
-    /// has the same effect on every member.
+    /// Returns the approximate memory use of records, leases and the tree. Equal states have equal sizes, so
+    /// a quota has the same effect on every member.
     pub fn size_bytes(&self) -> u64 {
-        self.size_bytes
+        self.size_bytes + self.tree.as_ref().map_or(0, |tree| tree.size_bytes)
     }
 
     /// Returns the part of [`State::size_bytes`] used by old revisions and tombstones. Compacting to the
@@ -196,6 +202,7 @@ impl State {
     pub(crate) fn add_lease(&mut self, lease: Lease) {
         self.size_bytes += lease.cost_bytes();
         self.live_bytes += lease.cost_bytes();
+        self.session_count += usize::from(lease.session.is_some());
         self.leases.insert(lease.id, lease);
     }
 
@@ -203,6 +210,7 @@ impl State {
         let lease = self.leases.remove(&id)?;
         self.size_bytes -= lease.cost_bytes();
         self.live_bytes -= lease.cost_bytes();
+        self.session_count -= usize::from(lease.session.is_some());
         Some(lease)
     }
 }

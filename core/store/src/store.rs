@@ -73,7 +73,11 @@ impl Store {
                 self.check_schema_revision(validated.schema_revision)?;
                 self.write(by, &validated.command, &validated.violations)
             }
-            Command::Put(_) | Command::Txn(_) | Command::DeleteRange(_) | Command::Rollback(_) => {
+            Command::Put(_)
+            | Command::Txn(_)
+            | Command::DeleteRange(_)
+            | Command::Rollback(_)
+            | Command::Tree(_) => {
                 if self.state.schema_revision() != 0 && command.has_puts() {
                     self.check_schema_revision(0)?;
                 }
@@ -150,6 +154,7 @@ impl Store {
                 self.state.roll_back(by, rollback)?;
                 Ok(Outcome::Rollback)
             }
+            Command::Tree(command) => self.apply_tree(by, command, violations),
             _ => Err(CommandError::NothingToValidate),
         }
     }
@@ -232,7 +237,11 @@ impl Store {
     }
 
     /// Deletes the attached keys in key order, so that all members assign the same sub-revisions.
-    fn lease_revoke(&mut self, by: Origin<'_>, revoke: &LeaseRevoke) -> Result<Outcome, CommandError> {
+    pub(crate) fn lease_revoke(
+        &mut self,
+        by: Origin<'_>,
+        revoke: &LeaseRevoke,
+    ) -> Result<Outcome, CommandError> {
         let id = revoke.id;
         let lease = self
             .state

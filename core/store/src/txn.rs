@@ -6,6 +6,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::auth::AuthError;
 use crate::command::{Compare, CompareResult, CompareTarget, Put, PutViolation, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::key::KeyRange;
@@ -42,12 +43,16 @@ fn plan_into(state: &State, txn: &Txn, path: &mut Path) -> Result<(), CommandErr
     Ok(())
 }
 
-/// Checks that a put's lease exists, and that its key exists if the put keeps the value or lease. Checking
+/// Checks that a put can use its lease, and that its key exists if the put keeps the value or lease. Checking
 /// the state before a transaction is enough, because no other operation on the path can change the key or a
 /// lease.
 pub(crate) fn check_put_can_run(state: &State, put: &Put) -> Result<(), CommandError> {
-    if put.lease != 0 && !state.leases.contains_key(&put.lease) {
-        return Err(CommandError::LeaseNotFound { id: put.lease });
+    if put.lease != 0 {
+        let id = put.lease;
+        let lease = state.lease(id).ok_or(CommandError::LeaseNotFound { id })?;
+        if lease.session().is_some() && !lease.attached.contains_key(put.key.as_ref()) {
+            return Err(AuthError::PermissionDenied.into());
+        }
     }
     if (put.ignore_value || put.ignore_lease) && !state.live.contains_key(put.key.as_ref()) {
         return Err(CommandError::KeyNotFound);

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::caller::Caller;
 use crate::change_log::Commit;
 use crate::command::{DeleteRange, Put};
@@ -87,6 +89,23 @@ impl<'a> Writer<'a> {
         });
     }
 
+    /// Puts each key that has a value and a lease, and deletes the others, which must be live. The caller has
+    /// updated the tree and taken it out of the state.
+    pub fn write_all(&mut self, writes: BTreeMap<Key, Option<(Bytes, i64)>>) {
+        self.install_all(writes, |writer, offset, (key, put)| {
+            let before = writer.state.newest(key.as_bytes()).cloned();
+            let key = before.as_ref().map_or(key, |record| record.shared_key().clone());
+            let tombstone = put.is_none();
+            let (value, lease) = put.unwrap_or_default();
+            let meta = RecordMeta {
+                tombstone,
+                lease,
+                ..RecordMeta::default()
+            };
+            writer.next(offset, key, &value, before, meta)
+        });
+    }
+
     /// Deletes a range of keys, in key order.
     pub fn delete_range(&mut self, delete: &DeleteRange) -> DeleteRangeOutcome {
         let keys = KeyRange::new(&delete.key, &delete.range_end);
@@ -103,6 +122,10 @@ impl<'a> Writer<'a> {
 
     /// Deletes the keys of live records, which are in key order.
     pub fn delete(&mut self, live: Vec<Record>) {
+        let revision = self.revision();
+        if let Some(tree) = &mut self.state.tree {
+            Arc::make_mut(tree).follow_deletes(&live, revision, self.origin.time_unix_ms);
+        }
         let meta = RecordMeta {
             tombstone: true,
             ..RecordMeta::default()
@@ -113,19 +136,23 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// Maps each record with `next` and installs the results in batches. The keys must be distinct and
-    /// sorted.
-    fn install_all(
+    /// Maps each item with `next` and installs the results in batches. The keys must be distinct and sorted.
+    fn install_all<T>(
         &mut self,
-        records: Vec<Record>,
-        mut next: impl FnMut(&Writer<'_>, u32, Record) -> NextRecord,
+        items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
+        mut next: impl FnMut(&Writer<'_>, u32, T) -> NextRecord,
     ) {
-        let mut records = records.into_iter();
-        while records.len() > 0 {
-            let batch = (0..).zip(records.by_ref().take(BATCH_SIZE));
-            let batch: Vec<NextRecord> = batch.map(|(offset, record)| next(self, offset, record)).collect();
+        let mut items = items.into_iter();
+        while items.len() > 0 {
+            let batch = (0..).zip(items.by_ref().take(BATCH_SIZE));
+            let batch: Vec<NextRecord> = batch.map(|(offset, item)| next(self, offset, item)).collect();
             self.install(&batch);
         }
+    }
+
+    /// Returns the revision of the writes. The first write begins it; later ranges of a transaction report it.
+    fn revision(&self) -> i64 {
+        self.state.revision + i64::from(self.written == 0)
     }
 
     fn next_put(
@@ -156,8 +183,7 @@ impl<'a> Writer<'a> {
         before: Option<Record>,
         mut meta: RecordMeta,
     ) -> NextRecord {
-        // The first write begins the new revision; ranges later in the same transaction report it.
-        meta.mod_revision = self.state.revision + i64::from(self.written == 0);
+        meta.mod_revision = self.revision();
         meta.sub = self.written + offset;
         meta.seq = self.state.log.next_seq() + u64::from(offset);
         meta.prev_seq = before.as_ref().map_or(0, Record::seq);
@@ -189,6 +215,12 @@ impl<'a> Writer<'a> {
             self.state.written.count(record);
         }
         self.state.log.extend(next.iter().map(|next| next.record.clone()));
+        if let Some(tree) = &mut self.state.tree {
+            let tree = Arc::make_mut(tree);
+            for NextRecord { record, .. } in next {
+                tree.follow_put(record, time_unix_ms);
+            }
+        }
     }
 }
 

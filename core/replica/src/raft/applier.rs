@@ -222,9 +222,11 @@ impl Applying {
                         .record(Duration::from_secs(ttl_secs.unsigned_abs()));
                     lessor.granted(*id, *ttl_secs);
                 }
-                (Command::LeaseRevoke(revoke), Ok(_)) => {
+                (_, Ok(Outcome::LeaseRevoke)) => {
                     counters.leases_revoked.fetch_add(1, Relaxed);
-                    lessor.revoked(revoke.id);
+                    if let Some(id) = command.revoked_lease() {
+                        lessor.revoked(id);
+                    }
                 }
                 (Command::Compact(_), Ok(_)) => {
                     let time = u64::try_from(batch.0.time_unix_ms).unwrap_or(0);

@@ -150,6 +150,10 @@ impl<'a> Access<'a> {
     /// # Errors
     /// [`AuthError::PermissionDenied`].
     pub fn check_lease_write(&self, lease: &Lease) -> Result<(), AuthError> {
+        require(
+            self.is_root() || lease.session().is_none(),
+            AuthError::PermissionDenied,
+        )?;
         self.check_lease(Role::writable, lease)
     }
 
@@ -185,6 +189,11 @@ impl<'a> Access<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the caller has a right to at least one key of a range that is not empty.
+    pub(crate) fn reaches(&self, right: Right, keys: KeyRange<'_>) -> bool {
+        self.is_root() || self.key_sets(right).any(|set| set.intersects(keys))
     }
 
     fn covers(&self, right: Right, keys: KeyRange<'_>) -> bool {

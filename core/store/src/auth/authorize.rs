@@ -7,6 +7,7 @@ use crate::caller::Caller;
 use crate::command::{Command, DeleteRange, Put, Txn, TxnOp};
 use crate::key::KeyRange;
 use crate::state::State;
+use crate::tree::TreeCommand;
 
 impl State {
     /// Checks that a caller may run a command. [`Store::apply`](crate::Store::apply) always makes this check.
@@ -57,6 +58,9 @@ impl<'a> Checker<'a> {
             }
             Command::LeaseGrant(_) => Ok(()),
             Command::LeaseRevoke(revoke) => self.lease(revoke.id),
+            // The keys of a write depend on the tree, so each operation checks them when it runs.
+            Command::Tree(command) if matches!(**command, TreeCommand::Write(_)) => Ok(()),
+            Command::Tree(_) => self.access.check_root(),
             // Rules constrain and observe the writers of a range, so those writers must not control them.
             Command::SetSchema(_)
             | Command::SetRetention(_)

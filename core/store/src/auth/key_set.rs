@@ -41,6 +41,13 @@ impl KeySet {
         self.0.iter().map(pair).collect()
     }
 
+    /// Returns whether the set has a key of a range that is not empty.
+    pub(super) fn intersects(&self, keys: KeyRange<'_>) -> bool {
+        let after = self.0.partition_point(|(start, _)| &start[..] <= keys.start());
+        self.end_of(keys.start()).is_some()
+            || self.0.get(after).is_some_and(|(start, _)| keys.contains(start))
+    }
+
     /// Returns the end of the range that contains `key`.
     pub(super) fn end_of(&self, key: &[u8]) -> Option<&End> {
         let after = self.0.partition_point(|(start, _)| &start[..] <= key);

@@ -106,11 +106,11 @@ impl Role {
         others.cloned().collect()
     }
 
-    pub(super) fn readable(&self) -> &KeySet {
+    pub(crate) fn readable(&self) -> &KeySet {
         &self.readable
     }
 
-    pub(super) fn writable(&self) -> &KeySet {
+    pub(crate) fn writable(&self) -> &KeySet {
         &self.writable
     }
 

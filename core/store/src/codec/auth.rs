@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::input::{DecodeError, DecodeReason, Input};
-use super::{flags, put_bytes, put_count, put_strings};
+use super::{flags, put_bytes, put_count, put_optional, put_strings};
 use crate::auth::{Auth, AuthCommand, AuthItem, Permission, PermissionKind, Role, Secret, User};
 
 const ENABLE: u8 = 1;
@@ -83,10 +83,7 @@ fn put_permission(permission: &Permission, out: &mut Vec<u8>) {
 }
 
 fn put_optional_secret(secret: Option<&Secret>, out: &mut Vec<u8>) {
-    out.push(flags([secret.is_some()]));
-    if let Some(secret) = secret {
-        put_bytes(out, secret.expose());
-    }
+    put_optional(out, secret.map(Secret::expose));
 }
 
 impl Input<'_> {
@@ -168,7 +165,6 @@ impl Input<'_> {
     }
 
     fn optional_secret(&mut self) -> Result<Option<Secret>, DecodeError> {
-        let [is_given] = self.flags()?;
-        is_given.then(|| self.secret()).transpose()
+        Ok(self.optional()?.map(Secret::new))
     }
 }

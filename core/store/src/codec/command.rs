@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::auth::put_auth_command;
 use super::input::{DecodeError, DecodeReason, Input};
 use super::rules::{put_caller, put_dead_letter};
+use super::tree::put_tree_command;
 use super::{FORMAT_VERSION, flags, put_bytes, put_count, put_i64};
 use crate::alarm::{Alarm, AlarmKind};
 use crate::caller::Caller;
@@ -32,6 +33,7 @@ const KIND_SET_NOTIFICATION: u8 = 12;
 const KIND_NOTIFICATION_PROGRESS: u8 = 13;
 const KIND_ROLLBACK: u8 = 15;
 const KIND_AUTH: u8 = 16;
+const KIND_TREE: u8 = 17;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -122,6 +124,10 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
         Command::Auth(command) => {
             out.push(KIND_AUTH);
             put_auth_command(command, out);
+        }
+        Command::Tree(command) => {
+            out.push(KIND_TREE);
+            put_tree_command(command, out);
         }
         Command::Rollback(rollback) => {
             out.push(KIND_ROLLBACK);
@@ -230,10 +236,10 @@ pub fn decode_command(input: &Bytes) -> Result<(Caller, Command), DecodeError> {
     Ok(decoded)
 }
 
-struct Decoder<'a> {
+pub(super) struct Decoder<'a> {
     /// The buffer behind `input`. Decoded keys and values are slices of it.
-    shared: &'a Bytes,
-    input: Input<'a>,
+    pub shared: &'a Bytes,
+    pub input: Input<'a>,
 }
 
 impl Decoder<'_> {
@@ -270,6 +276,7 @@ impl Decoder<'_> {
                 Command::SetNotification(SetNotification { name, rule })
             }
             KIND_AUTH => Command::Auth(self.input.auth_command()?),
+            KIND_TREE => self.tree_command()?.into(),
             KIND_ROLLBACK => Command::Rollback(Rollback {
                 revision: self.input.i64()?,
                 planned_at: self.input.i64()?,
@@ -415,7 +422,7 @@ impl Decoder<'_> {
     }
 
     /// Reads a list. The count is untrusted, so it is not used to preallocate.
-    fn list<T>(
+    pub fn list<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
@@ -456,13 +463,13 @@ impl Decoder<'_> {
         })
     }
 
-    fn bytes(&mut self) -> Result<Bytes, DecodeError> {
+    pub fn bytes(&mut self) -> Result<Bytes, DecodeError> {
         let bytes = self.input.bytes()?;
         let end = self.input.offset();
         Ok(self.shared.slice(end - bytes.len()..end))
     }
 
-    fn unknown<T>(&self, of: &'static str, found: u8) -> Result<T, DecodeError> {
+    pub fn unknown<T>(&self, of: &'static str, found: u8) -> Result<T, DecodeError> {
         self.input
             .fail(self.input.offset() - 1, DecodeReason::UnknownNumber { of, found })
     }

@@ -83,7 +83,7 @@ impl<'a> Input<'a> {
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let mut array = [0; N];
         array.copy_from_slice(self.take(N)?);
         Ok(array)
@@ -97,6 +97,10 @@ impl<'a> Input<'a> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
+    pub fn i32(&mut self) -> Result<i32, DecodeError> {
+        Ok(i32::from_le_bytes(self.array()?))
+    }
+
     pub fn u64(&mut self) -> Result<u64, DecodeError> {
         Ok(u64::from_le_bytes(self.array()?))
     }
@@ -108,6 +112,11 @@ impl<'a> Input<'a> {
     pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let length = self.u32()?;
         self.take(length as usize)
+    }
+
+    pub fn optional(&mut self) -> Result<Option<&'a [u8]>, DecodeError> {
+        let [is_present] = self.flags()?;
+        is_present.then(|| self.bytes()).transpose()
     }
 
     pub fn string(&mut self) -> Result<String, DecodeError> {

@@ -10,7 +10,8 @@
 //! to the log and file formats.
 //!
 //! Bits 4 to 7 of a caller, command kind 16 and rule kinds 7 to 11 appear only from
-//! [`FeatureLevel::Users`](crate::FeatureLevel::Users) onwards.
+//! [`FeatureLevel::Users`](crate::FeatureLevel::Users) onwards. Command kind 17, rule kinds 12 and 13 and
+//! nodes appear only from [`FeatureLevel::Tree`](crate::FeatureLevel::Tree) onwards.
 //!
 //! # Command
 //!
@@ -18,7 +19,7 @@
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree |
 //! | body         |          | by kind, see below                                                    |
 //!
 //! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
@@ -135,15 +136,54 @@
 //! | 9    | the auth status | `u8` flags (bit 0 enabled), `u64` auth revision, optional secret (for tokens) |
 //! | 10   | a user         | `string` name, optional secret (hash), `u64` password revision, `strings` roles |
 //! | 11   | a role         | `string` name, a `u32` count of permissions and the permissions |
+//! | 12   | the tree       | `bytes` prefix, `i64` zxid offset, `optional` key at which enabling continues |
+//! | 13   | a session      | `i64` lease id, `u64` owner, `u32` timeout in milliseconds, 32 bytes password hash |
+//!
+//! # Tree
+//!
+//! `optional` is `u8` flags (bit 0 present) and, if present, `bytes`. A list is a `u32` count and its
+//! elements. An identity is `string` 2 scheme, id. An ACL is `u8` flags (bit 0 open) and, unless it is open, a
+//! list of `i32` permissions and an identity. A node kind is a `u8`: 0 persistent, 1 ephemeral with an `i64`
+//! owner, 2 container, 3 TTL with `i64` milliseconds.
+//!
+//! A tree command is a `u8` number and its fields:
+//!
+//! | command                    | fields                                                                   |
+//! |----------------------------|--------------------------------------------------------------------------|
+//! | 1 enable                   | `bytes` prefix, `u32` limit                                              |
+//! | 2 open a session           | as rule kind 13                                                          |
+//! | 3 move, 4 close a session  | `i64` session, `u64` owner                                               |
+//! | 5 write                    | `i64` session, `u64` owner, list of identities, list of operations       |
+//! | 6 reap                     | `strings` paths                                                          |
+//! | 7 import                   | `i64` source zxid, `u8` flags (bit 0 overwrite), `strings` paths to remove, list of imported nodes |
+//!
+//! An operation is a `u8` number, a `string` path and further fields:
+//!
+//! | operation         | fields                                                         |
+//! |-------------------|----------------------------------------------------------------|
+//! | 1 create          | `optional` data, ACL, node kind, `u8` flags (bit 0 sequential) |
+//! | 2 delete, 5 check | `i32` version                                                  |
+//! | 3 set data        | `i32` version, `optional` data                                 |
+//! | 4 set ACL         | `i32` version, ACL                                             |
+//!
+//! Imported node: `string` path, `optional` data, ACL, node kind, `i64` 6 czxid, mzxid, pzxid, ctime, mtime,
+//! ephemeral owner, `i32` 5 version, cversion, aversion, data length, number of children.
+//!
+//! Node in a snapshot: `u8` version (1), `bytes` path, `u8` flags (bit 0 has a key, bit 1 null data, bit 2
+//! imported), `i64` 5 czxid, mzxid, pzxid, ctime, mtime, `i32` 4 version, aversion, number of children ever
+//! created, data length, node kind, ACL.
 
 mod auth;
 mod command;
 mod input;
+mod node;
 mod record;
 mod rules;
+mod tree;
 
 pub use command::{decode_command, encode_command};
 pub use input::{DecodeError, DecodeReason};
+pub use node::{decode_node, encode_nodes};
 pub use record::{
     LeaseView, RecordView, decode_alarm, decode_lease, decode_record, encode_alarm, encode_lease,
     encode_record,
@@ -173,6 +213,17 @@ fn put_strings(out: &mut Vec<u8>, strings: &[String]) {
     for string in strings {
         put_bytes(out, string.as_bytes());
     }
+}
+
+fn put_optional(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    out.push(flags([bytes.is_some()]));
+    if let Some(bytes) = bytes {
+        put_bytes(out, bytes);
+    }
+}
+
+fn put_i32(out: &mut Vec<u8>, number: i32) {
+    out.extend_from_slice(&number.to_le_bytes());
 }
 
 fn put_i64(out: &mut Vec<u8>, number: i64) {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::auth::{put_auth_status, put_role, put_user};
 use super::input::{DecodeError, DecodeReason, Input};
+use super::node::{put_session, put_tree_header};
 use super::record::{RecordView, decode_record, encode_record};
 use super::{FORMAT_VERSION, flags, put_bytes, put_i64, put_strings};
 use crate::auth::AuthItem;
@@ -13,6 +14,7 @@ use crate::feature::FeatureLevel;
 use crate::lineage::Ancestor;
 use crate::rules::{DeadLetter, NotificationRule, SchemaRule};
 use crate::state::State;
+use crate::tree::{Session, TreeHeader};
 
 const RULE_NUMBERS: u8 = 1;
 const RULE_RETENTION: u8 = 2;
@@ -25,6 +27,8 @@ const RULE_LEASE_OWNER: u8 = 8;
 const RULE_AUTH_STATUS: u8 = 9;
 const RULE_USER: u8 = 10;
 const RULE_ROLE: u8 = 11;
+const RULE_TREE: u8 = 12;
+const RULE_SESSION: u8 = 13;
 
 pub(super) fn put_caller(caller: &Caller, out: &mut Vec<u8>) {
     let texts = [
@@ -156,7 +160,7 @@ pub fn decode_change(input: &[u8]) -> Result<ChangeView<'_>, DecodeError> {
     })
 }
 
-/// A part of the state other than a record, lease, alarm or change.
+/// A part of the state other than a record, lease, alarm, change or node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleItem {
     /// Counters of the change log and the schemas. A state loaded without them has no known history.
@@ -202,6 +206,15 @@ pub enum RuleItem {
     },
     /// A part of the users and roles.
     Auth(AuthItem),
+    /// The settings of the tree, if there is one.
+    Tree(TreeHeader),
+    /// The [session](crate::Lease::session) of a lease. It is ignored if the lease does not exist.
+    Session {
+        /// The id of the lease.
+        id: i64,
+        /// The session.
+        session: Session,
+    },
 }
 
 /// Returns a function that encodes an item from its kind and a writer of its fields, and passes it to `each`.
@@ -307,6 +320,14 @@ pub fn encode_rules_without_auth<E>(
             put_strings(out, roles);
         })?;
     }
+    if let Some(tree) = &state.tree {
+        item(RULE_TREE, &|out| put_tree_header(&tree.header(), out))?;
+        for lease in state.leases() {
+            if let Some(session) = lease.session() {
+                item(RULE_SESSION, &|out| put_session(lease.id, session, out))?;
+            }
+        }
+    }
     Ok(())
 }
 
@@ -368,6 +389,11 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
         RULE_LEASE_OWNER => RuleItem::LeaseOwner {
             id: input.i64()?,
             roles: input.list(Input::string)?,
+        },
+        RULE_TREE => RuleItem::Tree(input.tree_header()?),
+        RULE_SESSION => RuleItem::Session {
+            id: input.i64()?,
+            session: input.session()?,
         },
         RULE_AUTH_STATUS => RuleItem::Auth(input.auth_status()?),
         RULE_USER => RuleItem::Auth(input.user()?),

@@ -131,12 +131,12 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         Node::Leaf(Arc::new([(key, value)].into_iter().collect()))
     }
 
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&(K, V)>
     where
         K: Borrow<Q>,
     {
         let leaf = self.leaf_of(key);
-        find(leaf, key).ok().map(|at| &leaf[at].1)
+        find(leaf, key).ok().map(|at| &leaf[at])
     }
 
     /// Returns the leaf that would contain `key`.

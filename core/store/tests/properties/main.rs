@@ -119,7 +119,7 @@ fn response(outcome: &Outcome) -> Response {
         &Outcome::LeaseGrant { id, ttl_secs } => Response::LeaseGrant { id, ttl_secs },
         Outcome::LeaseRevoke => Response::LeaseRevoke,
         &Outcome::Alarm(alarm) => Response::Alarm(alarm),
-        Outcome::Rules | Outcome::Rollback | Outcome::Auth => {
+        Outcome::Rules | Outcome::Rollback | Outcome::Auth | Outcome::Tree(_) => {
             unreachable!("these commands are not generated")
         }
     }
@@ -217,6 +217,7 @@ fn reload(state: &State) -> Store {
         codec::encode_change(change, &mut bytes);
         loader.change(codec::decode_change(&bytes).unwrap()).unwrap();
     }
+    codec::encode_nodes(state, |item| loader.node(codec::decode_node(item).unwrap())).unwrap();
     loader.finish().unwrap()
 }
 

@@ -1,0 +1,114 @@
+//! Rebuilds the tree from a snapshot and checks it against the keys.
+
+use bytes::Bytes;
+
+use super::acl::AclPool;
+use super::events::EventLog;
+use super::import::MAX_SOURCE_ZXID;
+use super::path::{BUILT_IN, Prefix, ROOT, parent_of, shared};
+use super::table::is_needed;
+use super::{Node, Tree, is_valid_prefix};
+use crate::key::Key;
+use crate::loader::LoadError;
+use crate::map::Map;
+use crate::record::Record;
+
+/// The settings of a tree in a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TreeHeader {
+    /// [`State::tree_prefix`](crate::State::tree_prefix).
+    pub prefix: Bytes,
+    /// The difference between zxids and revisions.
+    pub zxid_offset: i64,
+    /// The key at which enabling continues, unless it is complete.
+    pub cursor: Option<Bytes>,
+}
+
+/// A decoded node, whose path borrows from the input. The loader derives the number of its children.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeItem<'a> {
+    pub(crate) path: &'a [u8],
+    pub(crate) node: Node,
+}
+
+fn check(condition: bool, path: &[u8], fault: &'static str) -> Result<(), LoadError> {
+    if condition {
+        return Ok(());
+    }
+    let path = String::from_utf8_lossy(path).into_owned();
+    Err(LoadError::Node { path, fault })
+}
+
+impl Tree {
+    pub fn header(&self) -> TreeHeader {
+        TreeHeader {
+            prefix: Bytes::copy_from_slice(self.prefix.as_bytes()),
+            zxid_offset: self.zxid_offset,
+            cursor: self.cursor.clone(),
+        }
+    }
+
+    /// Returns a tree that lacks even the root, and whose events begin after `revision`.
+    pub(super) fn without_nodes(header: TreeHeader, revision: i64) -> Tree {
+        Tree {
+            prefix: Prefix::new(&header.prefix),
+            zxid_offset: header.zxid_offset,
+            cursor: header.cursor,
+            nodes: Map::default(),
+            reapable: Map::default(),
+            acls: AclPool::default(),
+            events: EventLog::starting_after(revision),
+            size_bytes: 0,
+        }
+    }
+
+    pub fn load_header(header: TreeHeader, revision: i64) -> Result<Tree, LoadError> {
+        let is_valid = is_valid_prefix(&header.prefix) && (0..=MAX_SOURCE_ZXID).contains(&header.zxid_offset);
+        check(is_valid, ROOT, "the prefix or the zxid offset is invalid")?;
+        Ok(Tree::without_nodes(header, revision))
+    }
+
+    pub fn load_node(&mut self, live: &Map<Key, Record>, item: NodeItem<'_>) -> Result<(), LoadError> {
+        let NodeItem { path, node } = item;
+        check(self.prefix.allows(path), path, "the path is invalid")?;
+        check(!self.nodes.contains_key(path), path, "it is duplicated")?;
+        let key = self.prefix.key_of(path);
+        let record = live.get(&*key).filter(|_| self.covers(&key));
+        let mut expected = node.clone();
+        expected.set_record(record);
+        expected.is_null = node.is_null && node.data_length == 0;
+        check(node == expected, path, "it does not match its key")?;
+        if path != ROOT {
+            let Some(parent) = self.nodes.get_mut(parent_of(path)) else {
+                return check(false, path, "its parent is missing");
+            };
+            triomphe::Arc::make_mut(parent).children += 1;
+        }
+        let path = record.map_or_else(
+            || Key::copy_from(path),
+            |record| shared(path, record.shared_key()),
+        );
+        self.store(&path, node);
+        Ok(())
+    }
+
+    /// Checks that no node is missing or superfluous.
+    pub fn check_loaded(&self, live: &Map<Key, Record>) -> Result<(), LoadError> {
+        let keys = live
+            .iter()
+            .map(|(key, _)| key.as_bytes())
+            .filter(|key| self.covers(key));
+        let paths = keys.filter_map(|key| self.prefix.path_of(key));
+        for path in paths.chain(BUILT_IN.map(Into::into)) {
+            check(self.nodes.contains_key(&*path), &path, "it is missing")?;
+        }
+        self.nodes.iter().try_for_each(|(path, node)| {
+            let path = path.as_bytes();
+            check(
+                node.is_key || is_needed(path, node),
+                path,
+                "it has neither a key nor children",
+            )
+        })
+    }
+}

@@ -1,0 +1,289 @@
+//! Runs the operations of a client.
+//!
+//! Each operation makes all its checks before its first change. Roles come first, so that an error reveals
+//! nothing about other users' nodes. The remaining checks are in ZooKeeper's order, which decides the error.
+
+use bytes::Bytes;
+
+use super::acl::{ADMIN, CREATE, DELETE, READ, WRITE};
+use super::edit::Edit;
+use super::error::require;
+use super::node::next_version;
+use super::path::{BUILT_IN, parent_of};
+use super::rights::Rights;
+use super::{ANY_VERSION, Acl, Create, EventKind, Node, Op, OpFailure, OpOutcome, TreeError, TreeWrite};
+use crate::auth::Access;
+use crate::command::PutViolation;
+use crate::key::Key;
+
+/// Bounds the work of a multi that its own size does not bound: the ACLs that it checks and expands, and the
+/// values that it writes again. Changing the limit needs a new feature level.
+const MAX_WORK_BYTES: usize = 16 << 20;
+
+struct Request<'a, 'b> {
+    edit: &'a mut Edit<'b>,
+    write: &'a TreeWrite,
+    access: Access<'a>,
+    work_bytes: usize,
+    /// Whether the data of the current operation satisfies the schemas.
+    is_data_valid: bool,
+}
+
+impl Edit<'_> {
+    /// Runs [`TreeCommand::Write`](super::TreeCommand::Write).
+    pub fn write(
+        &mut self,
+        write: &TreeWrite,
+        access: Access<'_>,
+        violations: &[PutViolation],
+    ) -> Result<Vec<OpOutcome>, OpFailure> {
+        // A single operation has nothing to undo, and a second version would make it copy parts of the maps.
+        let before = (write.ops.len() > 1).then(|| self.tree.clone());
+        let mut request = Request {
+            edit: self,
+            write,
+            access,
+            work_bytes: 0,
+            is_data_valid: true,
+        };
+        let result = request.run_all(violations);
+        if let Some(before) = before
+            && (result.is_err() || !request.ensure_revision())
+        {
+            *self.tree = before;
+        }
+        result
+    }
+}
+
+impl Request<'_, '_> {
+    fn run_all(&mut self, violations: &[PutViolation]) -> Result<Vec<OpOutcome>, OpFailure> {
+        let first_violation = violations.first().map(|violation| violation.put as usize);
+        let mut outcomes = Vec::with_capacity(self.write.ops.len());
+        for (index, op) in self.write.ops.iter().enumerate() {
+            self.is_data_valid = first_violation != Some(index);
+            outcomes.push(self.run(op).map_err(|error| OpFailure { index, error })?);
+        }
+        // Implied parents stay until now, because a recursive delete names them in the same multi.
+        for op in &self.write.ops {
+            if let Op::Delete { path, .. } = op {
+                self.edit.tree.prune(parent_of(path.as_bytes()), &self.edit.at);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    fn run(&mut self, op: &Op) -> Result<OpOutcome, TreeError> {
+        require(self.work_bytes <= MAX_WORK_BYTES, TreeError::BadArguments)?;
+        match op {
+            Op::Create(create) => self.create(create),
+            Op::Delete { path, version } => self.delete(path.as_bytes(), *version),
+            Op::SetData { path, data, version } => self.set_data(path.as_bytes(), data.as_ref(), *version),
+            Op::SetAcl { path, acl, version } => self.set_acl(path.as_bytes(), acl, *version),
+            Op::Check { path, version } => {
+                require(self.rights().may_read(path.as_bytes()), TreeError::NoAuth)?;
+                let (_, node) = self.target(path.as_bytes(), READ)?;
+                check_version(node.version, *version).map(|()| OpOutcome::Check)
+            }
+        }
+    }
+
+    fn create(&mut self, create: &Create) -> Result<OpOutcome, TreeError> {
+        require(
+            create.kind.is_valid_for(Some(self.write.session)),
+            TreeError::BadArguments,
+        )?;
+        let parent_path = checked_parent(create.path.as_bytes())?;
+        let acl = self.resolve(&create.acl)?;
+        let parent = self.edit.tree.get(parent_path).cloned();
+        let name = if create.sequential {
+            let number = parent.as_ref().map_or(0, |parent| parent.creations);
+            format!("{}{number:010}", create.path)
+        } else {
+            create.path.clone()
+        };
+        let path = name.as_bytes();
+        let (exists, rights) = (self.edit.tree.nodes.contains_key(path), self.rights());
+        if !rights.may_write(path) {
+            let is_known = (exists && rights.sees(path)) || rights.presumes(path);
+            return Err(if is_known {
+                TreeError::NodeExists
+            } else {
+                TreeError::NoAuth
+            });
+        }
+        let needs_key = parent.as_ref().is_some_and(|parent| !parent.is_key);
+        let parent = parent.or_else(|| self.ancestor_of_presumed(parent_path));
+        let parent = parent.ok_or(TreeError::NoNode)?;
+        self.check_acl(&parent, CREATE)?;
+        require(self.edit.tree.prefix.allows(path), TreeError::BadArguments)?;
+        require(!exists, TreeError::NodeExists)?;
+        require(parent.kind.lease() == 0, TreeError::NoChildrenForEphemerals)?;
+        // The validator did not know the number, so it missed the schemas whose patterns depend on it.
+        let was_missed = create.sequential && self.has_schema(path, name.len() - create.path.len());
+        require(self.is_data_valid && !was_missed, TreeError::SchemaViolation)?;
+
+        if needs_key {
+            self.keep_implied(parent_path);
+        }
+        let (path, at) = (Key::copy_from(path), self.edit.at);
+        let mut node = Node::new(at.zxid, at.time_unix_ms);
+        (node.kind, node.acl) = (create.kind, acl);
+        self.edit.put(&path, &mut node, create.data.as_ref());
+        let stat = node.stat();
+        self.edit.tree.add(&path, node, &at);
+        Ok(OpOutcome::Create { path: name, stat })
+    }
+
+    fn delete(&mut self, path: &[u8], version: i32) -> Result<OpOutcome, TreeError> {
+        let parent_path = checked_parent(path)?;
+        require(!BUILT_IN.contains(&path), TreeError::BadArguments)?;
+        require(self.rights().may_write(path), TreeError::NoAuth)?;
+        let parent = self
+            .edit
+            .tree
+            .get(parent_path)
+            .cloned()
+            .ok_or(TreeError::NoNode)?;
+        self.check_acl(&parent, DELETE)?;
+        let (path, node) = self.edit.tree.copy(path).ok_or(TreeError::NoNode)?;
+        check_version(node.version, version)?;
+        require(node.children == 0, TreeError::NotEmpty)?;
+
+        if !parent.is_key && parent.children == 1 {
+            self.keep_implied(parent_path);
+        }
+        self.edit.delete(&path);
+        self.edit.tree.remove(&path, &self.edit.at);
+        Ok(OpOutcome::Delete)
+    }
+
+    fn set_data(&mut self, path: &[u8], data: Option<&Bytes>, version: i32) -> Result<OpOutcome, TreeError> {
+        require(self.rights().may_write(path), TreeError::NoAuth)?;
+        let (path, mut node) = self.target(path, WRITE)?;
+        check_version(node.version, version)?;
+        require(self.is_data_valid, TreeError::SchemaViolation)?;
+
+        self.edit.put(&path, &mut node, data);
+        node.count_change(&self.edit.at);
+        let stat = node.stat();
+        self.edit.tree.change(&path, node, &self.edit.at);
+        Ok(OpOutcome::SetData(stat))
+    }
+
+    fn set_acl(&mut self, path: &[u8], acl: &Acl, version: i32) -> Result<OpOutcome, TreeError> {
+        require(self.rights().may_write(path), TreeError::NoAuth)?;
+        let acl = self.resolve(acl)?;
+        let (shared, mut node) = self.target(path, ADMIN)?;
+        check_version(node.aversion, version)?;
+        require(
+            node.is_key || !self.has_schema(path, usize::MAX),
+            TreeError::SchemaViolation,
+        )?;
+
+        if node.is_key {
+            self.work_bytes += node.data_length as usize;
+            self.edit.touch(&shared);
+        } else {
+            self.edit.put(&shared, &mut node, Some(&Bytes::new()));
+        }
+        node.acl = acl;
+        node.aversion = next_version(node.aversion);
+        node.is_imported = false;
+        let stat = node.stat();
+        self.edit.tree.store(&shared, node);
+        Ok(OpOutcome::SetAcl(stat))
+    }
+
+    /// Turns an implied parent into an empty key, because ZooKeeper's clients expect it to outlive its
+    /// children. It stays implied if that key would bypass a role or a schema.
+    fn keep_implied(&mut self, path: &[u8]) {
+        if !BUILT_IN.contains(&path)
+            && self.rights().may_write(path)
+            && !self.has_schema(path, usize::MAX)
+            && let Some((path, mut node)) = self.edit.tree.copy(path)
+        {
+            self.edit.put(&path, &mut node, Some(&Bytes::new()));
+            self.edit.tree.store(&path, node);
+        }
+    }
+
+    /// A multi that deletes all that it creates changes only parents, so it writes one of their keys again.
+    /// Returns `false` if it may write no such key; its changes then have no revision and must be dropped.
+    fn ensure_revision(&mut self) -> bool {
+        if !self.edit.has_writes() {
+            let events = self
+                .edit
+                .tree
+                .events
+                .after(self.edit.state.revision)
+                .into_iter()
+                .flatten();
+            let parent = events
+                .filter(|event| event.kind == EventKind::ChildrenChanged)
+                .map(|event| event.path.clone())
+                .find(|path| self.edit.value(path).is_some() && self.rights().may_write(path.as_bytes()));
+            if let Some(parent) = parent {
+                self.edit.touch(&parent);
+            }
+        }
+        self.edit.has_writes()
+    }
+
+    /// Returns the nearest ancestor of a presumed node, which decides whether nodes may be created below it.
+    fn ancestor_of_presumed(&self, path: &[u8]) -> Option<Node> {
+        let presumed = self.rights().presumes(path).then_some(path);
+        let mut ancestors = std::iter::successors(presumed, |path| Some(parent_of(path)));
+        ancestors.find_map(|path| self.edit.tree.get(path)).cloned()
+    }
+
+    /// Returns a copy of a node whose ACL grants a permission.
+    fn target(&mut self, path: &[u8], permission: i32) -> Result<(Key, Node), TreeError> {
+        let Some((path, node)) = self.edit.tree.copy(path) else {
+            require(self.edit.tree.prefix.allows(path), TreeError::BadArguments)?;
+            return Err(TreeError::NoNode);
+        };
+        self.check_acl(&node, permission)?;
+        Ok((path, node))
+    }
+
+    fn check_acl(&mut self, node: &Node, permission: i32) -> Result<(), TreeError> {
+        self.work_bytes += node.acl.size_bytes();
+        require(node.acl.allows(&self.write.ids, permission), TreeError::NoAuth)
+    }
+
+    fn resolve(&mut self, acl: &Acl) -> Result<Acl, TreeError> {
+        let resolved = acl.resolve(&self.write.ids)?;
+        self.work_bytes += resolved.size_bytes();
+        Ok(resolved)
+    }
+
+    /// Returns whether a schema applies to a node, with a pattern that reaches into the last `tail_bytes`.
+    fn has_schema(&self, path: &[u8], tail_bytes: usize) -> bool {
+        let key = self.edit.tree.prefix.key_of(path);
+        self.edit.state.rules.has_schema_for(&key, tail_bytes)
+    }
+
+    fn rights(&self) -> Rights<'_> {
+        Rights {
+            access: self.access,
+            prefix: &self.edit.tree.prefix,
+        }
+    }
+}
+
+/// ZooKeeper looks the parent up before it validates the rest of a path.
+fn checked_parent(path: &[u8]) -> Result<&[u8], TreeError> {
+    require(
+        path.contains(&b'/') && !path.contains(&0),
+        TreeError::BadArguments,
+    )?;
+    Ok(parent_of(path))
+}
+
+fn check_version(version: i32, expected: i32) -> Result<(), TreeError> {
+    require(
+        expected == ANY_VERSION || expected == version,
+        TreeError::BadVersion,
+    )
+}

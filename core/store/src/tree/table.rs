@@ -1,0 +1,201 @@
+//! The table of nodes, and the steps that all changes of the tree consist of.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use triomphe::Arc;
+
+use super::acl::AclPool;
+use super::events::EventLog;
+use super::path::{BUILT_IN, Prefix, directory_of, parent_of};
+use super::{EventKind, Node, TreeEvent};
+use crate::key::{Key, prefix_range_end};
+use crate::map::{Iter, Map};
+
+/// Overhead per node in [`State::size_bytes`](crate::State::size_bytes).
+const NODE_COST_BYTES: usize = 128;
+
+/// The tree. Cloning is O(1).
+#[derive(Clone)]
+pub(crate) struct Tree {
+    pub(super) prefix: Prefix,
+    pub(super) zxid_offset: i64,
+    /// While the tree is being enabled, the keys from this one onwards have no nodes yet.
+    pub(super) cursor: Option<Bytes>,
+    /// The nodes by path. They are boxed, so that a change of a shared leaf copies only pointers.
+    pub nodes: Map<Key, Arc<Node>>,
+    /// The paths of the container and TTL nodes.
+    pub(super) reapable: Map<Key, ()>,
+    pub(super) acls: AclPool,
+    pub(super) events: EventLog,
+    pub size_bytes: u64,
+}
+
+/// The revision, time and source of a change.
+#[derive(Clone, Copy)]
+pub(super) struct Stamp {
+    pub revision: i64,
+    pub zxid: i64,
+    pub time_unix_ms: i64,
+    pub source: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Session,
+    /// A command that writes keys and does not know the tree.
+    Keys,
+    Import,
+    Reaper,
+}
+
+impl Tree {
+    pub(super) fn stamp(&self, revision: i64, time_unix_ms: i64, source: Source) -> Stamp {
+        Stamp {
+            revision,
+            zxid: revision + self.zxid_offset,
+            time_unix_ms,
+            source,
+        }
+    }
+
+    pub(super) fn get(&self, path: &[u8]) -> Option<&Node> {
+        self.nodes.get(path).map(|node| &**node)
+    }
+
+    /// Returns the shared path of a node and a copy to change.
+    pub(super) fn copy(&self, path: &[u8]) -> Option<(Key, Node)> {
+        let (path, node) = self.nodes.get_key_value(path)?;
+        Some((path.clone(), Node::clone(node)))
+    }
+
+    /// Returns the descendants of a node whose paths are greater than `after`.
+    pub(super) fn descendants(&self, path: &[u8], after: &[u8]) -> Iter<'_, Key, Arc<Node>> {
+        let directory = directory_of(path);
+        let (start, end) = (after.max(&directory), prefix_range_end(&directory));
+        self.nodes
+            .range::<[u8], _>((Bound::Excluded(start), Bound::Excluded(&end[..])))
+    }
+
+    /// Stores a node, without an event and without a change of its parent.
+    pub(super) fn store(&mut self, path: &Key, mut node: Node) {
+        let is_reapable = node.kind.is_reapable();
+        node.acl = self.acls.acquire(&node.acl);
+        self.size_bytes += cost_bytes(path, &node);
+        if let Some(replaced) = self.nodes.insert(path.clone(), Arc::new(node)) {
+            self.release(path, &replaced);
+        }
+        if is_reapable {
+            self.reapable.insert(path.clone(), ());
+        }
+    }
+
+    fn release(&mut self, path: &Key, node: &Node) {
+        self.acls.release(&node.acl);
+        self.size_bytes -= cost_bytes(path, node);
+        if node.kind.is_reapable() {
+            self.reapable.remove(path);
+        }
+    }
+
+    /// Adds a new node and implies its missing ancestors. The path is valid, which bounds the recursion.
+    pub(super) fn add(&mut self, path: &Key, node: Node, at: &Stamp) {
+        let parent = parent_of(path.as_bytes());
+        if !self.nodes.contains_key(parent) {
+            self.add(&Key::copy_from(parent), Node::new(at.zxid, at.time_unix_ms), at);
+        }
+        self.emit(EventKind::Created, path, &node, at);
+        self.store(path, node);
+        self.update_parent(path.as_bytes(), 1, at);
+    }
+
+    /// Stores a node whose data has changed.
+    pub(super) fn change(&mut self, path: &Key, node: Node, at: &Stamp) {
+        self.emit(EventKind::DataChanged, path, &node, at);
+        self.store(path, node);
+    }
+
+    /// Removes a node that has no children. Its parent may then need [`Tree::prune`].
+    pub(super) fn remove(&mut self, path: &Key, at: &Stamp) {
+        let node = self.nodes.remove(path).expect("the node was looked up");
+        self.release(path, &node);
+        self.emit(EventKind::Deleted, path, &node, at);
+        self.update_parent(path.as_bytes(), -1, at);
+    }
+
+    /// Removes a node if nothing implies it any more, and likewise its ancestors.
+    pub(super) fn prune(&mut self, mut path: &[u8], at: &Stamp) {
+        while let Some((shared, node)) = self.nodes.get_key_value(path)
+            && !node.is_key
+            && !is_needed(path, node)
+        {
+            self.remove(&shared.clone(), at);
+            path = parent_of(path);
+        }
+    }
+
+    /// Handles the deletion of a node's key. A node that stays keeps its ACL, which guards its children.
+    pub(super) fn remove_key(&mut self, path: &Key, mut node: Node, at: &Stamp) {
+        if is_needed(path.as_bytes(), &node) {
+            node.set_record(None);
+            node.count_change(at);
+            self.change(path, node, at);
+        } else {
+            self.remove(path, at);
+            self.prune(parent_of(path.as_bytes()), at);
+        }
+    }
+
+    fn update_parent(&mut self, child: &[u8], added: i32, at: &Stamp) {
+        let (path, mut parent) = self.copy(parent_of(child)).expect("a node has a parent");
+        parent.children += added;
+        // The source of an import has counted the child already.
+        if !(at.source == Source::Import && parent.is_imported) {
+            parent.pzxid = parent.pzxid.max(at.zxid);
+            parent.creations = parent.creations.wrapping_add(added.max(0));
+        }
+        // A rollback or a restore brings sequential nodes back as keys. Their names must not be issued again.
+        if at.source == Source::Keys
+            && added > 0
+            && let Some(number) = sequence_number(child)
+        {
+            parent.creations = parent.creations.max(number + 1);
+        }
+        parent.is_imported &= matches!(at.source, Source::Import | Source::Reaper);
+        self.emit(EventKind::ChildrenChanged, &path, &parent, at);
+        *self.nodes.get_mut(&path).expect("a node has a parent") = Arc::new(parent);
+    }
+
+    fn emit(&mut self, kind: EventKind, path: &Key, node: &Node, at: &Stamp) {
+        if self.cursor.is_none() {
+            let event = TreeEvent {
+                zxid: at.zxid,
+                kind,
+                path: path.clone(),
+                acl: node.acl.clone(),
+            };
+            self.events.push(at.revision, event);
+        }
+    }
+}
+
+/// Returns whether a node exists even without a key.
+pub(super) fn is_needed(path: &[u8], node: &Node) -> bool {
+    node.children > 0 || BUILT_IN.contains(&path)
+}
+
+/// Paths and ACLs count for each node even if they are shared, because a snapshot repeats them.
+fn cost_bytes(path: &Key, node: &Node) -> u64 {
+    (NODE_COST_BYTES + path.as_bytes().len() + node.acl.size_bytes()) as u64
+}
+
+/// Parses the last ten digits of a path. Without a leading zero they are more likely a timestamp, which would
+/// bring the counter close to its overflow.
+fn sequence_number(path: &[u8]) -> Option<i32> {
+    let digits: &[u8; 10] = path.last_chunk()?;
+    std::str::from_utf8(digits)
+        .ok()
+        .filter(|text| text.starts_with('0'))?
+        .parse()
+        .ok()
+}
