@@ -4,6 +4,8 @@
 //! command is proposed and never when it is applied. Exceeding the quota raises an alarm. Alarms are
 //! replicated, so all members reject the same commands from the same log entry on.
 
+pub(crate) mod ordered;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
@@ -27,12 +29,13 @@ use crate::service::Hosts;
 use crate::service::validation::Validator;
 use crate::stop::Stop;
 use crate::tasks::compaction_hashes::CompactionHashes;
-use crate::tasks::compactor::{self, AutoCompaction};
+use crate::tasks::compactor;
 use crate::tasks::leader_loss::LeaderLoss;
 use crate::tasks::notify::Notifier;
 use crate::trace::{self, SpanKind, Tracer};
 use crate::watch::Hub;
 use crate::workers::Workers;
+use crate::zookeeper;
 
 /// Maximum number of attempts when concurrent changes invalidate the validation of a command.
 pub(crate) const MAX_PROPOSAL_ATTEMPTS: usize = 10;
@@ -51,6 +54,7 @@ pub(crate) struct Context {
     pub auth: Authenticator,
     pub audit: AuditLog,
     pub hub: Hub,
+    pub zookeeper: zookeeper::Hub,
     pub hosts: Hosts,
     pub tracer: Tracer,
     pub stop: Stop,
@@ -94,6 +98,7 @@ impl Context {
             auth: Authenticator::new(&config, &member),
             audit: AuditLog::default(),
             hub,
+            zookeeper: zookeeper::Hub::new(&config),
             hosts: Hosts::new(&config),
             tracer: Tracer::start(&config.otlp, SpanKind::Server),
             stop: Stop::default(),
@@ -319,7 +324,7 @@ impl Context {
         if fits(&self.member.state()) {
             return Ok(());
         }
-        if self.config.auto_compaction == AutoCompaction::Bounded {
+        if self.config.auto_compaction.is_bounded(&self.member.state()) {
             compactor::compact_until(self, fits).await;
             if fits(&self.member.state()) {
                 return Ok(());

@@ -12,6 +12,7 @@
 //! - `rpc`: the table of RPC properties.
 //! - `auth`, `audit`: logins, the identity of callers, and the audit log.
 //! - `service`, `watch`: the gRPC services.
+//! - `zookeeper`: sessions, requests and watches of ZooKeeper's clients.
 //! - `http`, `metrics`: the JSON gateway, health checks and metrics.
 //! - `trace`, `otlp`: the spans of calls, and the export to an OpenTelemetry collector.
 //! - `host`: the mirror, the data directory and lock streams.
@@ -46,10 +47,11 @@ mod tasks;
 mod trace;
 mod watch;
 mod workers;
+mod zookeeper;
 
 pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
-pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfig};
+pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfig, ZooKeeperConfig};
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};
 pub use hooks::{Hook, Hooks, MAX_HOOKS};

@@ -69,7 +69,11 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     let _hooks = Hooks::start(hooks, server.socket(), server.data_dir(), server.registry())?;
     let serving = async {
         server.ready().await;
-        announce(server.data_dir(), server.socket(), ("urls", server.urls()));
+        announce(
+            server.data_dir(),
+            server.socket(),
+            &[("zookeeper", server.zookeeper_urls()), ("urls", server.urls())],
+        );
         std::future::pending::<Infallible>().await
     };
     tokio::select! {
@@ -97,7 +101,11 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
     };
     let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir(), agent.registry())?;
     let serving = async {
-        announce(agent.data_dir(), agent.socket(), ("endpoints", agent.endpoints()));
+        announce(
+            agent.data_dir(),
+            agent.socket(),
+            &[("endpoints", agent.endpoints())],
+        );
         signals.next().await
     };
     let name = tokio::select! {
@@ -170,7 +178,11 @@ impl<S: Subscriber> Layer<S> for SkipRepeatedOutages {
 }
 
 /// Prints the line on stdout that signals readiness to the parent process.
-fn announce(data_dir: &Path, socket: &Path, (what, urls): (&str, &[String])) {
+fn announce(data_dir: &Path, socket: &Path, addresses: &[(&str, &[String])]) {
+    let urls = addresses
+        .iter()
+        .flat_map(|(_, urls)| urls.iter().cloned())
+        .collect::<Vec<_>>();
     // Existing scripts wait for this etcd message.
     tracing::info!(socket = %socket.display(), addresses = urls.join(","), "ready to serve client requests");
     let mut line = format!(
@@ -179,7 +191,7 @@ fn announce(data_dir: &Path, socket: &Path, (what, urls): (&str, &[String])) {
         data_dir.display(),
         socket.display()
     );
-    if !urls.is_empty() {
+    for (what, urls) in addresses.iter().filter(|(_, urls)| !urls.is_empty()) {
         line.push_str(&format!(" {what}={}", urls.join(",")));
     }
     line.push('\n');

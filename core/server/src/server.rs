@@ -20,12 +20,13 @@ use crate::service::Hosts;
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
-use crate::tasks::compactor::AutoCompaction;
 use crate::tasks::disk_alarm;
 use crate::tasks::leader_loss;
 use crate::tasks::notify;
+use crate::tasks::{enable_tree, reaper};
 use crate::watch;
 use crate::watch::Hub;
+use crate::zookeeper;
 
 /// A running server: one member, its services and the host's mirror.
 ///
@@ -40,6 +41,7 @@ pub struct Server {
     urls: Vec<String>,
     http_urls: Vec<String>,
     metrics_urls: Vec<String>,
+    zookeeper_urls: Vec<String>,
     registry: Registry,
 }
 
@@ -94,15 +96,15 @@ impl Server {
         let hashes = CompactionHashes::default();
         // The hub is created after the member opens. No watch exists before that.
         let hub = Arc::new(OnceLock::<Hub>::new());
-        // Skip the hashes for bounded history: such a store compacts often and has no peers to compare with.
-        let compared = (config.auto_compaction != AutoCompaction::Bounded).then(|| hashes.clone());
+        let (compared, policy) = (hashes.clone(), config.auto_compaction);
         let watched = hub.clone();
         member_config.on_compaction = CompactionHook::new(move |before, revision| {
             if let Some(hub) = watched.get() {
                 hub.compacting(&before, revision);
             }
-            if let Some(hashes) = &compared {
-                hashes.compacting(before, revision);
+            // Bounded history is compacted too often to hash the store each time.
+            if !policy.is_bounded(&before) {
+                compared.compacting(before, revision);
             }
         });
         let member = Member::open(member_config).await?;
@@ -119,6 +121,7 @@ impl Server {
                 urls: urls(&ctx.config.listen),
                 http_urls: urls(&ctx.config.listen_http),
                 metrics_urls: urls(&ctx.config.listen_metrics),
+                zookeeper_urls: urls(&ctx.config.zookeeper.listen),
                 registry: ctx.metrics.registry.clone(),
                 running: Some(Running {
                     pushing: Pushing::start(&ctx.metrics.registry, &ctx.config.metrics, &ctx.config.otlp),
@@ -144,6 +147,7 @@ impl Server {
         rules: &Rules,
         mut listeners: Listeners,
     ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
+        enable_tree::check_prefix(ctx)?;
         let mirror = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
         ctx.metrics.registry.register(ctx);
         mirror.mirror().register(&ctx.metrics.registry);
@@ -152,7 +156,7 @@ impl Server {
             return Err(error);
         }
         let serving = Serving::start(ctx, listeners, mirror.mirror());
-        let tasks = vec![
+        let mut tasks = vec![
             tokio::spawn(metrics::count_prefixes(ctx)),
             tokio::spawn(watch::run(ctx.clone())),
             tokio::spawn(leader_loss::watch(ctx.clone())),
@@ -161,7 +165,12 @@ impl Server {
             tokio::spawn(disk_alarm::watch(ctx.clone())),
             tokio::spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction)),
             tokio::spawn(ctx.compaction_hashes.clone().run(ctx.long_work.clone())),
+            tokio::spawn(reaper::run(ctx.clone())),
         ];
+        if ctx.config.zookeeper.is_enabled() {
+            tasks.push(tokio::spawn(enable_tree::run(ctx.clone())));
+            tasks.push(tokio::spawn(zookeeper::run(ctx.clone())));
+        }
         Ok((mirror, serving, tasks))
     }
 
@@ -194,6 +203,11 @@ impl Server {
     /// The addresses that serve only metrics and health checks, with the ports that the system chose.
     pub fn metrics_urls(&self) -> &[String] {
         &self.metrics_urls
+    }
+
+    /// The addresses that serve ZooKeeper's protocol, with the ports that the system chose.
+    pub fn zookeeper_urls(&self) -> &[String] {
+        &self.zookeeper_urls
     }
 
     /// The server's metrics.

@@ -86,6 +86,10 @@ impl<'a> Certificate<'a> {
         (!name.is_empty()).then_some(name)
     }
 
+    pub fn subject_text(&self) -> String {
+        self.fields().subject().to_string()
+    }
+
     pub fn hosts(&self) -> Result<Hosts, CertificateError> {
         let mut hosts = Hosts::default();
         for name in self

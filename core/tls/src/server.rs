@@ -63,6 +63,8 @@ pub struct ServerSettings {
 /// The application protocols that a listener offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alpn {
+    /// No protocol is negotiated.
+    None,
     /// Only HTTP/1.
     Http1,
     /// HTTP/2 if the client supports it, and otherwise HTTP/1.
@@ -221,9 +223,11 @@ impl Shared {
         if alpn == Alpn::PreferHttp2 {
             config.alpn_protocols.push(b"h2".to_vec());
         }
-        config
-            .alpn_protocols
-            .extend([b"http/1.1".to_vec(), b"http/1.0".to_vec()]);
+        if alpn != Alpn::None {
+            config
+                .alpn_protocols
+                .extend([b"http/1.1".to_vec(), b"http/1.0".to_vec()]);
+        }
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config).into())

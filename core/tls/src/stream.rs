@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio_rustls::TlsStream;
 
+use crate::certificate::Certificate;
 use crate::thread::HandshakeThread;
 
 /// A TLS connection that fails once the other side's certificate is revoked. Written data may stay in a
@@ -28,6 +29,12 @@ impl<S> Stream<S> {
     /// Returns the common name of a client's verified certificate, unless it is empty.
     pub fn common_name(&self) -> Option<&str> {
         self.common_name.as_deref()
+    }
+
+    /// Returns the subject of a client's verified certificate in the form of RFC 4514, unless it is empty.
+    pub fn subject(&self) -> Option<String> {
+        let der = self.tls.get_ref().1.peer_certificates()?.first()?;
+        Some(Certificate::parse(der).ok()?.subject_text()).filter(|subject| !subject.is_empty())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Exchanges a password for a token.
+//! Checks a password, and exchanges it for a token.
 
 use cfgstore_store::{AuthCommand, Caller, Command, Secret};
 use tonic::{Code, Status};
@@ -23,7 +23,8 @@ pub(crate) async fn log_in(
     let address = call.caller.address.as_deref().unwrap_or_default();
     let mut audited = AuditedLogin {
         ctx,
-        call,
+        caller: &call.caller,
+        call: call.rpc.path,
         name: &name,
         error: Some(Status::cancelled("")),
     };
@@ -32,18 +33,41 @@ pub(crate) async fn log_in(
     token
 }
 
+/// Like [`log_in`], for a connection that keeps its identity. Returns its [`Caller::auth_revision`]. This member
+/// must have passed a read barrier.
+pub(crate) async fn log_in_without_token(
+    ctx: &Context,
+    caller: &Caller,
+    call: &str,
+    name: &str,
+    password: String,
+) -> Result<u64, Status> {
+    let mut audited = AuditedLogin {
+        ctx,
+        caller,
+        call,
+        name,
+        error: Some(Status::cancelled("")),
+    };
+    let address = caller.address.as_deref().unwrap_or_default();
+    let verified = verify(ctx, name, address, password).await;
+    audited.set_result(&verified);
+    verified
+}
+
 /// Audits a login when it is dropped. A client that cancels its guesses still learns from the login limits
 /// whether one was right.
 struct AuditedLogin<'a> {
     ctx: &'a Context,
-    call: &'a Call,
+    caller: &'a Caller,
+    call: &'a str,
     name: &'a str,
     error: Option<Status>,
 }
 
 impl AuditedLogin<'_> {
-    fn set_result(&mut self, token: &Result<String, Status>) {
-        self.error = token.as_ref().err().cloned();
+    fn set_result<T>(&mut self, result: &Result<T, Status>) {
+        self.error = result.as_ref().err().cloned();
     }
 }
 
@@ -55,15 +79,16 @@ impl Drop for AuditedLogin<'_> {
         };
         let caller = Caller {
             user: Some(self.name.to_owned()),
-            ..self.call.caller.clone()
+            ..self.caller.clone()
         };
         self.ctx
             .audit
-            .record(event, &caller, self.call.rpc.path, "", self.error.as_ref());
+            .record(event, &caller, self.call, "", self.error.as_ref());
     }
 }
 
-async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -> Result<String, Status> {
+/// Returns the revision of the users at which the password was right.
+async fn verify(ctx: &Context, name: &str, address: &str, password: String) -> Result<u64, Status> {
     let before = ctx.member.state().auth().clone();
     let user = before.user(name);
     let hash = user.and_then(|user| user.password_hash.as_ref());
@@ -76,6 +101,11 @@ async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -
             _ => errors::login_failed(),
         });
     }
+    Ok(before.revision())
+}
+
+async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -> Result<String, Status> {
+    let verified_at = verify(ctx, name, address, password).await?;
     if matches!(ctx.auth.tokens.kind, TokenKind::Simple) && ctx.member.state().auth().token_secret().is_none()
     {
         let secret = Secret::new(&rand::random::<[u8; 32]>());
@@ -89,7 +119,7 @@ async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -
     let auth = ctx.member.state().auth().clone();
     if auth
         .user(name)
-        .is_none_or(|user| user.password_revision > before.revision())
+        .is_none_or(|user| user.password_revision > verified_at)
     {
         return Err(errors::login_failed());
     }

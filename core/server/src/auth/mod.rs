@@ -16,6 +16,7 @@ mod recent;
 mod settings;
 mod simple;
 mod startup;
+mod strangers;
 mod tokens;
 
 use cfgstore_replica::Member;
@@ -26,8 +27,9 @@ pub(crate) use call::{Call, describe, keys_text};
 pub(crate) use guard::Guard;
 pub(crate) use identity::{LOCAL_USER, ROLES, admit, admit_at_once};
 pub use jwt::Jwt;
-pub(crate) use login::log_in;
+pub(crate) use login::{log_in, log_in_without_token};
 pub use settings::{AuthSettings, TokenKind};
+pub(crate) use tokens::now_unix_ms;
 
 use crate::config::Config;
 use crate::context::Context;
@@ -40,6 +42,7 @@ const LOGIN_BYTES: usize = 2_048;
 /// The authentication state that is local to one member.
 pub(crate) struct Authenticator {
     pub passwords: passwords::Passwords,
+    pub strangers: strangers::Strangers,
     tokens: tokens::Tokens,
     anonymous_requests: MemoryBudget,
     startup: startup::Startup,
@@ -49,6 +52,7 @@ impl Authenticator {
     pub fn new(config: &Config, member: &Member) -> Authenticator {
         Authenticator {
             passwords: passwords::Passwords::new(config.auth.bcrypt_cost),
+            strangers: strangers::Strangers::default(),
             tokens: tokens::Tokens::new(&config.auth),
             anonymous_requests: MemoryBudget::with_allowance(config.max_pending_bytes(), LOGIN_BYTES),
             startup: startup::Startup::new(member),

@@ -150,7 +150,7 @@ impl Tokens {
     }
 }
 
-pub(super) fn now_unix_ms() -> u64 {
+pub(crate) fn now_unix_ms() -> u64 {
     in_ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 

@@ -50,6 +50,7 @@ impl Config {
         self.listen
             .iter()
             .chain(&self.listen_http)
+            .chain(&self.zookeeper.listen)
             .filter(|address| address.tcp().filter(is_exposed).is_some())
     }
 }
@@ -81,5 +82,7 @@ mod tests {
         assert_eq!(config.transport_warnings().len(), 2);
         config.client_tls = config.peer_tls.clone();
         assert!(config.transport_warnings()[2].ends_with(SHARED_AUTHORITY));
+        config.zookeeper.listen = ListenAddress::parse("http://10.0.0.1:5").unwrap();
+        assert_eq!(config.transport_warnings().len(), 4);
     }
 }

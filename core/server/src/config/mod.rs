@@ -9,6 +9,7 @@ pub(crate) mod discovery;
 pub(crate) mod duration;
 mod exposure;
 mod tls;
+mod zookeeper;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ use crate::tasks::compactor::AutoCompaction;
 pub use address::ListenAddress;
 pub(crate) use address::{host_of, without_port};
 pub use tls::TlsConfig;
+pub use zookeeper::ZooKeeperConfig;
 
 /// Number of bytes by which a request may exceed `max_request_bytes` on the wire before it is rejected unread
 /// (as in etcd).
@@ -81,7 +83,9 @@ pub struct Config {
     pub host_whitelist: Vec<String>,
     /// Optional metrics, and where metrics are pushed.
     pub metrics: MetricsConfig,
-    /// TLS for `listen`, `listen_http` and `listen_metrics`.
+    /// ZooKeeper's wire protocol, which is off by default.
+    pub zookeeper: ZooKeeperConfig,
+    /// TLS for `listen`, `listen_http`, `listen_metrics` and `zookeeper`.
     pub client_tls: TlsConfig,
 
     /// Addresses to listen on for other members; none by default.
@@ -190,6 +194,7 @@ impl Config {
             cors: Vec::new(),
             host_whitelist: Vec::new(),
             metrics: MetricsConfig::default(),
+            zookeeper: ZooKeeperConfig::default(),
             client_tls: TlsConfig::default(),
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
@@ -240,6 +245,7 @@ impl Config {
             );
         }
         self.auth.validate()?;
+        self.zookeeper.validate(self.max_request_bytes)?;
         if self.max_txn_ops == 0 {
             return refuse("--max-txn-ops", "must be at least 1".into());
         }
@@ -305,7 +311,8 @@ impl Config {
                 setting: error.setting,
                 reason: error.reason,
             })?;
-        let sockets = self.listen.iter().filter_map(|address| match address {
+        let addresses = self.listen.iter().chain(&self.zookeeper.listen);
+        let sockets = addresses.filter_map(|address| match address {
             ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => Some(path.clone()),
             ListenAddress::Tcp(_) | ListenAddress::TcpTls(_) => None,
         });

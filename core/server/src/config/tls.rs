@@ -65,6 +65,7 @@ impl Config {
             .iter()
             .chain(&self.listen_http)
             .chain(&self.listen_metrics)
+            .chain(&self.zookeeper.listen)
     }
 
     pub(super) fn validate_tls(&self) -> Result<(), StartError> {
@@ -80,6 +81,7 @@ impl Config {
             if !self.client_tls.has_certificate() {
                 let (setting, kind) = match self.listen_metrics.contains(url) {
                     true => ("--listen-metrics-urls", "metrics secure"),
+                    false if self.zookeeper.listen.contains(url) => ("--listen-zookeeper-urls", "ZooKeeper"),
                     false => ("--listen-client-urls", "client"),
                 };
                 return refuse(

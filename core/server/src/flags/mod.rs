@@ -18,6 +18,7 @@ mod sources;
 mod tests;
 mod tls;
 mod values;
+mod zookeeper;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -131,8 +132,8 @@ pub struct Flags {
     #[arg(long, default_value = "periodic", value_name = "MODE")]
     auto_compaction_mode: String,
     /// History to keep: a duration such as 24h, or a number of revisions; 0 keeps everything [default: 0;
-    /// without client URLs or a cluster, the latest 10000 revisions, limited to half of the quota and a
-    /// sixteenth of the disk]
+    /// with ZooKeeper's clients, or without client URLs and a cluster, the latest 10000 revisions, limited to
+    /// half of the quota and a sixteenth of the disk]
     #[arg(long, value_name = "RETENTION")]
     auto_compaction_retention: Option<String>,
     /// Interval of progress notifications for idle watches
@@ -198,6 +199,9 @@ pub struct Flags {
 
     #[command(flatten)]
     tls: tls::TlsFlags,
+
+    #[command(flatten)]
+    zookeeper: zookeeper::ZooKeeperFlags,
 }
 
 /// etcd's default client address. It ensures that clients can reach a cluster member.
@@ -234,6 +238,7 @@ impl Flags {
             ("--advertise-client-urls", &self.advertise_client_urls),
             ("--listen-client-http-urls", &self.listen_client_http_urls),
             ("--listen-peer-urls", &self.listen_peer_urls),
+            ("--listen-zookeeper-urls", &self.zookeeper.listen_zookeeper_urls),
         ];
         if let Some((setting, _)) = of_members
             .into_iter()
@@ -322,6 +327,7 @@ impl Flags {
         config.local_access = self.local_access;
         config.mirror_dir = self.mirror_dir;
         config.max_request_bytes = self.max_request_bytes;
+        config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;
         config.auth = self.auth.read()?;
         config.max_txn_ops = self.max_txn_ops;
         config.max_concurrent_streams = self.max_concurrent_streams;
@@ -337,8 +343,10 @@ impl Flags {
         let retention = self.auto_compaction_retention.as_deref();
         let asked = AutoCompaction::parse(&self.auto_compaction_mode, retention.unwrap_or("0"))
             .map_err(refuse("--auto-compaction-retention"))?;
-        if retention.is_some() || is_etcd {
+        if retention.is_some() {
             config.auto_compaction = asked;
+        } else if is_etcd {
+            config.auto_compaction = AutoCompaction::BoundedWithZooKeeper;
         }
         config.watch_progress_notify_interval = duration::parse(&self.watch_progress_notify_interval)
             .map_err(refuse("--watch-progress-notify-interval"))?;

@@ -43,7 +43,7 @@ fn history_is_bounded_by_default_for_this_host_alone() {
         "--listen-client-urls=http://127.0.0.1:2379",
         "--listen-peer-urls=http://127.0.0.1:2380",
     ] {
-        assert_eq!(of(&[etcds]), AutoCompaction::Off, "{etcds}");
+        assert_eq!(of(&[etcds]), AutoCompaction::BoundedWithZooKeeper, "{etcds}");
     }
 }
 
@@ -497,4 +497,26 @@ fn a_negative_quota_disables_the_quota() {
         config(&["--quota-backend-bytes=-1"]).unwrap().quota_backend_bytes,
         u64::MAX
     );
+}
+
+#[test]
+fn invalid_zookeeper_settings_name_their_flag() {
+    let listen = "--listen-zookeeper-urls=http://127.0.0.1:2181";
+    let small = config(&[listen, "--max-request-bytes=5000", "--zookeeper-prefix="]).unwrap();
+    assert_eq!(small.zookeeper.max_packet_bytes, 5_000);
+    for (flag, value) in [
+        ("--listen-zookeeper-urls", "127.0.0.1:2181"),
+        ("--listen-zookeeper-urls", "https://127.0.0.1:2281"),
+        ("--zookeeper-prefix", "/zk"),
+        ("--zookeeper-prefix", "/_cfgstore/zk/"),
+        ("--zookeeper-min-session-timeout", "0"),
+        ("--zookeeper-min-session-timeout", "41s"),
+        ("--zookeeper-max-session-timeout", "600h"),
+        ("--zookeeper-super-digest", "super:password"),
+        ("--zookeeper-reap-interval", "0"),
+        ("--zookeeper-max-packet-bytes", "2000000"),
+    ] {
+        let error = config(&[listen, flag, value]).unwrap_err();
+        assert!(error.starts_with(flag), "{error}");
+    }
 }

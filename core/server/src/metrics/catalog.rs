@@ -112,6 +112,20 @@ catalog! {
         "Number of abandoned notifications kept as dead letters.";
     NOTIFICATIONS_LAG: Gauge<Number> "notifications.lag_revisions" [rule]
         "Number of revisions that the rule has not processed yet.";
+
+    // Members with --listen-zookeeper-urls
+    ZOOKEEPER_SERVING: Gauge<Number> "zookeeper.serving" []
+        "Whether this member accepts ZooKeeper sessions.";
+    ZOOKEEPER_CONNECTIONS: Gauge<Number> "zookeeper.connections" []
+        "Number of ZooKeeper connections to this member.";
+    ZOOKEEPER_WATCHES: Gauge<Number> "zookeeper.watches" []
+        "Number of ZooKeeper watches on this member.";
+    ZOOKEEPER_REQUESTS: Counter<Number> "zookeeper.requests" []
+        "Number of ZooKeeper requests, including pings.";
+    ZOOKEEPER_SESSIONS: Gauge<Number> "zookeeper.sessions" []
+        "Number of ZooKeeper sessions in the cluster.";
+    ZOOKEEPER_NODES: Gauge<Number> "zookeeper.nodes" []
+        "Number of ZooKeeper nodes, including implied ones.";
 }
 
 #[cfg(test)]

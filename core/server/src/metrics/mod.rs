@@ -42,6 +42,7 @@ pub(crate) struct Metrics {
     pub traffic: Arc<Traffic>,
     pub health: Health,
     pub schema_refusals: AtomicU64,
+    pub zookeeper: collect::zookeeper::ZooKeeperTraffic,
     pub registry: Registry,
 }
 
@@ -52,6 +53,7 @@ impl Metrics {
             traffic: Arc::default(),
             health: Health::default(),
             schema_refusals: AtomicU64::default(),
+            zookeeper: Default::default(),
             registry: Registry::new(match config.bootstrap {
                 Bootstrap::Alone => "embedded",
                 _ => "member",

@@ -14,7 +14,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -29,8 +28,6 @@ use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
 use crate::role::Role;
 
-/// Limits the handshake and the headers in reserve slots, which are scarce.
-const TIMEOUT_IN_RESERVE: Duration = Duration::from_secs(3);
 /// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
 /// last stream id 0.
 const REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x07";
@@ -106,15 +103,8 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
         connection = connection.identified(rules.clone()).await;
     }
     let slot = connection.slot().clone();
-    let limit = |time: Duration| {
-        if slot.is_reserve() {
-            time.min(TIMEOUT_IN_RESERVE)
-        } else {
-            time
-        }
-    };
-    let head_timeout = limit(services.role.config().header_timeout);
-    let handshake_timeout = limit(services.role.config().handshake_timeout);
+    let head_timeout = slot.limit_time(services.role.config().header_timeout);
+    let handshake_timeout = slot.limit_time(services.role.config().handshake_timeout);
     let detected = async {
         let (mut connection, protocol) = open(connection, &services, handshake_timeout, head_timeout).await?;
         // Over HTTP/1, the path of each request determines whether it needs a client slot.
@@ -183,14 +173,8 @@ async fn open(
 
 /// Notifies the client that none of its calls was processed, so it can safely retry them, including writes.
 async fn refuse_http2(connection: &mut Connection) {
-    let refusal = async {
-        connection.write_all(REFUSAL).await?;
-        connection.shutdown().await?;
-        // Closing with unread data would reset the connection, and the client might miss the refusal.
-        tokio::io::copy(connection, &mut tokio::io::sink()).await
-    };
     // The connection is closed in any case.
-    let _ = timeout(REFUSAL_TIMEOUT, refusal).await;
+    let _ = timeout(REFUSAL_TIMEOUT, connection.close_with(REFUSAL)).await;
 }
 
 async fn serve_http1(connection: Connection, service: HttpService, head_timeout: Duration, role: &Role) {

@@ -9,8 +9,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use cfgstore_client::host::Process;
-use cfgstore_tls::{Alpn, ServerTls};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use cfgstore_tls::{Alpn, ServerTls, Stream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
@@ -24,12 +24,12 @@ use crate::net::local_stream::LocalStream;
 use crate::net::outgoing::Outgoing;
 use crate::net::per_address::{AddressLimits, Admitted};
 use crate::net::slots::Slot;
-use crate::net::socket::Socket;
+use crate::net::socket::{ReadHalf, Socket, WriteHalf};
 
 /// Size of each read while the `:authority` filter is active.
 const FILTERED_READ_BYTES: usize = 4_096;
 /// The first byte of a TLS handshake. No HTTP request starts with it.
-const TLS_HANDSHAKE: u8 = 0x16;
+pub(super) const TLS_HANDSHAKE: u8 = 0x16;
 
 /// An accepted connection, with its slot and its per-connection state.
 #[derive(Debug)]
@@ -142,10 +142,42 @@ impl Connection {
     pub async fn start_tls(mut self, tls: &ServerTls, alpn: Alpn, cert_auth: bool) -> io::Result<Connection> {
         let read = self.filter.replace(Box::default()).unwrap_or_default().passed;
         let stream = tls.accept(self.socket.rewind(read)?, self.ip, alpn).await?;
-        self.peer.is_tls = true;
-        self.peer.common_name = stream.common_name().filter(|_| cert_auth).map(Arc::from);
-        self.socket = Socket::of_halves(tokio::io::split(stream));
+        self.socket = secured(&mut self.peer, stream, cert_auth);
         Ok(self)
+    }
+
+    /// Passes all bytes on unchanged, for a protocol other than HTTP. Must be called before the first read.
+    pub fn unfiltered(self) -> Connection {
+        Connection { filter: None, ..self }
+    }
+
+    /// Like [`Connection::start_tls`], for an unfiltered connection whose first bytes were already `read`. Also
+    /// returns the subject of the client's certificate.
+    pub async fn start_tls_after(
+        mut self,
+        read: &[u8],
+        tls: &ServerTls,
+        cert_auth: bool,
+    ) -> io::Result<(Connection, Option<String>)> {
+        let stream = tls
+            .accept(self.socket.rewind(read.to_vec())?, self.ip, Alpn::None)
+            .await?;
+        let subject = stream.subject();
+        self.socket = secured(&mut self.peer, stream, cert_auth);
+        Ok((self, subject))
+    }
+
+    /// Sends the `last` bytes and waits until the client closes the connection. Closing it with unread data would
+    /// reset it, and the client might miss those bytes.
+    pub async fn close_with(&mut self, last: &[u8]) -> io::Result<()> {
+        self.write_all(last).await?;
+        self.shutdown().await?;
+        tokio::io::copy(self, &mut tokio::io::sink()).await.map(drop)
+    }
+
+    /// Returns the client's address, or `None` on a unix socket.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.ip.map(|ip| ip.to_canonical())
     }
 
     /// Limits the time for HTTP/2 headers. Must be called before the first read. Local processes are exempt,
@@ -170,7 +202,7 @@ impl Connection {
         self
     }
 
-    /// Fails the connection if the client reads nothing for `limit`. For HTTP/1, where responses have no
+    /// Fails the connection if the client reads nothing for `limit`. For protocols whose responses have no
     /// other timeout.
     pub fn with_write_timeout(self, limit: Duration) -> Connection {
         Connection {
@@ -217,6 +249,13 @@ impl Connection {
         }
         Poll::Ready(Ok(filtered.filter.protocol()))
     }
+}
+
+/// Records the result of a handshake in `peer`, and returns the encrypted socket.
+fn secured(peer: &mut Peer, stream: Stream<impl ReadHalf + WriteHalf + 'static>, cert_auth: bool) -> Socket {
+    peer.is_tls = true;
+    peer.common_name = stream.common_name().filter(|_| cert_auth).map(Arc::from);
+    Socket::of_halves(tokio::io::split(stream))
 }
 
 impl Connected for Connection {

@@ -10,6 +10,8 @@
 //! 3. [`routes`] decides which services are available on which socket, and [`streams`] admits each call.
 //! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
 //! 5. [`outgoing`] combines the responses of a connection into few system calls.
+//!
+//! ZooKeeper's clients share the first stage and the limits, and continue in [`zookeeper`].
 
 mod accept;
 mod authority;
@@ -32,3 +34,4 @@ pub(crate) mod routes;
 pub(crate) mod slots;
 mod socket;
 mod streams;
+mod zookeeper;

@@ -27,6 +27,7 @@ use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
 use crate::net::streams::AdmissionLayer;
+use crate::net::zookeeper::ZooKeeperPort;
 use crate::role::Role;
 use crate::service;
 use crate::start_error::StartError;
@@ -43,6 +44,8 @@ pub(crate) struct Listeners {
     pub http: Vec<Port>,
     /// These serve only metrics and health checks.
     pub metrics: Vec<Port>,
+    /// These serve ZooKeeper's protocol.
+    pub zookeeper: Vec<Port>,
     /// Set if any of the sockets serves TLS.
     pub tls: Option<ServerTls>,
 }
@@ -55,6 +58,7 @@ impl Listeners {
             clients: Port::bind_all(&config.listen).await?,
             http: Port::bind_all(&config.listen_http).await?,
             metrics: Port::bind_all(&config.listen_metrics).await?,
+            zookeeper: Port::bind_all(&config.zookeeper.listen).await?,
             tls: config.start_client_tls()?,
         };
         for port in &listeners.metrics {
@@ -64,6 +68,7 @@ impl Listeners {
         config.listen = addresses(&listeners.clients);
         config.listen_http = addresses(&listeners.http);
         config.listen_metrics = addresses(&listeners.metrics);
+        config.zookeeper.listen = addresses(&listeners.zookeeper);
         for mut port in Port::bind_all(&[ListenAddress::Unix(config.socket_path())]).await? {
             port.listener.admit(rules, &config.data_dir)?;
             listeners.clients.push(port);
@@ -77,6 +82,7 @@ impl Listeners {
             .iter_mut()
             .chain(&mut self.http)
             .chain(&mut self.metrics)
+            .chain(&mut self.zookeeper)
             .try_for_each(|port| port.listener.publish())
     }
 }
@@ -117,6 +123,25 @@ impl Serving {
                 };
                 serving.open(port, listeners.tls.as_ref(), services);
             }
+        }
+        // ZooKeeper's clients have their own budget, because they send requests before they log in.
+        let requests = MemoryBudget::new(ctx.config.max_pending_bytes());
+        for port in listeners.zookeeper {
+            let zookeeper = Arc::new(ZooKeeperPort {
+                ctx: ctx.clone(),
+                slots: match port.listener {
+                    Listener::Tcp(_) => tcp_slots.clone(),
+                    Listener::Unix(_) => unix_slots.clone(),
+                },
+                addresses: client_addresses.clone(),
+                requests: requests.clone(),
+                tls: listeners.tls.clone().filter(|_| port.serves_tls()),
+                serves_plain_text: port.serves_plain_text(),
+                is_loopback: port.is_loopback(),
+            });
+            let (acceptor, socket) = port.listener.into_acceptor();
+            serving.sockets.extend(socket);
+            serving.tasks.spawn(zookeeper.serve(acceptor));
         }
         serving.open_monitoring(&role, listeners.metrics, listeners.tls.as_ref());
         serving

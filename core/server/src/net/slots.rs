@@ -20,6 +20,8 @@ const MAX_WAITING: usize = 32;
 /// Maximum wait for a client slot. The server cannot see that a waiting client has left until it reads the
 /// request.
 const MAX_WAIT: Duration = Duration::from_secs(5);
+/// Limits the handshake and the headers in reserve slots, which are scarce.
+const TIMEOUT_IN_RESERVE: Duration = Duration::from_secs(3);
 /// Maximum number of connections in addition to the client slots.
 pub(crate) const MAX_EXTRA_CONNECTIONS: usize = MAX_RESERVE + MAX_WAITING;
 
@@ -97,6 +99,15 @@ impl Slot {
     /// Returns whether the connection has no client slot yet.
     pub fn is_reserve(&self) -> bool {
         !self.current.lock().ignore_poison().is_client
+    }
+
+    /// Shortens a timeout if this is a reserve slot.
+    pub fn limit_time(&self, time: Duration) -> Duration {
+        if self.is_reserve() {
+            time.min(TIMEOUT_IN_RESERVE)
+        } else {
+            time
+        }
     }
 
     /// Switches to a client slot if one is free.

@@ -71,7 +71,7 @@ impl Validator {
                 .run_cancellable(move |call| validate_rollback(&state, &rollback, &compiled.schemas, call))
                 .await??
         } else {
-            let puts = Puts::of(&command).under(&compiled.schemas);
+            let puts = Puts::of(state, &command).under(&compiled.schemas);
             match validate_inline(&compiled.schemas, &puts) {
                 Some(violations) => violations,
                 None => {
@@ -134,12 +134,15 @@ impl Validator {
 struct Puts(Vec<(u32, Bytes, Bytes)>);
 
 impl Puts {
-    fn of(command: &Command) -> Puts {
+    fn of(state: &State, command: &Command) -> Puts {
         let mut puts = Puts(Vec::new());
         let mut next = 0;
         match command {
             Command::Put(put) => puts.add(put, &mut next),
             Command::Txn(txn) => puts.add_all(txn, &mut next),
+            Command::Tree(command) => puts
+                .0
+                .extend(state.tree().into_iter().flat_map(|tree| tree.values(command))),
             _ => {}
         }
         puts

@@ -1,7 +1,8 @@
 //! Automatic compaction: discards history that is too old or too large.
 //!
 //! The embedded default needs no configuration, so it bounds its history by itself. A member that has client
-//! URLs or belongs to a cluster compacts only if it is configured to, like etcd.
+//! URLs or belongs to a cluster compacts only if it is configured to, like etcd, or if the store serves
+//! ZooKeeper's clients, which never compact.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,6 +30,9 @@ pub enum AutoCompaction {
     /// half is discarded. History is also discarded before a write would exceed the quota. An unattended
     /// store therefore keeps working as long as its live data fits.
     Bounded,
+    /// Like `Off` until a member of the cluster first listens for ZooKeeper's clients, and like `Bounded` from
+    /// then on.
+    BoundedWithZooKeeper,
 }
 
 /// Number of revisions that [`AutoCompaction::Bounded`] keeps.
@@ -41,6 +45,11 @@ const BOUND_EVERY: Duration = Duration::from_secs(1);
 const MIN_RETENTION: Duration = Duration::from_secs(1);
 
 impl AutoCompaction {
+    /// Returns whether the limits of [`AutoCompaction::Bounded`] apply to `state`.
+    pub(crate) fn is_bounded(self, state: &State) -> bool {
+        self == Self::Bounded || (self == Self::BoundedWithZooKeeper && state.tree().is_some())
+    }
+
     /// Parses etcd's `--auto-compaction-mode` and `--auto-compaction-retention`. The retention is a duration
     /// in mode `periodic` (a bare number means hours) and a number of revisions in mode `revision`. 0
     /// disables compaction.
@@ -85,11 +94,12 @@ pub(crate) async fn run(ctx: Arc<Context>, policy: AutoCompaction) {
                 compact(&ctx, ctx.member.state().revision() - keep).await;
             }
         }
-        AutoCompaction::Bounded => {
+        AutoCompaction::Bounded | AutoCompaction::BoundedWithZooKeeper => {
             let mut ticks = ticks(BOUND_EVERY);
             loop {
                 ticks.tick().await;
-                while let Some(revision) = beyond_bounds(&ctx.member.state(), max_history_bytes(&ctx))
+                while policy.is_bounded(&ctx.member.state())
+                    && let Some(revision) = beyond_bounds(&ctx.member.state(), max_history_bytes(&ctx))
                     && compact_to_free_space(&ctx, revision).await
                 {}
             }
@@ -122,7 +132,13 @@ const DISK_SHARE: u64 = 16;
 
 /// Returns the size limit of history under [`AutoCompaction::Bounded`].
 fn max_history_bytes(ctx: &Context) -> u64 {
-    let quota = ctx.config.quota_backend_bytes / 2;
+    let mut quota = ctx.config.quota_backend_bytes;
+    if ctx.config.auto_compaction == AutoCompaction::BoundedWithZooKeeper {
+        // A follower cannot compact before a write, so the leader keeps room for it.
+        let state = ctx.member.state();
+        quota = quota.saturating_sub(state.size_bytes() - state.history_bytes());
+    }
+    let quota = quota / 2;
     let status = ctx.member.status();
     match status.disk_free_bytes {
         Some(free) => quota.min((free + status.disk_usage.total_bytes()) / DISK_SHARE),

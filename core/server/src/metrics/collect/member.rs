@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_store::{AlarmKind, ChangeFilter, KeyRange, State};
 
-use super::notifications;
+use super::{notifications, zookeeper};
 use crate::context::Context;
 use crate::metrics::{Collector, Page, Samples, catalog, etcd};
 
@@ -37,6 +37,7 @@ impl Collector for Context {
             self.metrics.schema_refusals.load(Relaxed),
         );
         samples.add(&catalog::AUTH_ENABLED, &[], state.auth().is_enabled());
+        zookeeper::collect(samples, self, &state);
         self.audit.collect(samples);
         notifications::collect(samples, &self.notifier, &state, status.is_leader);
     }

@@ -4,3 +4,4 @@ mod audit;
 mod member;
 mod notifications;
 pub(super) mod prefixes;
+pub(super) mod zookeeper;

@@ -67,3 +67,9 @@ instances:
       - notifications_failing: notifications.failing
       - notifications_dead_letters: notifications.dead_letters
       - notifications_lag_revisions: notifications.lag_revisions
+      - zookeeper_serving: zookeeper.serving
+      - zookeeper_connections: zookeeper.connections
+      - zookeeper_watches: zookeeper.watches
+      - zookeeper_requests: zookeeper.requests
+      - zookeeper_sessions: zookeeper.sessions
+      - zookeeper_nodes: zookeeper.nodes

@@ -1,0 +1,235 @@
+//! The buffers between a connection's socket and its requests.
+//!
+//! Responses accumulate until the connection has to wait, and then leave with one system call. Requests are
+//! read only when the earlier ones are served, so the socket's own buffer slows down a client that is too fast.
+
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{self, Poll, ready};
+use std::time::Instant;
+
+use bytes::{Buf, BytesMut};
+use cfgstore_zookeeper::{LENGTH_BYTES, frame_length};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::end::End;
+use super::link::Link;
+use crate::context::Context;
+use crate::net::budget::{MemoryBudget, Share};
+use crate::net::connection::Connection as Socket;
+
+const READ_BYTES: usize = 64 << 10;
+/// No further request is served while the output has this size.
+const FULL_OUTPUT_BYTES: usize = 64 << 10;
+/// An empty buffer keeps at most this capacity.
+const IDLE_BYTES: usize = 512;
+/// Buffers up to this size need no budget, so small requests work while other clients exhaust it.
+const FREE_BYTES: usize = 8 << 10;
+
+/// Charges a buffer of this size to a budget.
+pub(super) fn charge(share: &Share, bytes: usize) -> Result<(), End> {
+    let bytes = bytes.saturating_sub(FREE_BYTES);
+    if bytes == share.held() {
+        return Ok(());
+    }
+    share.hold(bytes).map_err(|_| End::Memory)
+}
+
+/// Whether new events are sent while a connection waits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Events {
+    Send,
+    Hold,
+}
+
+/// A socket with its buffers.
+pub(super) struct Transport<'a> {
+    ctx: &'a Context,
+    link: &'a Link,
+    socket: Socket,
+    input: BytesMut,
+    /// Whether the allocation of `input` has outgrown [`IDLE_BYTES`].
+    is_input_large: bool,
+    input_share: Arc<Share>,
+    output: Vec<u8>,
+    written_bytes: usize,
+    output_share: Arc<Share>,
+    last_read: Instant,
+    /// The arrival of the newest request, until a renewal of the session covers it. Nothing is sent before.
+    uncovered: Option<Instant>,
+    /// The number of requests whose responses have not left, and of those responses that are in `output`.
+    outstanding: u64,
+    responses: u64,
+}
+
+impl<'a> Transport<'a> {
+    pub fn new(ctx: &'a Context, link: &'a Link, socket: Socket, requests: &MemoryBudget) -> Transport<'a> {
+        Transport {
+            ctx,
+            link,
+            socket,
+            input: BytesMut::new(),
+            is_input_large: false,
+            input_share: requests.share(Arc::default()),
+            output: Vec::new(),
+            written_bytes: 0,
+            output_share: ctx.response_budget.share(Arc::default()),
+            last_read: Instant::now(),
+            uncovered: None,
+            outstanding: 0,
+            responses: 0,
+        }
+    }
+
+    /// Removes the next request from the input, if it is complete.
+    pub fn next_frame(&mut self, max_bytes: usize) -> Result<Option<BytesMut>, End> {
+        let length = frame_length(&self.input, max_bytes)?;
+        let Some(length) = length.filter(|length| LENGTH_BYTES + length <= self.input.len()) else {
+            return Ok(None);
+        };
+        self.count_request();
+        self.input.advance(LENGTH_BYTES);
+        Ok(Some(self.input.split_to(length)))
+    }
+
+    /// Records a request that arrived with the last read.
+    pub fn count_request(&mut self) {
+        self.uncovered = Some(self.last_read);
+        self.outstanding += 1;
+        self.link.received.fetch_add(1, Relaxed);
+        self.ctx.metrics.zookeeper.received.fetch_add(1, Relaxed);
+        self.ctx.metrics.zookeeper.outstanding.fetch_add(1, Relaxed);
+    }
+
+    /// Moves the queued events to the output.
+    pub fn append_events(&mut self) {
+        let events = self.link.lock().take_events();
+        if let Some((bytes, count)) = events {
+            self.output.extend_from_slice(&bytes);
+            self.link.count_sent(self.ctx, count);
+        }
+    }
+
+    /// Returns the buffer to which the caller must append one response.
+    pub fn response(&mut self) -> &mut Vec<u8> {
+        self.responses += 1;
+        &mut self.output
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.output.len() >= FULL_OUTPUT_BYTES
+    }
+
+    /// Sends output and events until more input has arrived.
+    pub async fn receive(&mut self) -> Result<(), End> {
+        if self.is_input_large && self.input.len() < self.input_share.held().max(IDLE_BYTES) {
+            self.input = BytesMut::from(&self.input[..]);
+            self.is_input_large = self.input.len() > IDLE_BYTES;
+            charge(&self.input_share, self.input.len())?;
+        }
+        poll_fn(|cx| {
+            // A newer request would need a newer renewal, and could delay the waiting responses indefinitely.
+            if self.poll_send(cx, Events::Send)?.is_pending() && self.uncovered.is_some() {
+                return Poll::Pending;
+            }
+            self.poll_read(cx)
+        })
+        .await
+    }
+
+    /// Sends the whole output.
+    pub async fn flush(&mut self) -> Result<(), End> {
+        poll_fn(|cx| self.poll_send(cx, Events::Hold)).await
+    }
+
+    /// Sends output until `work` completes.
+    pub async fn during<T>(&mut self, events: Events, work: impl Future<Output = T>) -> Result<T, End> {
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            if let Poll::Ready(result) = work.as_mut().poll(cx) {
+                return Poll::Ready(Ok(result));
+            }
+            ready!(self.poll_send(cx, events))?;
+            Poll::Pending
+        })
+        .await
+    }
+
+    // Inlining would give the large stack frame to callers that do not read.
+    #[inline(never)]
+    fn poll_read(&mut self, cx: &mut task::Context<'_>) -> Poll<Result<(), End>> {
+        let mut bytes = [const { MaybeUninit::uninit() }; READ_BYTES];
+        let mut read = ReadBuf::uninit(&mut bytes);
+        ready!(Pin::new(&mut self.socket).poll_read(cx, &mut read))?;
+        if read.filled().is_empty() {
+            return Poll::Ready(Err(End::Left));
+        }
+        self.last_read = Instant::now();
+        self.input.extend_from_slice(read.filled());
+        self.is_input_large |= self.input.len() > IDLE_BYTES;
+        Poll::Ready(charge(&self.input_share, self.input.len()))
+    }
+
+    fn poll_send(&mut self, cx: &mut task::Context<'_>, events: Events) -> Poll<Result<(), End>> {
+        {
+            let mut link = self.link.lock();
+            link.subscribe(cx.waker())?;
+            self.uncovered.take_if(|arrival| link.liveness.covers(*arrival));
+        }
+        let sent = match self.uncovered {
+            Some(_) => Poll::Pending,
+            None => self.poll_write(cx, events)?,
+        };
+        charge(&self.output_share, self.output.len())?;
+        sent.map(Ok)
+    }
+
+    fn poll_write(&mut self, cx: &mut task::Context<'_>, events: Events) -> Poll<io::Result<()>> {
+        loop {
+            if events == Events::Send && self.output.is_empty() {
+                self.append_events();
+            }
+            if self.output.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            while self.written_bytes < self.output.len() {
+                match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.output[self.written_bytes..]))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    count => self.written_bytes += count,
+                }
+            }
+            ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+            self.finish_output();
+        }
+    }
+
+    fn finish_output(&mut self) {
+        self.written_bytes = 0;
+        self.output.clear();
+        if self.output.capacity() > IDLE_BYTES {
+            self.output = Vec::new();
+        }
+        let responses = std::mem::take(&mut self.responses);
+        if responses > 0 {
+            self.outstanding -= responses;
+            self.link.count_sent(self.ctx, responses);
+            let stats = &self.ctx.metrics.zookeeper;
+            stats.outstanding.fetch_sub(responses, Relaxed);
+            stats.record_latency(self.last_read.elapsed(), responses);
+        }
+    }
+}
+
+impl Drop for Transport<'_> {
+    fn drop(&mut self) {
+        self.ctx
+            .metrics
+            .zookeeper
+            .outstanding
+            .fetch_sub(self.outstanding, Relaxed);
+    }
+}
