@@ -1,0 +1,7 @@
+//! ZooKeeper's protocol against real processes.
+
+mod blocking;
+mod limits;
+mod order;
+mod sessions;
+mod watches;
