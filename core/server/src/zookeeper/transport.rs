@@ -132,8 +132,12 @@ impl<'a> Transport<'a> {
             charge(&self.input_share, self.input.len())?;
         }
         poll_fn(|cx| {
-            // A newer request would need a newer renewal, and could delay the waiting responses indefinitely.
-            if self.poll_send(cx, Events::Send)?.is_pending() && self.uncovered.is_some() {
+            // Newer requests need newer renewals, and could delay the waiting responses indefinitely. A single
+            // response may belong to a ping, whose renewal the next request makes urgent.
+            if self.poll_send(cx, Events::Send)?.is_pending()
+                && self.uncovered.is_some()
+                && self.outstanding > 1
+            {
                 return Poll::Pending;
             }
             self.poll_read(cx)
