@@ -1,5 +1,7 @@
 //! Compaction, which discards the records that no read at or after the compact revision can see.
 
+use std::sync::Arc;
+
 use crate::error::CommandError;
 use crate::record::Record;
 use crate::state::State;
@@ -53,6 +55,10 @@ impl State {
         self.tombstones.update(deleted);
         self.survivors.update(survivors);
         self.log.cut_before(keep_from);
+        if let Some(tree) = &mut self.tree {
+            // The previous compact revision is used, because the newest events may not be delivered yet.
+            Arc::make_mut(tree).events.drop_oversized(self.compact_revision);
+        }
         self.compact_revision = revision;
         self.written.compacted_records += before - self.record_count;
         Ok(())

@@ -8,7 +8,7 @@ use super::path::as_text;
 use crate::key::Key;
 use crate::map::Map;
 
-/// An event is kept at least until the later ones have this size.
+/// A generation of events is full at this size.
 const GENERATION_BYTES: usize = 4 << 20;
 /// Size of an event without the path and the ACL that it keeps alive.
 const EVENT_COST_BYTES: usize = 56;
@@ -50,16 +50,19 @@ impl TreeEvent {
 #[error("the events of the tree are no longer kept; clients must set their watches again")]
 pub struct EventsLost;
 
-/// Events by revision and number.
-type Generation = Map<(i64, usize), TreeEvent>;
-
-/// Two generations of events. The older one is dropped as a whole, and no revision spans both.
 #[derive(Clone, Default)]
-pub(super) struct EventLog {
+struct Generation {
+    /// The events by revision and number.
+    events: Map<(i64, usize), TreeEvent>,
+    size_bytes: usize,
+    last_revision: i64,
+}
+
+/// Two generations of events. A generation is dropped as a whole, and no revision spans both.
+#[derive(Clone, Default)]
+pub(crate) struct EventLog {
     older: Generation,
     newer: Generation,
-    newer_bytes: usize,
-    last_revision: i64,
     /// All events after this revision are kept.
     complete_after: i64,
 }
@@ -73,16 +76,25 @@ impl EventLog {
     }
 
     pub fn push(&mut self, revision: i64, event: TreeEvent) {
-        if self.newer_bytes >= GENERATION_BYTES && revision != self.last_revision {
-            if let Some((&(dropped, _), _)) = self.older.iter().next_back() {
-                self.complete_after = dropped;
-            }
-            self.older = std::mem::take(&mut self.newer);
-            self.newer_bytes = 0;
+        let newer = &mut self.newer;
+        if newer.size_bytes >= GENERATION_BYTES && revision != newer.last_revision {
+            self.complete_after = self.complete_after.max(self.older.last_revision);
+            self.older = std::mem::take(newer);
         }
-        self.last_revision = revision;
-        self.newer_bytes += EVENT_COST_BYTES + event.path.as_bytes().len() + event.acl.size_bytes();
-        self.newer.insert((revision, self.newer.len()), event);
+        newer.last_revision = revision;
+        newer.size_bytes += EVENT_COST_BYTES + event.path.as_bytes().len() + event.acl.size_bytes();
+        newer.events.insert((revision, newer.events.len()), event);
+    }
+
+    /// Drops the generations up to `revision` that one huge revision has inflated. A quiet store would
+    /// otherwise keep them for a long time.
+    pub fn drop_oversized(&mut self, revision: i64) {
+        for generation in [&mut self.older, &mut self.newer] {
+            if generation.size_bytes > 2 * GENERATION_BYTES && generation.last_revision <= revision {
+                self.complete_after = self.complete_after.max(generation.last_revision);
+                *generation = Generation::default();
+            }
+        }
     }
 
     pub fn after(&self, revision: i64) -> Result<impl Iterator<Item = &TreeEvent> + Clone, EventsLost> {
@@ -90,7 +102,11 @@ impl EventLog {
             return Err(EventsLost);
         }
         let from = (revision, usize::MAX);
-        let events = self.older.range(from..).chain(self.newer.range(from..));
+        let events = self
+            .older
+            .events
+            .range(from..)
+            .chain(self.newer.events.range(from..));
         Ok(events.map(|(_, event)| event))
     }
 }

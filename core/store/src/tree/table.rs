@@ -27,7 +27,7 @@ pub(crate) struct Tree {
     /// The paths of the container and TTL nodes.
     pub(super) reapable: Map<Key, ()>,
     pub(super) acls: AclPool,
-    pub(super) events: EventLog,
+    pub events: EventLog,
     pub size_bytes: u64,
 }
 
