@@ -147,6 +147,32 @@ fn change_log_size_is_an_upper_bound() {
     assert!(alone <= counted);
 }
 
+/// Measures what the tree adds to a key, and that its events do not accumulate.
+fn check_tree() {
+    let mut store = without_change_log();
+    let put = |store: &mut Store, number: usize| {
+        let key = format!("/{:020}", (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)).into();
+        apply(
+            store,
+            Command::Put(Put {
+                key,
+                ..Put::default()
+            }),
+        );
+    };
+    (0..CHANGES).for_each(|number| put(&mut store, number));
+    let (prefix, limit) = ("/".into(), u32::MAX);
+    let enable = tree::TreeCommand::Enable { prefix, limit };
+    let node_bytes = left_allocated(|| apply(&mut store, enable.into())) / CHANGES;
+    let event_bytes = left_allocated(|| {
+        (0..2 * COUNT).for_each(|_| put(&mut store, 0));
+        let revision = store.state().revision();
+        apply(&mut store, Command::Compact(Compact { revision }));
+    });
+    println!("a node costs {node_bytes} bytes, and the events {event_bytes} bytes");
+    assert!(node_bytes <= 128 && event_bytes <= 8 << 20);
+}
+
 #[test]
 fn memory_is_proportionate_and_reads_do_not_copy() {
     let mut live = without_change_log();
@@ -213,6 +239,7 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     ranges_of_transactions_are_read_lazily(&mut live);
     drop(live);
     change_log_size_is_an_upper_bound();
+    check_tree();
 }
 
 /// All members apply a transaction, but only one of them needs the results of its ranges.

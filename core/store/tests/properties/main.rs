@@ -5,6 +5,7 @@ mod auth;
 mod change_log;
 mod generate;
 mod model;
+mod tree;
 
 use std::collections::BTreeSet;
 

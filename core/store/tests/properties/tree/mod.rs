@@ -1,0 +1,11 @@
+//! Tests of ZooKeeper's tree.
+
+mod access;
+mod fixture;
+mod histories;
+mod import;
+mod keys;
+mod limits;
+mod model;
+mod sessions;
+mod transcript;
