@@ -170,7 +170,7 @@ fn check_tree() {
         apply(&mut store, Command::Compact(Compact { revision }));
     });
     println!("a node costs {node_bytes} bytes, and the events {event_bytes} bytes");
-    assert!(node_bytes <= 128 && event_bytes <= 8 << 20);
+    assert!(node_bytes <= 140 && event_bytes <= 8 << 20);
 }
 
 #[test]

@@ -166,8 +166,8 @@
 //! | 3 set data        | `i32` version, `optional` data                                 |
 //! | 4 set ACL         | `i32` version, ACL                                             |
 //!
-//! Imported node: `string` path, `optional` data, ACL, node kind, `i64` 6 czxid, mzxid, pzxid, ctime, mtime,
-//! ephemeral owner, `i32` 5 version, cversion, aversion, data length, number of children.
+//! Imported node: `string` path, `optional` data, ACL, `u8` flags (bit 0 must exist), `i64` 6 czxid, mzxid,
+//! pzxid, ctime, mtime, ephemeral owner, `i32` 5 version, cversion, aversion, data length, number of children.
 //!
 //! Node in a snapshot: `u8` version (1), `bytes` path, `u8` flags (bit 0 has a key, bit 1 null data, bit 2
 //! imported), `i64` 5 czxid, mzxid, pzxid, ctime, mtime, `i32` 4 version, aversion, number of children ever

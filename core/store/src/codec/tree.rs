@@ -94,7 +94,7 @@ fn put_imported(node: &ImportedNode, out: &mut Vec<u8>) {
     put_bytes(out, node.path.as_bytes());
     put_optional(out, node.data.as_deref());
     put_acl(&node.acl, out);
-    put_kind(node.kind, out);
+    out.push(flags([node.must_exist]));
     let stat = &node.stat;
     for number in [
         stat.czxid,
@@ -192,7 +192,7 @@ impl Decoder<'_> {
             path: self.input.string()?,
             data: self.data()?,
             acl: self.input.acl()?,
-            kind: self.input.kind()?,
+            must_exist: self.input.flags()? == [true],
             stat: Stat {
                 czxid: self.input.i64()?,
                 mzxid: self.input.i64()?,

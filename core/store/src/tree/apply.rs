@@ -48,10 +48,10 @@ impl Store {
                 state.check_session(write.session, write.owner)?;
                 let auth = state.auth.clone();
                 let access = auth.access(by.caller)?;
-                result = state.edit_tree(by, Source::Session, |edit| edit.write(write, access, violations));
+                result = state.edit_tree(by, Source::Nodes, |edit| edit.write(write, access, violations));
             }
             TreeCommand::Reap { paths } => {
-                result = state.edit_tree(by, Source::Reaper, |edit| {
+                result = state.edit_tree(by, Source::Nodes, |edit| {
                     edit.reap(paths);
                     Ok(Vec::new())
                 });

@@ -160,7 +160,7 @@ pub struct Import {
     pub nodes: Vec<ImportedNode>,
 }
 
-/// A node of another ensemble.
+/// A node of another ensemble. It becomes persistent, because ZooKeeper does not show container and TTL kinds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportedNode {
     /// The path.
@@ -169,8 +169,9 @@ pub struct ImportedNode {
     pub data: Option<Bytes>,
     /// The ACL. Entries of unknown schemes are kept and match nobody.
     pub acl: Acl,
-    /// The kind, which must not be ephemeral.
-    pub kind: NodeKind,
+    /// Whether the node was imported before. If it has no key, a client has deleted it, and only
+    /// [`Import::overwrite`] brings it back.
+    pub must_exist: bool,
     /// The `Stat` at the source. `cversion` and `num_children` determine the counter of sequential names.
     pub stat: Stat,
 }

@@ -21,8 +21,8 @@ pub enum TreeError {
     /// The parent of a new node is ephemeral.
     #[error("an ephemeral node cannot have children")]
     NoChildrenForEphemerals,
-    /// The node exists. For an import, a client of this store has created or changed it.
-    #[error("a client of this store has written the node already")]
+    /// The node exists. For an import, a client of this store has created, changed or deleted it.
+    #[error("a client of this store has created, changed or deleted the node")]
     NodeExists,
     /// The node to delete has children.
     #[error("the node has children; delete them first")]

@@ -3,7 +3,7 @@
 use super::edit::Edit;
 use super::error::require;
 use super::path::BUILT_IN;
-use super::{Import, ImportedNode, MAX_ACL_BYTES, Node, NodeKind, TreeError};
+use super::{Import, ImportedNode, MAX_ACL_BYTES, Node, TreeError};
 use crate::error::CommandError;
 use crate::key::Key;
 
@@ -33,9 +33,8 @@ impl ImportedNode {
             mtime: stat.mtime,
             version: stat.version,
             aversion: stat.aversion,
-            // The sum is twice the counter, so it needs all 32 bits.
-            creations: (stat.cversion.wrapping_add(stat.num_children) as u32 / 2) as i32,
-            kind: self.kind,
+            // The sum is twice the counter, so it needs all 32 bits. Rounding up turns -1 into 0.
+            creations: (stat.cversion.wrapping_add(stat.num_children).wrapping_add(1) as u32 / 2) as i32,
             acl: self.acl.clone(),
             is_imported: true,
             ..Node::new(stat.czxid, stat.ctime)
@@ -86,14 +85,11 @@ impl Edit<'_> {
 
     fn import_node(&mut self, source: &ImportedNode, overwrite: bool) -> Result<(), TreeError> {
         let path = source.path.as_bytes();
-        let has_valid_kind = source.kind == NodeKind::Persistent
-            || (source.kind.is_valid_for(None) && !BUILT_IN.contains(&path));
-        require(
-            has_valid_kind && self.tree.prefix.allows(path),
-            TreeError::BadArguments,
-        )?;
+        require(self.tree.prefix.allows(path), TreeError::BadArguments)?;
         let has_valid_acl = !source.acl.entries().is_empty() && source.acl.size_bytes() <= MAX_ACL_BYTES;
         require(has_valid_acl, TreeError::InvalidAcl)?;
+        let exists = BUILT_IN.contains(&path) || self.tree.get(path).is_some_and(|node| node.is_key);
+        require(exists || overwrite || !source.must_exist, TreeError::NodeExists)?;
 
         let mut node = source.to_node();
         let Some((path, present)) = self.tree.copy(path) else {

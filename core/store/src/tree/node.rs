@@ -66,10 +66,10 @@ impl NodeKind {
         matches!(self, NodeKind::Container | NodeKind::Ttl { .. })
     }
 
-    /// Returns whether a session, or an import if there is no session, may create a node of this kind.
-    pub(super) fn is_valid_for(self, session: Option<i64>) -> bool {
+    /// Returns whether a session may create a node of this kind.
+    pub(super) fn is_valid_for(self, session: i64) -> bool {
         match self {
-            NodeKind::Ephemeral { owner } => Some(owner) == session,
+            NodeKind::Ephemeral { owner } => owner == session,
             NodeKind::Ttl { ttl_ms } => (1..=MAX_TTL_MS).contains(&ttl_ms),
             NodeKind::Persistent | NodeKind::Container => true,
         }

@@ -90,7 +90,7 @@ impl Request<'_, '_> {
 
     fn create(&mut self, create: &Create) -> Result<OpOutcome, TreeError> {
         require(
-            create.kind.is_valid_for(Some(self.write.session)),
+            create.kind.is_valid_for(self.write.session),
             TreeError::BadArguments,
         )?;
         let parent_path = checked_parent(create.path.as_bytes())?;

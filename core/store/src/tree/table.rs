@@ -42,11 +42,11 @@ pub(super) struct Stamp {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    Session,
+    /// A request of a session, or the reaping of a node.
+    Nodes,
     /// A command that writes keys and does not know the tree.
     Keys,
     Import,
-    Reaper,
 }
 
 impl Tree {
@@ -161,7 +161,7 @@ impl Tree {
         {
             parent.creations = parent.creations.max(number + 1);
         }
-        parent.is_imported &= matches!(at.source, Source::Import | Source::Reaper);
+        parent.is_imported &= at.source == Source::Import;
         self.emit(EventKind::ChildrenChanged, &path, &parent, at);
         *self.nodes.get_mut(&path).expect("a node has a parent") = Arc::new(parent);
     }

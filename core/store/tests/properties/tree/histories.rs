@@ -86,7 +86,7 @@ fn any_import() -> BoxedStrategy<Command> {
         path: create.path,
         data: create.data,
         acl: create.acl,
-        kind: create.kind,
+        must_exist: create.sequential,
         stat: Stat {
             mzxid: (number * 50).into(),
             version: number,

@@ -79,14 +79,8 @@ fn an_import_replaces_the_changes_of_clients_only_on_request() {
 #[test]
 fn invalid_nodes_are_refused() {
     let mut zk = Fixture::new();
-    let faults: [fn(&mut ImportedNode); 5] = [
+    let faults: [fn(&mut ImportedNode); 3] = [
         |node| node.path = "/_cfgstore/a".into(),
-        |node| node.kind = EPHEMERAL,
-        |node| {
-            node.kind = NodeKind::Ttl {
-                ttl_ms: MAX_TTL_MS + 1,
-            }
-        },
         |node| node.acl = Acl::from_iter([]),
         |node| node.stat.mzxid = i64::MAX,
     ];
@@ -96,4 +90,17 @@ fn invalid_nodes_are_refused() {
         zk.apply(import(&[node], &[], true)).unwrap_err();
         assert_eq!(zk.zxid(), 1);
     }
+}
+
+#[test]
+fn a_deleted_node_returns_only_on_request() {
+    let mut zk = Fixture::new();
+    let mut nodes = [node("/", -1, 0), node("/a", 0, 0)];
+    zk.admin(import(&nodes, &[], false));
+    nodes.iter_mut().for_each(|node| node.must_exist = true);
+    zk.admin(import(&nodes, &[], false));
+    zk.ok(delete("/a"));
+    zk.apply(import(&nodes, &[], false)).unwrap_err();
+    zk.admin(import(&nodes, &[], true));
+    assert!(zk.has_key("/a"));
 }

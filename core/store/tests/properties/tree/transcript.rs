@@ -137,13 +137,19 @@ fn ephemeral_nodes_end_at_one_zxid() {
 }
 
 #[test]
-fn invalid_paths_and_acls_are_refused() {
+fn invalid_paths_kinds_and_acls_are_refused() {
     let mut zk = with_parent();
     for path in ["x", "/t/.", "", "/t/", "//t", "/t/\u{1}", "/t/\u{1f600}"] {
         assert_eq!(zk.error(create(path)), TreeError::BadArguments, "{path:?}");
     }
     for path in ["/a//b", "/t/x/"] {
         assert_eq!(zk.error(create(path)), TreeError::NoNode, "{path:?}");
+    }
+    for ttl_ms in [0, MAX_TTL_MS + 1] {
+        assert_eq!(
+            zk.error(create_as("/a", NodeKind::Ttl { ttl_ms })),
+            TreeError::BadArguments
+        );
     }
     let malformed = ["unknown", "super", "world", "digest", "ip", "auth"].map(|scheme| acl(31, scheme, "x"));
     for acl in malformed.into_iter().chain([Acl::from_iter([])]) {
