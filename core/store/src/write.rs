@@ -150,7 +150,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Returns the revision of the writes. The first write begins it; later ranges of a transaction report it.
+    /// Returns the revision of the writes. The first write begins it; later ranges of a transaction report
+    /// it.
     fn revision(&self) -> i64 {
         self.state.revision + i64::from(self.written == 0)
     }

@@ -142,9 +142,9 @@
 //! # Tree
 //!
 //! `optional` is `u8` flags (bit 0 present) and, if present, `bytes`. A list is a `u32` count and its
-//! elements. An identity is `string` 2 scheme, id. An ACL is `u8` flags (bit 0 open) and, unless it is open, a
-//! list of `i32` permissions and an identity. A node kind is a `u8`: 0 persistent, 1 ephemeral with an `i64`
-//! owner, 2 container, 3 TTL with `i64` milliseconds.
+//! elements. An identity is `string` 2 scheme, id. An ACL is `u8` flags (bit 0 open) and, unless it is open,
+//! a list of `i32` permissions and an identity. A node kind is a `u8`: 0 persistent, 1 ephemeral with an
+//! `i64` owner, 2 container, 3 TTL with `i64` milliseconds.
 //!
 //! A tree command is a `u8` number and its fields:
 //!
@@ -167,7 +167,8 @@
 //! | 4 set ACL         | `i32` version, ACL                                             |
 //!
 //! Imported node: `string` path, `optional` data, ACL, `u8` flags (bit 0 must exist), `i64` 6 czxid, mzxid,
-//! pzxid, ctime, mtime, ephemeral owner, `i32` 5 version, cversion, aversion, data length, number of children.
+//! pzxid, ctime, mtime, ephemeral owner, `i32` 5 version, cversion, aversion, data length, number of
+//! children.
 //!
 //! Node in a snapshot: `u8` version (1), `bytes` path, `u8` flags (bit 0 has a key, bit 1 null data, bit 2
 //! imported), `i64` 5 czxid, mzxid, pzxid, ctime, mtime, `i32` 4 version, aversion, number of children ever

@@ -16,7 +16,8 @@ pub enum TreeCommand {
     /// Creates the tree, or adds the next slice of the existing keys to it. Repeat the command until
     /// [`State::tree`](crate::State::tree) returns the tree. Further repetitions have no effect.
     Enable {
-        /// Replaces the first slash of a path to form its key; see [`is_valid_prefix`](super::is_valid_prefix).
+        /// Replaces the first slash of a path to form its key; see
+        /// [`is_valid_prefix`](super::is_valid_prefix).
         prefix: Bytes,
         /// The size of the slice: the keys that it examines plus the nodes that it creates.
         limit: u32,
@@ -160,7 +161,8 @@ pub struct Import {
     pub nodes: Vec<ImportedNode>,
 }
 
-/// A node of another ensemble. It becomes persistent, because ZooKeeper does not show container and TTL kinds.
+/// A node of another ensemble. It becomes persistent, because ZooKeeper does not show container and TTL
+/// kinds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportedNode {
     /// The path.

@@ -7,7 +7,8 @@
 //! These invariants hold between commands:
 //! - Every live key that forms a valid path has a node, and every node except the root has a parent.
 //! - A node without a key is either *built in*, or *implied* by its children and removed with the last one.
-//! - Every event belongs to a revision. Its zxid is that revision plus an offset, which only an import raises.
+//! - Every event belongs to a revision. Its zxid is that revision plus an offset, which only an import
+//!   raises.
 //! - No command reads the events, so they need not be in snapshots.
 
 mod acl;
