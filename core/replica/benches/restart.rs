@@ -72,7 +72,9 @@ fn main() {
 
 async fn open(data: &Path, from: &str) -> Member {
     let started = Instant::now();
-    let member = Member::open(MemberConfig::new(data)).await.expect("a member");
+    let mut config = MemberConfig::new(data);
+    config.checkpoint_always_bytes = u64::MAX;
+    let member = Member::open(config).await.expect("a member");
     println!("  opened from {from} in {:?}", started.elapsed());
     member
 }

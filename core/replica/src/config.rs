@@ -70,6 +70,9 @@ pub struct MemberConfig {
     /// Number of log bytes after which the checkpoint is updated. Both checkpoint limits grow with the state
     /// once it reaches eight times this size.
     pub checkpoint_log_bytes: u64,
+    /// Size of the state, with its change log, up to which the checkpoint is always updated. For a larger
+    /// state, an update is skipped if a start would be faster from the newest snapshot and the log.
+    pub checkpoint_always_bytes: u64,
     /// Log growth after which a snapshot is written and older entries are purged. If the last snapshot is
     /// larger, its size is the threshold, which bounds write amplification. For a small state the threshold
     /// is lower: one segment or four times the last snapshot, whichever is larger.
@@ -126,6 +129,7 @@ impl MemberConfig {
             entry_cache_bytes: 8 << 20,
             checkpoint_log_entries: 20_000,
             checkpoint_log_bytes: 16 << 20,
+            checkpoint_always_bytes: 4 << 20,
             snapshot_log_bytes: 64 << 20,
             max_log_bytes_for_followers: 256 << 20,
             election_timeout_min_ms: 1_000,

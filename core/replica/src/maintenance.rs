@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::MemberConfig;
 use crate::checkpoint::{self, Checkpoint};
-use crate::open::restart::{Attached, Start};
+use crate::open::restart::{Attached, Source, Start, is_snapshot_cheaper};
 use crate::platform;
 use crate::position::Position;
 use crate::progress::{self, Progress};
@@ -82,6 +82,7 @@ struct Shared {
     counters: Arc<Counters>,
     checkpoint_log_entries: u64,
     checkpoint_log_bytes: u64,
+    checkpoint_always_bytes: u64,
     snapshot_log_bytes: u64,
     max_log_bytes_for_followers: u64,
     /// The log is not retained for a follower that has not responded for this long.
@@ -108,6 +109,29 @@ impl Shared {
             .saturating_sub(self.checkpoint_bytes.load(Relaxed));
         self.log.writer().stats().reserve.store(reserve, Relaxed);
         space
+    }
+
+    /// Returns whether to update the checkpoint to `position`. For a large state, sled needs much time and
+    /// memory, which are wasted if the next start prefers the snapshot.
+    fn is_checkpoint_useful(&self, position: &Position) -> bool {
+        let bytes = position.state.size_bytes() + position.state.change_log_bytes();
+        if bytes <= self.checkpoint_always_bytes {
+            return true;
+        }
+        let newest = self.snapshots.newest();
+        let after = newest.as_ref().map_or(0, |info| info.log_id.index + 1);
+        let snapshot = Source {
+            bytes: newest.map_or(0, |info| info.file.size_bytes),
+            log_entries: (position.index() + 1).saturating_sub(after),
+            log_bytes: self.log.writer().index().lock().bytes_from(after),
+        };
+        !is_snapshot_cheaper(
+            snapshot,
+            Source {
+                bytes,
+                ..Source::default()
+            },
+        )
     }
 
     /// Returns the log growth after which a snapshot is due. It keeps the log of a small state short, and
@@ -155,6 +179,7 @@ impl Maintenance {
             counters,
             checkpoint_log_entries: config.checkpoint_log_entries,
             checkpoint_log_bytes: config.checkpoint_log_bytes,
+            checkpoint_always_bytes: config.checkpoint_always_bytes,
             snapshot_log_bytes: config.snapshot_log_bytes,
             max_log_bytes_for_followers: config.max_log_bytes_for_followers,
             follower_timeout: Duration::from_millis(10 * config.election_timeout_max_ms),
@@ -416,7 +441,7 @@ impl Worker {
                     let _ = done.send(Done { snapshot, is_only });
                 }
                 Job::Close { position, done } => {
-                    // A checkpoint that has not been needed since the start is not worth opening at shutdown.
+                    // A checkpoint that is closed is not worth opening at shutdown.
                     let result = match self.start.checkpoint {
                         Attached::Later => Ok(()),
                         _ => self.checkpoint(&position),
@@ -434,6 +459,13 @@ impl Worker {
 
     fn checkpoint(&mut self, position: &Position) -> Result<(), String> {
         if !platform::has_checkpoints() {
+            return Ok(());
+        }
+        if !self.shared.is_checkpoint_useful(position) {
+            if matches!(self.start.checkpoint, Attached::Open(_)) {
+                // Dropping the checkpoint closes sled, which frees its cache and buffers.
+                self.start.checkpoint = Attached::Later;
+            }
             return Ok(());
         }
         let dir = self.start.dir.clone();

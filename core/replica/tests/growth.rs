@@ -2,7 +2,7 @@
 
 mod support;
 
-use cfgstore_replica::Member;
+use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_store::{Command, Compact, Retention, SetRetention};
 use support::{apply, disk_bytes, dump, put, small};
 
@@ -63,4 +63,22 @@ async fn endless_overwrites_with_compaction_take_bounded_space() {
     let member = Member::open(small(&data)).await.unwrap();
     assert!(dump(&member.state()) == expected);
     member.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_checkpoint_that_a_start_would_not_use_is_not_updated() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = MemberConfig::new(dir.path().join("data"));
+    config.checkpoint_always_bytes = 100_000;
+    let mut expected = None;
+    for (value_bytes, is_updated) in [(10, true), (200_000, false), (10, false)] {
+        // Without the progress file, the start loads the checkpoint, however old it is.
+        let _ = std::fs::remove_file(config.data_dir.join("progress"));
+        let member = Member::open(config.clone()).await.unwrap();
+        assert!(expected.is_none_or(|expected| dump(&member.state()) == expected));
+        apply(&member, put("key", vec![0; value_bytes])).await;
+        expected = Some(dump(&member.state()));
+        member.shutdown().await.unwrap();
+        assert_eq!(member.stats().checkpoint.count(), u64::from(is_updated));
+    }
 }

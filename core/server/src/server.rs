@@ -21,6 +21,7 @@ use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
 use crate::tasks::disk_alarm;
+use crate::tasks::free_memory;
 use crate::tasks::leader_loss;
 use crate::tasks::notify;
 use crate::tasks::{enable_tree, reaper};
@@ -163,6 +164,7 @@ impl Server {
             tokio::spawn(Hosts::note_readiness(ctx.clone())),
             tokio::spawn(notify::run(ctx.clone())),
             tokio::spawn(disk_alarm::watch(ctx.clone())),
+            tokio::spawn(free_memory::run(ctx.clone())),
             tokio::spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction)),
             tokio::spawn(ctx.compaction_hashes.clone().run(ctx.long_work.clone())),
             tokio::spawn(reaper::run(ctx.clone())),

@@ -214,3 +214,12 @@ pub(crate) fn clock_ticks_and_page_bytes() -> (f64, u64) {
     };
     (ticks.max(1) as f64, page.max(0) as u64)
 }
+
+/// Returns the free pages of the heap to the system. By itself, glibc returns only those at the end of a heap.
+pub(crate) fn release_free_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: malloc_trim takes no pointers and is thread-safe.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}

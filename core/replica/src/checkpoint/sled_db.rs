@@ -12,7 +12,7 @@ use super::format::RECORD_PREFIX;
 use crate::disk::is_locked;
 
 /// Size of sled's page cache. It is small because a running member rarely reads the checkpoint.
-const CACHE_BYTES: u64 = 16 << 20;
+const CACHE_BYTES: u64 = 1 << 20;
 /// How long to wait for the file lock. A database that is closing releases it within milliseconds.
 const LOCK_WAIT: Duration = Duration::from_secs(3);
 

@@ -23,7 +23,7 @@ pub(crate) enum Attached {
     /// No usable checkpoint exists.
     #[default]
     None,
-    /// A checkpoint exists, but startup did not need it. It is opened at its next update.
+    /// A checkpoint exists, but is not open. It is opened at its next update.
     Later,
     Open(Box<Checkpoint>),
 }
@@ -47,11 +47,11 @@ const CHECKPOINT_BYTE: u64 = 7;
 const CHECKPOINT_OPEN: u64 = 3_000_000;
 
 /// Size of a saved state and of the log after it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Source {
-    bytes: u64,
-    log_entries: u64,
-    log_bytes: u64,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) bytes: u64,
+    pub(crate) log_entries: u64,
+    pub(crate) log_bytes: u64,
 }
 
 impl Source {
@@ -62,7 +62,7 @@ impl Source {
 
 /// Returns whether recovery from the snapshot is faster than from the checkpoint. A missing snapshot counts
 /// as an empty one, followed by the whole log.
-fn is_snapshot_cheaper(snapshot: Source, checkpoint: Source) -> bool {
+pub(crate) fn is_snapshot_cheaper(snapshot: Source, checkpoint: Source) -> bool {
     let by_snapshot = (snapshot.bytes * SNAPSHOT_BYTE).saturating_add(snapshot.log_nanos());
     let by_checkpoint = (checkpoint.bytes * CHECKPOINT_BYTE)
         .saturating_add(CHECKPOINT_OPEN)

@@ -51,11 +51,17 @@ struct Memory {
     appended_bytes: u64,
 }
 
+#[derive(Clone)]
 struct Cached {
-    entry: Entry,
+    raw: RawEntry,
+    /// `None` once the entry is applied. Decoded commands are larger than their encoding, and their keys and
+    /// values can keep the whole buffers alive in which their requests arrived.
+    decoded: Option<Entry>,
     size_bytes: usize,
 }
 
+/// Applied entries may use `1 / APPLIED_SHARE` of the cache. Only a lagging member still needs them.
+const APPLIED_SHARE: usize = 4;
 /// Memory overhead of a cached entry.
 const CACHED_ENTRY_BYTES: usize = 128;
 /// A read for replication, or for applying, stops after this many bytes; the rest follows with the next read.
@@ -69,7 +75,11 @@ impl Memory {
     fn push(&mut self, entry: Entry, raw: &RawEntry) {
         let size_bytes = CACHED_ENTRY_BYTES + raw.payload.len();
         self.state.last = Some(raw.log_id);
-        self.cache.push_back(Cached { entry, size_bytes });
+        self.cache.push_back(Cached {
+            raw: raw.clone(),
+            decoded: Some(entry),
+            size_bytes,
+        });
         self.cache_bytes += size_bytes;
         self.appended_bytes += raw.payload.len() as u64;
     }
@@ -138,6 +148,19 @@ impl LogStore {
         self.lock().trim(upto, 0);
     }
 
+    /// Reduces the memory of the entries up to `upto`, which are applied.
+    pub(crate) fn applied(&self, upto: u64) {
+        let mut memory = self.lock();
+        let keep_bytes = memory.keep_bytes / APPLIED_SHARE;
+        memory.trim(upto, keep_bytes);
+        let count = (upto + 1).saturating_sub(memory.cache_first) as usize;
+        for cached in memory.cache.iter_mut().take(count).rev() {
+            if cached.decoded.take().is_none() {
+                break;
+            }
+        }
+    }
+
     #[cfg(test)]
     pub(crate) fn cached_entries(&self) -> usize {
         self.lock().cache.len()
@@ -145,7 +168,7 @@ impl LogStore {
 
     /// Reads the entries of `start..end` that exist. With a limit, it may return only a prefix.
     async fn read(&self, start: u64, end: u64, limit_bytes: usize) -> io::Result<Vec<Entry>> {
-        let (start, disk_end, mut cached) = {
+        let (start, disk_end, cached) = {
             let memory = self.lock();
             let start = start.max(memory.first).max(next_index(memory.state.purged));
             let end = end.min(memory.next());
@@ -156,7 +179,7 @@ impl LogStore {
             let skip = (start.max(memory.cache_first) - memory.cache_first) as usize;
             let take = (end - disk_end) as usize;
             let mut size = 0;
-            let cached: Vec<Entry> = memory
+            let cached: Vec<Cached> = memory
                 .cache
                 .iter()
                 .skip(skip)
@@ -166,12 +189,13 @@ impl LogStore {
                     size += cached.size_bytes;
                     fits
                 })
-                .map(|cached| cached.entry.clone())
+                .cloned()
                 .collect();
             (start, disk_end, cached)
         };
+        let decode = |Cached { raw, decoded, .. }| decoded.map_or_else(|| decode_entry(raw), Ok);
         if start >= disk_end {
-            return Ok(cached);
+            return cached.into_iter().map(decode).collect();
         }
         let index = self.writer.index().clone();
         let limited = limit_bytes != usize::MAX;
@@ -187,7 +211,9 @@ impl LogStore {
         });
         let mut entries = from_disk.await??;
         if entries.len() as u64 == disk_end - start {
-            entries.append(&mut cached);
+            for cached in cached {
+                entries.push(decode(cached)?);
+            }
         }
         Ok(entries)
     }
@@ -503,6 +529,21 @@ mod tests {
         let entries = log.entries_stream(0..100).await;
         let read: Vec<_> = entries.map_ok(|entry| entry.index()).try_collect().await.unwrap();
         assert_eq!(read, expected);
+        log.writer().close();
+    }
+
+    #[tokio::test]
+    async fn applied_entries_are_cached_only_as_bytes() {
+        let mut log = open_keeping(10 * APPLIED_SHARE * CACHED_ENTRY_BYTES);
+        log.blocking_append((0..20).map(|index| blank(index, 1)))
+            .await
+            .unwrap();
+        log.applied(12);
+        log.applied(16);
+        let decoded = log.lock().cache.iter().flat_map(|cached| &cached.decoded).count();
+        assert_eq!((log.cached_entries(), decoded), (10, 3));
+        let expected: Vec<_> = (0..20).map(|index| (index, 1)).collect();
+        assert_eq!(indexes(&mut log).await, expected);
         log.writer().close();
     }
 

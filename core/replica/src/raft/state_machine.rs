@@ -163,6 +163,8 @@ impl StateMachine {
             // A single-member cluster never reads an applied entry again.
             if position.membership.membership().nodes().count() <= 1 {
                 log.discard(position.index());
+            } else {
+                log.applied(position.index());
             }
         }
         Ok(())

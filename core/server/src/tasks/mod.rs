@@ -6,12 +6,13 @@
 //! the decision or dropped.
 //!
 //! [`compaction_hashes`] and [`leader_loss`] maintain local information for the services. [`enable_tree`]
-//! prepares the store for ZooKeeper's clients.
+//! prepares the store for ZooKeeper's clients. [`free_memory`] returns unused memory to the system.
 
 pub(crate) mod compaction_hashes;
 pub(crate) mod compactor;
 pub(crate) mod disk_alarm;
 pub(crate) mod enable_tree;
+pub(crate) mod free_memory;
 pub(crate) mod leader_loss;
 pub(crate) mod notify;
 pub(crate) mod reaper;
