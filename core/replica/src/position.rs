@@ -66,9 +66,10 @@ pub(crate) fn take_membership(bytes: &mut Bytes) -> Option<StoredMembership> {
     Some(StoredMembership::new(log_id, decode_membership(bytes).ok()?))
 }
 
-/// Encodes the leases, alarms, users, roles and records of a state, so that tests can compare states.
+/// Encodes the leases, alarms, users, roles, records and tree of a state, so that tests can compare states.
 #[cfg(test)]
 pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>) {
+    use cfgstore_store::codec::RuleItem;
     use cfgstore_store::{StateHeader, codec};
 
     let mut items = Vec::new();
@@ -81,7 +82,7 @@ pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>
         codec::encode_alarm(alarm, items.last_mut().unwrap());
     }
     codec::encode_rules(state, |item| {
-        if let codec::RuleItem::Auth(_) = codec::decode_rule(item)? {
+        if let RuleItem::Auth(_) | RuleItem::Tree(_) | RuleItem::Session { .. } = codec::decode_rule(item)? {
             items.push(item.to_vec());
         }
         Ok::<(), codec::DecodeError>(())
@@ -91,5 +92,9 @@ pub(crate) fn items(state: &State) -> (cfgstore_store::StateHeader, Vec<Vec<u8>>
         items.push(Vec::new());
         codec::encode_record(&record, items.last_mut().unwrap());
     }
+    let Ok(()) = codec::encode_nodes(state, |item| {
+        items.push(item.to_vec());
+        Ok::<(), std::convert::Infallible>(())
+    });
     (StateHeader::of(state), items)
 }

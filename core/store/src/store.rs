@@ -43,6 +43,11 @@ impl Store {
         self.state.clone()
     }
 
+    /// Returns the current revision, without the cost of [`Store::state`].
+    pub fn revision(&self) -> i64 {
+        self.state.revision
+    }
+
     /// Advances the store's time without a write. The leader ensures that this or a write happens at least
     /// once a day, because a jump of more than a year is treated as a wrong clock.
     pub fn pass_time(&mut self, clock_unix_ms: i64) {

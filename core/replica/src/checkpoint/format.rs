@@ -18,6 +18,8 @@ pub(crate) const LEASE_PREFIX: u8 = b'l';
 pub(crate) const RECORD_PREFIX: u8 = b'r';
 /// First byte of the rules' keys. The rules are concatenated as in a page and split into parts.
 pub(crate) const RULES_PREFIX: u8 = b'x';
+/// First byte of the keys of the tree's nodes, which are stored like the rules.
+pub(crate) const NODES_PREFIX: u8 = b'n';
 /// First byte of a change's keys.
 pub(crate) const CHANGE_PREFIX: u8 = b'c';
 /// Maximum size of a page part. Small records share a page, which reduces the number of sled items. A larger
@@ -173,9 +175,9 @@ pub(crate) fn record_key(seq: u64, part: u32) -> [u8; 13] {
     key
 }
 
-/// Returns the key of a part of the rules.
-pub(crate) fn rules_key(part: u32) -> [u8; 5] {
-    let mut key = [RULES_PREFIX; 5];
+/// Returns the key of a part of the rules or the nodes.
+pub(crate) fn list_key(prefix: u8, part: u32) -> [u8; 5] {
+    let mut key = [prefix; 5];
     key[1..].copy_from_slice(&part.to_be_bytes());
     key
 }

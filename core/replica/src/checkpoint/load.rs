@@ -120,6 +120,7 @@ pub(crate) fn load(dir: &Path, owner: Owner) -> Result<Option<Loaded>, Checkpoin
         reading.page(&page?)?;
     }
     reading.changes(&db)?;
+    reading.nodes(&db)?;
     if (reading.items, reading.sum) != (manifest.items, manifest.sum) {
         return damaged(format!(
             "the items do not match the manifest's count or checksum: expected {}, found {}",

@@ -4,8 +4,9 @@
 //! error, a panic in sled or a wrong checksum, the checkpoint is quarantined and rebuilt. That can slow down
 //! a start but never loses data.
 
-mod extra;
+mod changes;
 pub(crate) mod format;
+mod lists;
 mod load;
 mod pages;
 mod sled_db;
@@ -175,6 +176,7 @@ impl Checkpoint {
         writer.add_records()?;
         writer.rules()?;
         writer.changes()?;
+        writer.nodes()?;
         let stored = writer.finish()?;
         self.db.sync()?;
         self.stored = Some(stored);

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use cfgstore_store::tree::{Session, TreeCommand};
 use cfgstore_store::{
     Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Store,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::format::{LEASE_PREFIX, RECORD_PREFIX};
+use super::format::{LEASE_PREFIX, NODES_PREFIX, RECORD_PREFIX};
 use super::*;
 use crate::position::items;
 use crate::raft::types::StoredMembership;
@@ -35,9 +36,15 @@ fn apply(store: &mut Store, command: Command) {
     let _ = store.apply(0, &Caller::default(), &command);
 }
 
+fn enable_tree(limit: u32) -> Command {
+    let prefix = "".into();
+    TreeCommand::Enable { prefix, limit }.into()
+}
+
 fn random_command(store: &Store, rng: &mut StdRng) -> Command {
-    let key = format!("key/{}", rng.random_range(0..50)).into();
-    match rng.random_range(0..24) {
+    // Long keys make the list of nodes grow and shrink by whole parts.
+    let key = format!("key/{:02000}", rng.random_range(0..50)).into();
+    match rng.random_range(0..27) {
         0 => Command::Compact(Compact {
             revision: rng.random_range(1..=store.state().revision()),
         }),
@@ -58,6 +65,14 @@ fn random_command(store: &Store, rng: &mut StdRng) -> Command {
                 member_id: rng.random_range(0..2),
             },
             raised: rng.random_ratio(1, 4),
+        }),
+        9 | 10 => enable_tree(2),
+        11 => Command::from(TreeCommand::SessionOpen {
+            id: rng.random_range(1..6),
+            session: Session {
+                owner: rng.random(),
+                ..Session::default()
+            },
         }),
         _ => {
             let lease = if rng.random_ratio(1, 4) {
@@ -116,6 +131,7 @@ fn small(path: &Path) -> Store {
         &mut store,
         Command::LeaseGrant(LeaseGrant { id: 9, ttl_secs: 10 }),
     );
+    apply(&mut store, enable_tree(100));
     for n in 0..30_u8 {
         let value = vec![n; 1000 * usize::from(n % 7)];
         apply(
@@ -145,7 +161,10 @@ fn missing_surplus_and_changed_items_are_detected() {
     let path = dir.path().join("checkpoint");
     let first = |db: &sled::Db, prefix: u8| db.scan_prefix([prefix]).next().unwrap().unwrap();
     type Breakage<'a> = (&'static str, &'a dyn Fn(&sled::Db));
-    let changes: [Breakage<'_>; 7] = [
+    let changes: [Breakage<'_>; 8] = [
+        ("the nodes are missing", &|db| {
+            drop(db.remove(first(db, NODES_PREFIX).0).unwrap())
+        }),
         ("a lease is missing", &|db| {
             drop(db.remove(first(db, LEASE_PREFIX).0).unwrap())
         }),

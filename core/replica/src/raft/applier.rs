@@ -201,7 +201,7 @@ impl Applying {
                 Ok(Outcome::Put(put)) => put.revision,
                 Ok(Outcome::DeleteRange(delete)) => delete.revision,
                 Ok(Outcome::Txn(txn)) => txn.revision,
-                Ok(_) | Err(_) => self.store.state().revision(),
+                Ok(_) | Err(_) => self.store.revision(),
             };
             outcomes.push((result, revision));
         }

@@ -44,6 +44,7 @@ const BLOCK_END: u32 = 3;
 const BLOCK_ALARMS: u32 = 4;
 const BLOCK_RULES: u32 = 5;
 const BLOCK_CHANGES: u32 = 6;
+const BLOCK_NODES: u32 = 7;
 
 /// Number of snapshots that are retained. The log is retained back to the oldest of them.
 pub(crate) const KEPT: usize = 2;

@@ -8,8 +8,9 @@ use bytes::{Buf, Bytes};
 use cfgstore_store::{StateHeader, StateLoader, Store, codec};
 
 use super::{
-    BASE_VERSION, BLOCK_ALARMS, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_RECORDS,
-    BLOCK_RULES, FORMAT_VERSION, HEADER_BYTES, MAGIC, SnapshotError, SnapshotFile, SnapshotInfo,
+    BASE_VERSION, BLOCK_ALARMS, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_NODES,
+    BLOCK_RECORDS, BLOCK_RULES, FORMAT_VERSION, HEADER_BYTES, MAGIC, SnapshotError, SnapshotFile,
+    SnapshotInfo,
 };
 use crate::checkpoint::format::take_item;
 use crate::disk::{Disk, DiskFile};
@@ -59,6 +60,7 @@ pub(crate) fn load(
             BLOCK_RULES => loader.rule(codec::decode_rule(item).map_err(undecodable)?),
             BLOCK_CHANGES => loader.change(codec::decode_change(item).map_err(undecodable)?),
             BLOCK_ALARMS => loader.alarm(codec::decode_alarm(item).map_err(undecodable)?),
+            BLOCK_NODES => loader.node(codec::decode_node(item).map_err(undecodable)?),
             _ => loader.record(codec::decode_record(item).map_err(undecodable)?),
         };
         loaded.map_err(|error| error.to_string())
@@ -204,7 +206,7 @@ impl<'a> Reader<'a> {
             match kind {
                 BLOCK_LEASES => leases += u64::from(items),
                 BLOCK_RECORDS => records += u64::from(items),
-                BLOCK_ALARMS | BLOCK_RULES | BLOCK_CHANGES => {}
+                BLOCK_ALARMS | BLOCK_RULES | BLOCK_CHANGES | BLOCK_NODES => {}
                 BLOCK_END => {
                     if rest.len() != 8 || rest.get_u64_le() != self.offset || self.offset != self.size_bytes {
                         return Err(self.damaged("the end of the file here"));

@@ -9,7 +9,7 @@ use cfgstore_store::codec;
 
 use super::{
     BASE_VERSION, BLOCK_ALARMS, BLOCK_BYTES, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES,
-    BLOCK_RECORDS, BLOCK_RULES, HEADER_BYTES, MAGIC,
+    BLOCK_NODES, BLOCK_RECORDS, BLOCK_RULES, HEADER_BYTES, MAGIC,
 };
 use crate::disk::{Disk, DiskFile};
 use crate::position::{Position, put_membership};
@@ -158,6 +158,10 @@ fn write_content(file: &dyn DiskFile, group_id: u64, position: &Position) -> io:
         blocks.item(BLOCK_CHANGES, |out| codec::encode_change(change, out))?;
     }
     blocks.close(BLOCK_CHANGES)?;
+    codec::encode_nodes(&position.state, |item| {
+        blocks.item(BLOCK_NODES, |out| out.extend_from_slice(item))
+    })?;
+    blocks.close(BLOCK_NODES)?;
     let size_bytes = blocks.offset + (BLOCK_HEADER_BYTES + 8) as u64;
     blocks.block.put_u64_le(size_bytes);
     blocks.close(BLOCK_END)?;

@@ -209,6 +209,9 @@ impl maintenance_server::Maintenance for Maintenance {
             let (mut hash, mut encoded) = (crc32c::crc32c(b"key"), Vec::new());
             for lease in state.leases() {
                 codec::encode_lease(lease, &mut encoded);
+                if let Some(session) = lease.session() {
+                    encoded.extend(session.owner.to_le_bytes());
+                }
             }
             for alarm in state.alarms() {
                 codec::encode_alarm(alarm, &mut encoded);
@@ -221,6 +224,14 @@ impl maintenance_server::Maintenance for Maintenance {
                 hash = crc32c::crc32c_append(hash, &encoded);
                 encoded.clear();
             }
+            if let Some(tree) = state.tree() {
+                encoded.extend(tree.zxid().to_le_bytes());
+            }
+            // The error only ends the scan of a cancelled call.
+            let _ = codec::encode_nodes(&state, |node| {
+                hash = crc32c::crc32c_append(hash, node);
+                if call.is_cancelled() { Err(()) } else { Ok(()) }
+            });
             crc32c::crc32c_append(hash, &encoded)
         });
         Ok(Response::new(pb::HashResponse {

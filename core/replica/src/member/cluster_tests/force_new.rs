@@ -1,8 +1,10 @@
 //! Recovery of a cluster whose majority is permanently lost.
 
 use cfgstore_store::Caller;
+use cfgstore_store::tree::TreeCommand;
 
 use super::support::{Cluster, put, read, wait_for, write};
+use crate::position::items;
 
 #[tokio::test]
 async fn a_forced_member_continues_alone_and_refuses_former_members() {
@@ -10,6 +12,16 @@ async fn a_forced_member_continues_alone_and_refuses_former_members() {
     let leader = cluster.leader().await;
     let survivor = (leader + 1) % 3;
     write(cluster.member(survivor), "before", "v").await;
+    let enable = TreeCommand::Enable {
+        prefix: "".into(),
+        limit: 100,
+    };
+    let enabled = cluster
+        .member(survivor)
+        .propose(Caller::internal(), enable.into())
+        .await;
+    enabled.unwrap().result.unwrap();
+    let before = items(&cluster.member(survivor).state());
     cluster.agree().await;
     for member in 0..3 {
         cluster.end(member).await;
@@ -20,6 +32,7 @@ async fn a_forced_member_continues_alone_and_refuses_former_members() {
     cluster.open_with(survivor, config).await;
     assert_eq!(cluster.member(survivor).members().len(), 1);
     assert_eq!(read(cluster.member(survivor), "before").unwrap(), b"v");
+    assert_eq!(items(&cluster.member(survivor).state()), before);
     write(cluster.member(survivor), "after", "v").await;
     cluster.end(survivor).await;
 

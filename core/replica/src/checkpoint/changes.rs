@@ -1,45 +1,13 @@
-//! Stores the rules and the change log in the checkpoint.
+//! Stores the change log in the checkpoint.
 
 use cfgstore_store::codec;
 
-use super::format::{
-    CHANGE_PREFIX, PART_BYTES, RULES_PREFIX, change_key, parse_change_key, put_item, rules_key, take_item,
-    unseal,
-};
+use super::format::{CHANGE_PREFIX, PART_BYTES, change_key, parse_change_key, unseal};
 use super::load::{Reading, damaged};
 use super::sled_db::SledDb;
 use super::{CheckpointError, Update};
 
 impl Update<'_> {
-    /// Encodes all rules, of which there are few, and rewrites the parts that differ.
-    pub(super) fn rules(&mut self) -> Result<(), CheckpointError> {
-        let mut bytes = Vec::new();
-        let _: Result<(), std::convert::Infallible> = codec::encode_rules(&self.position.state, |item| {
-            put_item(&mut bytes, item);
-            Ok(())
-        });
-        let mut parts = bytes.chunks(PART_BYTES).enumerate();
-        for item in self.db.with_prefix(RULES_PREFIX) {
-            let (key, value) = item?;
-            let part = parts.next();
-            let wanted = part.map(|(number, content)| (rules_key(number as u32), content));
-            if let Some((wanted_key, content)) = wanted
-                && *key == wanted_key
-                && unseal(&key, &value) == Some(content)
-            {
-                continue;
-            }
-            self.remove(&key, &value)?;
-            if let Some((key, content)) = wanted {
-                self.insert(&key, content)?;
-            }
-        }
-        for (number, content) in parts {
-            self.insert(&rules_key(number as u32), content)?;
-        }
-        Ok(())
-    }
-
     /// Removes pruned changes and adds the changes since the last update.
     pub(super) fn changes(&mut self) -> Result<(), CheckpointError> {
         let stored = match self.stored.changes.take() {
@@ -89,27 +57,6 @@ fn stored_changes(db: &SledDb) -> Result<Vec<(i64, u32)>, CheckpointError> {
 }
 
 impl Reading {
-    pub(super) fn rules(&mut self, db: &SledDb) -> Result<(), CheckpointError> {
-        let mut bytes = Vec::new();
-        for item in db.with_prefix(RULES_PREFIX) {
-            let (key, value) = item?;
-            let Some(content) = unseal(&key, &value) else {
-                return damaged("a rule has a wrong checksum");
-            };
-            bytes.extend_from_slice(content);
-            self.count(&key, &value);
-        }
-        let mut rest = bytes.as_slice();
-        while !rest.is_empty() {
-            let Some(item) = take_item(&mut rest) else {
-                return damaged("the last rule is truncated");
-            };
-            let rule = codec::decode_rule(item).or_else(damaged)?;
-            self.loader.rule(rule).or_else(damaged)?;
-        }
-        Ok(())
-    }
-
     pub(super) fn changes(&mut self, db: &SledDb) -> Result<(), CheckpointError> {
         let (mut bytes, mut present) = (Vec::new(), None);
         let mut change_ids = Vec::new();
