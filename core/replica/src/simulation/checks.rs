@@ -10,12 +10,15 @@
 //! 8. Reads and writes are linearizable. Revisions give the order, so no search is needed: a response must
 //!    not be older than any revision that a client saw before the request. A write is applied at most once,
 //!    and never if it was refused.
+//! 9. The applied writes of a session's connection are a prefix of those that it sent, in whole groups, and
+//!    none follows a move of the session. A session ends once, and all its nodes end with it at one revision.
 //!
 //! The first violation stops the simulation. The `tests` module shows that each check can fail.
 
 mod clients;
 mod leases;
 mod log;
+mod sessions;
 #[cfg(test)]
 mod tests;
 
@@ -28,12 +31,14 @@ use super::clock;
 pub(super) use clients::{min_revision, new_value, read, refused, watched, wrote};
 pub(super) use leases::{locked, promised, returned, unlocked};
 pub(super) use log::{leads, logged, members, published, removed, voters};
+pub(super) use sessions::{SessionWrite, closing, renewed};
 
 #[derive(Default)]
 struct Checks {
     log: log::History,
     clients: clients::History,
     leases: leases::History,
+    sessions: sessions::History,
     counts: Counts,
     violation: Option<String>,
     /// A hash of everything that happened, so that two runs can be compared.
@@ -51,6 +56,9 @@ pub(super) struct Counts {
     pub(super) leases: u64,
     pub(super) locks: u64,
     pub(super) watched: u64,
+    pub(super) session_writes: u64,
+    pub(super) sessions_moved: u64,
+    pub(super) sessions_ended: u64,
 }
 
 thread_local! {

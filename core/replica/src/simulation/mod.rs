@@ -8,7 +8,7 @@
 //! - `world` schedules the machines (`host`) in turns.
 //! - `network`, `clock` and [`SimDisk`](crate::disk::sim::SimDisk) simulate the hardware.
 //! - `syscalls` replaces the system's time and random numbers.
-//! - `workload` runs clients, `faults` injects faults, and `checks` verifies the invariants.
+//! - `workload` and `sessions` run clients, `faults` injects faults, and `checks` verifies the invariants.
 
 mod checks;
 mod clock;
@@ -17,6 +17,7 @@ mod host;
 mod network;
 mod runs;
 mod scenarios;
+mod sessions;
 mod syscalls;
 mod workload;
 mod world;

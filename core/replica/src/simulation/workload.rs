@@ -12,14 +12,14 @@ use cfgstore_store::{
 };
 
 use super::world::random;
-use super::{checks, clock};
+use super::{checks, clock, sessions};
 use crate::{Member, ProposeError};
 
 const CLIENTS: usize = 2;
 const KEYS: u64 = 24;
 const LOCKS: u64 = 3;
 /// Ids of leases that clients compete for.
-const LEASES: u64 = 5;
+pub(super) const LEASES: u64 = 5;
 /// Revisions that are kept when a client compacts.
 const HISTORY: i64 = 200;
 /// The name of a user and its role, whose rights keep changing. Other clients act as root.
@@ -73,11 +73,12 @@ pub(super) fn start(member: &Member) {
     }
     tokio::spawn(lock(member.clone()));
     tokio::spawn(lease(member.clone()));
+    tokio::spawn(sessions::run(member.clone()));
     tokio::spawn(administer(member.clone()));
     tokio::spawn(watch(member.clone()));
 }
 
-async fn pause(from_ms: u64, to_ms: u64) {
+pub(super) async fn pause(from_ms: u64, to_ms: u64) {
     tokio::time::sleep(Duration::from_millis(random(from_ms, to_ms))).await;
     while RESTING.get() {
         tokio::time::sleep(Duration::from_millis(500)).await;

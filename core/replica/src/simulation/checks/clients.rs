@@ -165,6 +165,7 @@ impl Checks {
             } else if record.value().starts_with(b"v") {
                 self.written(&record);
             }
+            self.follow_session_change(&record);
             self.clients.records.push(record);
         }
         self.clients.revision = state.revision();

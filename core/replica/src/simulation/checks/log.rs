@@ -1,9 +1,10 @@
 //! Checks leaders, logs and applied states.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 
 use bytes::{Bytes, BytesMut};
-use cfgstore_store::Range;
+use cfgstore_store::{Range, codec};
 
 use super::{hash, with};
 use crate::position::{Position, put_membership};
@@ -95,6 +96,7 @@ pub(in crate::simulation) fn published(position: &Position) {
             checks.log.voters = groups.iter().map(BTreeSet::len).min().unwrap_or(0);
             checks.follow_leases(&position.state);
             checks.follow_changes(&position.state);
+            checks.follow_sessions(&position.state);
         }
     });
 }
@@ -164,8 +166,19 @@ fn fingerprint(position: &Position) -> u64 {
             record.lease(),
         )
     });
-    let leases = state
-        .leases()
-        .map(|lease| (lease.id, lease.ttl_secs, lease.key_count()));
-    hash((numbers, keys.collect::<Vec<_>>(), leases.collect::<Vec<_>>()))
+    let leases = state.leases().map(|lease| {
+        let owner = lease.session().map(|session| session.owner);
+        (lease.id, lease.ttl_secs, lease.key_count(), owner)
+    });
+    let mut nodes = Vec::new();
+    let Ok(()) = codec::encode_nodes(state, |node| {
+        nodes.extend_from_slice(node);
+        Ok::<(), Infallible>(())
+    });
+    hash((
+        numbers,
+        keys.collect::<Vec<_>>(),
+        leases.collect::<Vec<_>>(),
+        nodes,
+    ))
 }

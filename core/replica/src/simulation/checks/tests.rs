@@ -1,7 +1,8 @@
 //! Tests that each check detects the violation it is meant for.
 
 use bytes::Bytes;
-use cfgstore_store::{Caller, Command, LeaseGrant, LeaseRevoke, Put, Store, Txn, TxnOp};
+use cfgstore_store::tree::{Session, TreeCommand};
+use cfgstore_store::{Caller, Command, DeleteRange, LeaseGrant, LeaseRevoke, Put, Store, Txn, TxnOp};
 
 use super::super::clock;
 use super::*;
@@ -256,5 +257,50 @@ fn lost_repeated_and_wrongly_refused_writes_are_found() {
             refuse();
         });
         assert_eq!(refused, "the write of v1 was refused, but is applied");
+    }
+}
+
+#[test]
+fn violations_of_sessions_are_detected() {
+    let enable = || {
+        Command::from(TreeCommand::Enable {
+            prefix: "".into(),
+            limit: 100,
+        })
+    };
+    let open = || {
+        Command::from(TreeCommand::SessionOpen {
+            id: 9,
+            session: Session::default(),
+        })
+    };
+    let moved = Command::from(TreeCommand::SessionMove { id: 9, owner: 1 });
+    let close = || Command::from(TreeCommand::SessionClose { id: 9, owner: 0 });
+    let delete = |key: &'static str| {
+        Command::DeleteRange(DeleteRange {
+            key: key.into(),
+            ..DeleteRange::default()
+        })
+    };
+    let first = || put("session-9-0", "v 0 0 2");
+    let second = || put("session-9-1", "v 0 1 2");
+    for (history, expected) in [
+        (vec![second()], "out of order"),
+        (vec![first(), put("other", "x"), second()], "is split"),
+        (vec![moved, first()], "has lost its session"),
+        (vec![close(), open()], "is back"),
+        (vec![first(), second(), close()], "outlives"),
+        (
+            vec![first(), second(), delete("session-9-0"), delete("session-9-1")],
+            "two revisions",
+        ),
+    ] {
+        let commands = [vec![enable(), open()], history].concat();
+        let found = violation(move || {
+            for index in 1..=commands.len() {
+                apply(index as u64, 1, &state(&commands[..index]));
+            }
+        });
+        assert!(found.contains(expected), "{expected}: {found}");
     }
 }
