@@ -18,6 +18,8 @@ pub(crate) const BUCKET_META: &[u8] = b"meta";
 pub(crate) const BUCKET_RULES: &[u8] = b"cfgstore_rules";
 /// A cfgstore bucket with the change log, keyed by revision and sub-revision.
 pub(crate) const BUCKET_CHANGES: &[u8] = b"cfgstore_changes";
+/// A cfgstore bucket with the numbered nodes of the ZooKeeper tree. It exists only if the store has a tree.
+pub(crate) const BUCKET_NODES: &[u8] = b"cfgstore_nodes";
 /// Key for the revision at which the cfgstore buckets were saved. If etcd restores the file, it keeps these
 /// buckets without updating them, and this revision shows that they are stale.
 pub(crate) const RULES_REVISION: &[u8] = b"revision";

@@ -6,7 +6,7 @@
 //! etcd 3.4 to 3.6.
 //!
 //! A lease keeps its granted time to live but not its remaining time. Users, password hashes and roles are
-//! saved, and alarms are not.
+//! saved, and alarms are not. The ZooKeeper tree is saved too, but its sessions are loaded as plain leases.
 
 mod auth;
 mod bolt;

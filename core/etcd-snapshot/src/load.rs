@@ -14,9 +14,9 @@ use crate::auth::{self, BUCKET_AUTH, BUCKET_ROLES, BUCKET_USERS};
 use crate::bolt::cursor::{Bucket, Entry};
 use crate::bolt::file::BoltFile;
 use crate::content::{
-    BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_META, BUCKET_RULES, KeyValue, META_CLUSTER_ID,
-    META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION, RULES_REVISION, Revision, decode_lease,
-    decode_revision_key,
+    BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_META, BUCKET_NODES, BUCKET_RULES, KeyValue,
+    META_CLUSTER_ID, META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION, RULES_REVISION, Revision,
+    decode_lease, decode_revision_key,
 };
 use crate::error::SnapshotError;
 
@@ -123,8 +123,8 @@ impl SnapshotFile {
         Ok(status)
     }
 
-    /// Loads the leases, users, roles and all revisions that are not compacted. This needs memory for the
-    /// state and, temporarily, for two more copies of its keys.
+    /// Loads the leases, users, roles, nodes and all revisions that are not compacted. This needs memory
+    /// for the state and, temporarily, for two more copies of its keys.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -142,10 +142,9 @@ impl SnapshotFile {
         for lease in ordered {
             loader.lease(lease).map_err(state_error)?;
         }
-        let has_history = self.rules(
-            |rule| loader.rule(rule).map_err(state_error),
-            survey.header.revision,
-        )?;
+        let saved_revision = self.saved_revision()?;
+        let has_history = saved_revision == survey.header.revision;
+        self.rules(|rule| loader.rule(rule).map_err(state_error), has_history)?;
         for item in self.auth()? {
             loader.rule(RuleItem::Auth(item)).map_err(state_error)?;
         }
@@ -189,6 +188,21 @@ impl SnapshotFile {
                 loader.change(change).map_err(state_error)
             })?;
         }
+        if let Some(nodes) = self.bucket(BUCKET_NODES) {
+            let is_current = has_history && survey.detached.is_empty();
+            if !is_current {
+                loader.derive_nodes();
+            }
+            self.bolt.walk(nodes, |entry| {
+                let node =
+                    codec::decode_node(entry.value).map_err(|error| self.decode_error(&entry, &error))?;
+                if is_current {
+                    return loader.node(node).map_err(state_error);
+                }
+                loader.outdated_node(node, saved_revision);
+                Ok(())
+            })?;
+        }
         Ok(Loaded {
             store: loader.finish().map_err(state_error)?,
             source: Ancestor {
@@ -201,39 +215,41 @@ impl SnapshotFile {
         })
     }
 
-    /// Calls `take` for each rule item. Returns whether the saved change log is current, which it is not if
-    /// etcd has written to the database since.
+    /// Returns the revision at which cfgstore wrote its own buckets, or 0. They are outdated if etcd has
+    /// written to the database since.
+    fn saved_revision(&self) -> Result<i64, SnapshotError> {
+        let mut revision = 0;
+        self.decode_all(BUCKET_RULES, |key, value| {
+            if key == RULES_REVISION {
+                revision = i64::from_be_bytes(*value.first_chunk()?);
+            }
+            Some(())
+        })?;
+        Ok(revision)
+    }
+
+    /// Calls `take` for each rule item. `has_history` is whether the saved change log is current.
     fn rules(
         &self,
         mut take: impl FnMut(RuleItem) -> Result<(), SnapshotError>,
-        revision: i64,
-    ) -> Result<bool, SnapshotError> {
+        has_history: bool,
+    ) -> Result<(), SnapshotError> {
         let Some(rules) = self.bucket(BUCKET_RULES) else {
-            return Ok(false);
+            return Ok(());
         };
-        let mut saved_at = None;
-        self.bolt.walk(rules, |entry| {
-            if entry.key == RULES_REVISION {
-                saved_at = entry
-                    .value
-                    .first_chunk()
-                    .map(|saved_at| i64::from_be_bytes(*saved_at));
-            }
-            Ok(())
-        })?;
-        let has_history = saved_at == Some(revision);
         self.bolt.walk(rules, |entry| {
             if entry.key == RULES_REVISION {
                 return Ok(());
             }
-            let rule = codec::decode_rule(entry.value).map_err(|error| self.decode_error(&entry, &error))?;
-            // Omitting the counters makes the loader mark the history as unknown.
-            if !has_history && matches!(rule, RuleItem::Numbers { .. }) {
-                return Ok(());
+            match codec::decode_rule(entry.value).map_err(|error| self.decode_error(&entry, &error))? {
+                // Omitting the counters makes the loader mark the history as unknown.
+                RuleItem::Numbers { .. } if !has_history => Ok(()),
+                // A client that resumed its session would not notice that the store went back in time. The
+                // lease stays, so the ephemeral nodes last until their former holder has timed out.
+                RuleItem::Session { .. } => Ok(()),
+                rule => take(rule),
             }
-            take(rule)
-        })?;
-        Ok(has_history)
+        })
     }
 
     /// Returns the users, the roles and the auth status, or nothing if the store has never had any.

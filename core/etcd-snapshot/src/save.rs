@@ -11,10 +11,10 @@ use crate::TRAILER_BYTES;
 use crate::auth;
 use crate::bolt::write::{Layout, PAGE_BYTES, Pages, Tree};
 use crate::content::{
-    BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_MEMBERS, BUCKET_META, BUCKET_RULES, EMPTY_BUCKETS,
-    Entries, KeyValue, META_CLUSTER_ID, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACTION,
-    META_SCHEDULED_COMPACTION, META_STORAGE_VERSION, META_TERM, RULES_REVISION, Revision, STORAGE_VERSION,
-    SnapshotSource, encode_lease, encode_revision_key,
+    BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_MEMBERS, BUCKET_META, BUCKET_NODES, BUCKET_RULES,
+    EMPTY_BUCKETS, Entries, KeyValue, META_CLUSTER_ID, META_CONF_STATE, META_CONSISTENT_INDEX,
+    META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION, META_STORAGE_VERSION, META_TERM, RULES_REVISION,
+    Revision, STORAGE_VERSION, SnapshotSource, encode_lease, encode_revision_key,
 };
 
 /// A state prepared for writing as an etcd snapshot file, whose size is known in advance.
@@ -102,6 +102,9 @@ fn write_trees(state: &State, source: &SnapshotSource, mut pages: Pages<'_>) -> 
         (BUCKET_RULES, write_entries(rules(state), &mut pages)?),
         (BUCKET_CHANGES, changes(state, &mut pages)?),
     ];
+    if state.tree_prefix().is_some() {
+        buckets.push((BUCKET_NODES, nodes(state, &mut pages)?));
+    }
     for (name, entries) in auth::buckets(state.auth()) {
         buckets.push((name, write_entries(entries, &mut pages)?));
     }
@@ -170,6 +173,15 @@ fn changes(state: &State, pages: &mut Pages<'_>) -> io::Result<u64> {
         let key = [&revision[..], &change.record.sub().to_be_bytes()].concat();
         tree.push(pages, &key, &value)?;
     }
+    tree.finish(pages)
+}
+
+fn nodes(state: &State, pages: &mut Pages<'_>) -> io::Result<u64> {
+    let (mut tree, mut number) = (Tree::new(), 0_u64);
+    codec::encode_nodes(state, |node| {
+        number += 1;
+        tree.push(pages, &number.to_be_bytes(), node)
+    })?;
     tree.finish(pages)
 }
 

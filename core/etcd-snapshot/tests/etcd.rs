@@ -4,12 +4,14 @@
 mod etcd;
 mod support;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::{Address, Client, DeleteOptions, Options, Range, Txn};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::codec::LeaseView;
+use cfgstore_store::tree::{Acl, AclEntry, Id, Import, ImportedNode, Session, Stat, TreeCommand};
 use cfgstore_store::{
     AuthCommand, Caller, Command, CommandError, FeatureLevel, KeyRange, Secret, State, Store,
 };
@@ -255,5 +257,85 @@ fn users_and_roles_survive_the_way_from_etcd_and_back() {
         ("--user=root:pw user get certified", true),
     ] {
         assert_eq!(etcd.try_ctl(&words(line)).0, is_allowed, "{line}");
+    }
+}
+
+#[test]
+fn the_tree_survives_a_backup_and_changes_by_etcd() {
+    let acl = Acl::from_iter([AclEntry {
+        perms: 1,
+        id: Id::new("ip", "10.0.0.1"),
+    }]);
+    let stat = Stat {
+        czxid: 900,
+        mzxid: 950,
+        version: 7,
+        cversion: 40,
+        ..Stat::default()
+    };
+    let nodes = ["/changed", "/deleted", "/implied", "/kept"].map(|path| ImportedNode {
+        path: path.to_owned(),
+        data: None,
+        acl: acl.clone(),
+        stat,
+    });
+    let mut store = Store::new();
+    for command in [
+        TreeCommand::Enable {
+            prefix: "/".into(),
+            limit: 100,
+        },
+        TreeCommand::Import(Import {
+            nodes: nodes.into(),
+            ..Import::default()
+        }),
+        TreeCommand::SessionOpen {
+            id: 5,
+            session: Session::default(),
+        },
+    ] {
+        apply(&mut store, command.into());
+    }
+    let nodes_of = |state: &State| -> BTreeMap<_, _> {
+        let nodes = state.tree().unwrap().subtree("/", None);
+        nodes
+            .map(|node| {
+                let content = (node.acl().clone(), node.data().map(<[u8]>::to_vec));
+                (node.path().to_owned(), (node.stat(), content))
+            })
+            .collect()
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let ours = directory.path().join("ours.db");
+    let restore = |state: &State| {
+        save(state, &ours);
+        let restored = load(&ours).state();
+        assert_eq!(nodes_of(&restored), nodes_of(state));
+        assert_eq!(restored.tree().unwrap().zxid(), state.tree().unwrap().zxid());
+        restored
+    };
+    let restored = restore(&store.state());
+    assert_eq!(restored.lease(5).unwrap().session(), None);
+
+    let etcd = Etcd::restored(&ours);
+    etcd.ctl(&["put", "/changed", "new"]);
+    etcd.ctl(&["del", "/deleted", "/kept"]);
+    etcd.ctl(&["put", "/implied/n-0000000099", "new"]);
+    let state = restore(&load(&etcd.save(directory.path())).state());
+    let nodes = nodes_of(&state);
+    assert_eq!(state.tree().unwrap().zxid(), restored.tree().unwrap().zxid() + 3);
+    assert!(!nodes.contains_key("/deleted"));
+    for (path, version, cversion, data) in [
+        ("/kept", 7, 40, None),
+        ("/changed", 8, 40, Some("new")),
+        ("/implied", 8, 199, Some("")),
+    ] {
+        let (stat, content) = &nodes[path];
+        assert_eq!(
+            (stat.czxid, stat.version, stat.cversion),
+            (900, version, cversion),
+            "{path}"
+        );
+        assert_eq!(*content, (acl.clone(), data.map(Vec::from)), "{path}");
     }
 }

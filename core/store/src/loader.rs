@@ -366,6 +366,23 @@ impl StateLoader {
         Arc::make_mut(tree).load_node(&self.state.live, item)
     }
 
+    /// Creates the nodes from the keys, if the rules include a tree. This replaces [`node`](Self::node) for a
+    /// backup whose keys were changed by etcd, which does not update the saved nodes.
+    pub fn derive_nodes(&mut self) {
+        let time_unix_ms = self.state.time().unix_ms;
+        if let Some(tree) = &mut self.state.tree {
+            Arc::make_mut(tree).derive_nodes(&self.state.live, time_unix_ms);
+        }
+    }
+
+    /// Gives a [derived](Self::derive_nodes) node the ACL, kind and counters that its path had at
+    /// `saved_revision`. The item is ignored if the path no longer exists.
+    pub fn outdated_node(&mut self, item: NodeItem<'_>, saved_revision: i64) {
+        if let Some(tree) = &mut self.state.tree {
+            Arc::make_mut(tree).merge_node(&self.state.live, item, saved_revision);
+        }
+    }
+
     /// Checks that the oldest retained record of a key does not link to a retained record. That record would
     /// belong to another key, and reads follow links without comparing keys.
     fn check_first_link(&self, newest: Option<&Record>, meta: &RecordMeta) -> Option<&'static str> {

@@ -44,7 +44,7 @@ impl State {
 
 impl Tree {
     /// Returns a tree that has only the built-in nodes and covers no key yet.
-    fn new(prefix: &[u8]) -> Tree {
+    pub(super) fn new(prefix: &[u8]) -> Tree {
         let prefix = Bytes::copy_from_slice(prefix);
         let header = TreeHeader {
             cursor: Some(prefix.clone()),
@@ -92,7 +92,7 @@ impl Tree {
         }
     }
 
-    fn put_key(&mut self, record: &Record, time_unix_ms: i64) {
+    pub(super) fn put_key(&mut self, record: &Record, time_unix_ms: i64) {
         let Some(path) = self.prefix.path_of(record.key()) else {
             return;
         };

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::acl::AclPool;
 use super::events::EventLog;
 use super::import::MAX_SOURCE_ZXID;
+use super::node::next_version;
 use super::path::{BUILT_IN, Prefix, ROOT, parent_of, shared};
 use super::table::is_needed;
 use super::{Node, Tree, is_valid_prefix};
@@ -90,6 +91,41 @@ impl Tree {
         );
         self.store(&path, node);
         Ok(())
+    }
+
+    /// See [`StateLoader::derive_nodes`](crate::StateLoader::derive_nodes).
+    pub fn derive_nodes(&mut self, live: &Map<Key, Record>, time_unix_ms: i64) {
+        let mut derived = Tree::new(self.prefix.as_bytes());
+        derived.zxid_offset = self.zxid_offset;
+        derived.events = self.events.clone();
+        for (_, record) in live.iter() {
+            derived.put_key(record, time_unix_ms);
+        }
+        derived.cursor = None;
+        *self = derived;
+    }
+
+    /// See [`StateLoader::outdated_node`](crate::StateLoader::outdated_node).
+    pub fn merge_node(&mut self, live: &Map<Key, Record>, item: NodeItem<'_>, saved_revision: i64) {
+        let NodeItem { path, mut node } = item;
+        let Some((shared, derived)) = self.copy(path) else {
+            return;
+        };
+        let record = live.get(&*self.prefix.key_of(path));
+        let is_changed = record.map_or(node.is_key, |record| record.mod_revision() > saved_revision);
+        let is_null = node.is_null && !is_changed;
+        node.set_record(record);
+        node.is_null = is_null;
+        if is_changed {
+            node.version = next_version(node.version).max(derived.version);
+            node.mzxid = node.mzxid.max(derived.mzxid);
+            node.mtime = node.mtime.max(derived.mtime);
+        }
+        node.children = derived.children;
+        node.creations = node.creations.max(derived.creations);
+        node.pzxid = node.pzxid.max(derived.pzxid);
+        node.is_imported = false;
+        self.store(&shared, node);
     }
 
     /// Checks that no node is missing or superfluous.
