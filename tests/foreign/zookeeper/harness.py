@@ -22,12 +22,13 @@ def equal(actual, expected):
 
 def eventually(description, check):
     """Calls `check` until it returns a true value. Connections may fail in the meantime."""
-    deadline = time.monotonic() + PATIENCE_SECS
+    deadline, pause = time.monotonic() + PATIENCE_SECS, 0.1
     while time.monotonic() < deadline:
         with contextlib.suppress(OSError):
             if value := check():
                 return value
-        time.sleep(0.2)
+        time.sleep(pause)
+        pause = min(2 * pause, 1)
     raise TimeoutError(f"waited in vain for {description}")
 
 

@@ -30,7 +30,30 @@ def cluster_flags(settings):
     return [
         f"--name={name}", f"--listen-peer-urls={peers[name]}", f"--initial-advertise-peer-urls={peers[name]}",
         "--initial-cluster=" + ",".join(map("=".join, sorted(peers.items()))),
+        f"--listen-client-urls=http://127.0.0.2:{settings['clientPort']}",
     ]
+
+
+def tls_flags(settings):
+    """kazoo always configures TLS. Its key stores are only converted for the test that uses them."""
+    if "SSL" not in os.environ.get("PYTEST_CURRENT_TEST", ""):
+        return []
+    import jks.util
+
+    def entry(store):
+        loaded = jks.KeyStore.load(settings[f"ssl.{store}.location"], settings[f"ssl.{store}.password"])
+        return next(iter(loaded.entries.values()))
+
+    flags = [f"--listen-zookeeper-urls=https://127.0.0.1:{settings['secureClientPort']}", "--client-cert-auth"]
+    for flag, label, der in (
+        ("cert-file", "CERTIFICATE", entry("keyStore").cert_chain[0][1]),
+        ("key-file", "PRIVATE KEY", entry("keyStore").pkey_pkcs8),
+        ("trusted-ca-file", "CERTIFICATE", entry("trustStore").cert),
+    ):
+        path = Path(settings["dataDir"], flag)
+        path.write_text(jks.util.as_pem(der, label))
+        flags.append(f"--{flag}={path}")
+    return flags
 
 
 def cfgstored(settings):
@@ -38,7 +61,8 @@ def cfgstored(settings):
     settings = {"minSessionTimeout": 2 * tick_ms, "maxSessionTimeout": 20 * tick_ms} | settings
     return [
         BUILD / "cfgstored", f"--data-dir={settings['dataDir']}/store", f"--mirror-dir={settings['dataDir']}/mirror",
-        f"--listen-zookeeper-urls=http://127.0.0.1:{settings['clientPort']}", *cluster_flags(settings),
+        f"--listen-zookeeper-urls=http://127.0.0.1:{settings['clientPort']}",
+        *cluster_flags(settings), *tls_flags(settings),
         *(flag.format(settings[name]) for name, flag in FLAG_BY_SETTING.items() if name in settings),
     ]
 

@@ -34,7 +34,7 @@ public class SolrJob {
         System.setProperty("createZkChroot", "true");
         var node = new JettySolrRunner(home.toString(), new Properties(), JettyConfig.builder().setPort(8983).build());
         node.start();
-        node.getCoreContainer().getConfigSetService().uploadConfig("minimal", files.resolve("conf"));
+        node.getCoreContainer().getConfigSetService().uploadConfig("minimal", files.resolve("conf"), false);
 
         try (var client = new CloudHttp2SolrClient.Builder(List.of(ensemble), Optional.of("/solr")).build()) {
             CollectionAdminRequest.createCollection("products", "minimal", 2, 1).process(client);
