@@ -277,6 +277,7 @@ fn the_tree_survives_a_backup_and_changes_by_etcd() {
         path: path.to_owned(),
         data: None,
         acl: acl.clone(),
+        must_exist: false,
         stat,
     });
     let mut store = Store::new();
