@@ -318,9 +318,7 @@ impl Context {
     /// Checks that `cost_bytes` more bytes fit in the quota, compacting first if history is bounded. If they
     /// do not fit, raises the alarm, which makes every member reject such writes until it is disarmed.
     pub async fn check_quota(&self, cost_bytes: usize) -> Result<(), Status> {
-        let fits = |state: &State| {
-            state.size_bytes().saturating_add(cost_bytes as u64) <= self.config.quota_backend_bytes
-        };
+        let fits = |state: &State| self.fits_quota(state, cost_bytes);
         if fits(&self.member.state()) {
             return Ok(());
         }
@@ -332,6 +330,10 @@ impl Context {
         }
         self.raise_quota_alarm().await;
         Err(errors::no_space())
+    }
+
+    fn fits_quota(&self, state: &State, cost_bytes: usize) -> bool {
+        state.size_bytes().saturating_add(cost_bytes as u64) <= self.config.quota_backend_bytes
     }
 
     /// Raises the `NoSpace` alarm. A failure is only logged, because the next write over the quota retries.

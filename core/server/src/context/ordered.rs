@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_replica::ProposeError;
-use cfgstore_store::tree::{Op, TreeCommand, TreeError};
-use cfgstore_store::{Caller, Command, CommandError, Outcome, State};
+use cfgstore_store::tree::{Create, Op, TreeCommand, TreeError};
+use cfgstore_store::{AuthError, Caller, Command, CommandError, KeyRange, Outcome, State};
 use tonic::Status;
 
 use super::{Context, MAX_PROPOSAL_ATTEMPTS, PUT_COST_BYTES};
@@ -96,13 +96,22 @@ impl Context {
                 return Ok(Err(refusal));
             }
         }
-        Ok(match commands.iter().map(cost_bytes).sum() {
-            0 => Ok(()),
-            cost_bytes => self
-                .check_quota(cost_bytes)
-                .await
-                .map_err(|_| CommandError::NoSpace),
-        })
+        let puts = || commands.iter().flat_map(operations).filter_map(put_of);
+        let cost_bytes = puts()
+            .map(|(path, data)| PUT_COST_BYTES + path.len() + data.len())
+            .sum();
+        if cost_bytes == 0 || self.fits_quota(&self.member.state(), cost_bytes) {
+            return Ok(Ok(()));
+        }
+        // The store checks the roles for each key only when it applies the write, which is too late for the alarm.
+        if let Err(refusal) = puts().try_for_each(|(path, _)| check_write(&self.member.state(), caller, path))
+        {
+            return Ok(Err(refusal.into()));
+        }
+        Ok(self
+            .check_quota(cost_bytes)
+            .await
+            .map_err(|_| CommandError::NoSpace))
     }
 
     async fn validated_group(
@@ -126,20 +135,31 @@ impl Context {
     }
 }
 
-/// Estimates how much of the quota a command needs.
-fn cost_bytes(command: &Command) -> usize {
-    let Command::Tree(command) = command else { return 0 };
-    let TreeCommand::Write(write) = &**command else {
-        return 0;
+fn operations(command: &Command) -> &[Op] {
+    let Command::Tree(command) = command else {
+        return &[];
     };
-    let of_put = |path: &str, data: Option<&[u8]>| PUT_COST_BYTES + path.len() + data.map_or(0, <[u8]>::len);
-    let costs = write.ops.iter().map(|op| match op {
-        Op::Create(create) => of_put(&create.path, create.data.as_deref()),
-        Op::SetData { path, data, .. } => of_put(path, data.as_deref()),
-        Op::SetAcl { path, .. } => of_put(path, None),
-        Op::Delete { .. } | Op::Check { .. } => 0,
-    });
-    costs.sum()
+    match &**command {
+        TreeCommand::Write(write) => &write.ops,
+        _ => &[],
+    }
+}
+
+/// Returns the path and the new data of an operation that needs space.
+fn put_of(op: &Op) -> Option<(&str, &[u8])> {
+    match op {
+        Op::Create(Create { path, data, .. }) | Op::SetData { path, data, .. } => {
+            Some((path, data.as_deref().unwrap_or_default()))
+        }
+        Op::SetAcl { path, .. } => Some((path, &[])),
+        Op::Delete { .. } | Op::Check { .. } => None,
+    }
+}
+
+fn check_write(state: &State, caller: &Caller, path: &str) -> Result<(), AuthError> {
+    let name = path.strip_prefix('/').unwrap_or(path);
+    let key = [state.tree_prefix().unwrap_or_default(), name.as_bytes()].concat();
+    state.auth().access(caller)?.check_write(KeyRange::Single(&key))
 }
 
 fn violates_schema(result: &Result<Outcome, CommandError>) -> bool {

@@ -44,10 +44,11 @@ pub(crate) fn respond(ctx: &Context, word: &[u8; 4]) -> Option<String> {
         (b"isro", None) => "null".to_owned(),
         (b"srvr", Some(report)) => report.server(""),
         (b"stat", Some(report)) => report.server(&format!("Clients:\n{}", report.clients())),
+        (b"cons", Some(report)) => report.clients(),
         (b"mntr", Some(report)) => report.monitor(),
         (b"conf", Some(report)) => report.settings(),
         (b"wchs", Some(report)) => report.watches(),
-        (b"srvr" | b"stat" | b"mntr" | b"conf" | b"wchs", None) => NOT_SERVING.to_owned(),
+        (b"srvr" | b"stat" | b"cons" | b"mntr" | b"conf" | b"wchs", None) => NOT_SERVING.to_owned(),
         _ => format!(
             "{} is not executed because it is not in the whitelist.\n",
             word.escape_ascii()
