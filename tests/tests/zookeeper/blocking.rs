@@ -10,7 +10,7 @@ use cfgstore_zookeeper::{
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 
-fn block_on<T>(work: impl Future<Output = T>) -> T {
+pub fn block_on<T>(work: impl Future<Output = T>) -> T {
     static RUNTIME: LazyLock<Runtime> =
         LazyLock::new(|| Builder::new_current_thread().enable_all().build().unwrap());
     RUNTIME.block_on(async {

@@ -1,5 +1,6 @@
 //! ZooKeeper's protocol against real processes.
 
+mod access;
 mod blocking;
 mod limits;
 mod order;
