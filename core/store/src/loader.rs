@@ -281,6 +281,12 @@ impl StateLoader {
                 state.tree = Some(Arc::new(Tree::load_header(header, state.revision)?));
                 Ok(())
             }
+            RuleItem::DeletedNode { path, acl } => {
+                if let Some(tree) = &mut state.tree {
+                    Arc::make_mut(tree).deleted.insert(Key::copy_from(&path), acl);
+                }
+                Ok(())
+            }
             RuleItem::Session { id, session } => {
                 if let Some(mut lease) = state.remove_lease(id) {
                     lease.session = Some(Arc::new(session));
@@ -376,7 +382,7 @@ impl StateLoader {
     }
 
     /// Gives a [derived](Self::derive_nodes) node the ACL, kind and counters that its path had at
-    /// `saved_revision`. The item is ignored if the path no longer exists.
+    /// `saved_revision`. The item is ignored if the node has disappeared with the keys.
     pub fn outdated_node(&mut self, item: NodeItem<'_>, saved_revision: i64) {
         if let Some(tree) = &mut self.state.tree {
             Arc::make_mut(tree).merge_node(&self.state.live, item, saved_revision);

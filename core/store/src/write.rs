@@ -13,6 +13,7 @@ use crate::outcome::{DeleteRangeOutcome, PutOutcome};
 use crate::queues;
 use crate::record::{Record, RecordMeta};
 use crate::state::State;
+use crate::tree::Source;
 
 /// Overhead per record in [`State::size_bytes`], for its allocation and its log and index entries.
 const RECORD_COST_BYTES: u64 = 100;
@@ -39,6 +40,8 @@ pub(crate) struct Writer<'a> {
     written: u32,
     /// Cached result of `view`, cleared by each write.
     view: Option<Arc<State>>,
+    /// Determines the ACLs of the nodes that the puts create.
+    source: Source,
 }
 
 impl<'a> Writer<'a> {
@@ -49,6 +52,7 @@ impl<'a> Writer<'a> {
             commit: None,
             written: 0,
             view: None,
+            source: Source::Keys,
         }
     }
 
@@ -80,6 +84,7 @@ impl<'a> Writer<'a> {
 
     /// Puts the values of old records again, without their leases. The records are in key order.
     pub fn restore(&mut self, old: Vec<Record>) {
+        self.source = Source::Rollback;
         let (live, tombstones) = (self.state.live.clone(), self.state.tombstones.clone());
         let (mut live, mut tombstones) = (live.finder(), tombstones.finder());
         self.install_all(old, |writer, offset, old| {
@@ -219,7 +224,7 @@ impl<'a> Writer<'a> {
         if let Some(tree) = &mut self.state.tree {
             let tree = Arc::make_mut(tree);
             for NextRecord { record, .. } in next {
-                tree.follow_put(record, time_unix_ms);
+                tree.follow_put(record, time_unix_ms, self.source);
             }
         }
     }

@@ -10,7 +10,7 @@
 //! to the log and file formats.
 //!
 //! Bits 4 to 7 of a caller, command kind 16 and rule kinds 7 to 11 appear only from
-//! [`FeatureLevel::Users`](crate::FeatureLevel::Users) onwards. Command kind 17, rule kinds 12 and 13 and
+//! [`FeatureLevel::Users`](crate::FeatureLevel::Users) onwards. Command kind 17, rule kinds 12 to 14 and
 //! nodes appear only from [`FeatureLevel::Tree`](crate::FeatureLevel::Tree) onwards.
 //!
 //! # Command
@@ -138,6 +138,7 @@
 //! | 11   | a role         | `string` name, a `u32` count of permissions and the permissions |
 //! | 12   | the tree       | `bytes` prefix, `i64` zxid offset, `optional` key at which enabling continues |
 //! | 13   | a session      | `i64` lease id, `u64` owner, `u32` timeout in milliseconds, 32 bytes password hash |
+//! | 14   | a deleted node | `bytes` path, ACL |
 //!
 //! # Tree
 //!
@@ -171,8 +172,8 @@
 //! children.
 //!
 //! Node in a snapshot: `u8` version (1), `bytes` path, `u8` flags (bit 0 has a key, bit 1 null data, bit 2
-//! imported), `i64` 5 czxid, mzxid, pzxid, ctime, mtime, `i32` 4 version, aversion, number of children ever
-//! created, data length, node kind, ACL.
+//! imported, bit 3 pinned), `i64` 5 czxid, mzxid, pzxid, ctime, mtime, `i32` 4 version, aversion, number of
+//! children ever created, data length, node kind, ACL.
 
 mod auth;
 mod command;

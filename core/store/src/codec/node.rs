@@ -29,7 +29,12 @@ pub fn encode_nodes<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), 
 fn put_node(path: &[u8], node: &Node, out: &mut Vec<u8>) {
     out.push(FORMAT_VERSION);
     put_bytes(out, path);
-    out.push(flags([node.is_key, node.is_null, node.is_imported]));
+    out.push(flags([
+        node.is_key,
+        node.is_null,
+        node.is_imported,
+        node.is_pinned,
+    ]));
     for number in [node.czxid, node.mzxid, node.pzxid, node.ctime, node.mtime] {
         put_i64(out, number);
     }
@@ -48,7 +53,7 @@ pub fn decode_node(input: &[u8]) -> Result<NodeItem<'_>, DecodeError> {
     let mut input = Input::new(input);
     input.version()?;
     let path = input.bytes()?;
-    let [is_key, is_null, is_imported] = input.flags()?;
+    let [is_key, is_null, is_imported, is_pinned] = input.flags()?;
     // Fields are read in the order they are written here.
     let node = Node {
         czxid: input.i64()?,
@@ -64,6 +69,7 @@ pub fn decode_node(input: &[u8]) -> Result<NodeItem<'_>, DecodeError> {
         acl: input.acl()?,
         children: 0,
         is_key,
+        is_pinned,
         is_null,
         is_imported,
     };

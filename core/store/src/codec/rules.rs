@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::auth::{put_auth_status, put_role, put_user};
 use super::input::{DecodeError, DecodeReason, Input};
-use super::node::{put_session, put_tree_header};
+use super::node::{put_acl, put_session, put_tree_header};
 use super::record::{RecordView, decode_record, encode_record};
 use super::{FORMAT_VERSION, flags, put_bytes, put_i64, put_strings};
 use crate::auth::AuthItem;
@@ -14,7 +14,7 @@ use crate::feature::FeatureLevel;
 use crate::lineage::Ancestor;
 use crate::rules::{DeadLetter, NotificationRule, SchemaRule};
 use crate::state::State;
-use crate::tree::{Session, TreeHeader};
+use crate::tree::{Acl, Session, TreeHeader};
 
 const RULE_NUMBERS: u8 = 1;
 const RULE_RETENTION: u8 = 2;
@@ -29,6 +29,7 @@ const RULE_USER: u8 = 10;
 const RULE_ROLE: u8 = 11;
 const RULE_TREE: u8 = 12;
 const RULE_SESSION: u8 = 13;
+const RULE_DELETED_NODE: u8 = 14;
 
 pub(super) fn put_caller(caller: &Caller, out: &mut Vec<u8>) {
     let texts = [
@@ -215,6 +216,13 @@ pub enum RuleItem {
         /// The session.
         session: Session,
     },
+    /// A node that a rollback may bring back. These items follow [`RuleItem::Tree`], oldest first.
+    DeletedNode {
+        /// Its path.
+        path: Bytes,
+        /// Its last ACL.
+        acl: Acl,
+    },
 }
 
 /// Returns a function that encodes an item from its kind and a writer of its fields, and passes it to `each`.
@@ -322,6 +330,12 @@ pub fn encode_rules_without_auth<E>(
     }
     if let Some(tree) = &state.tree {
         item(RULE_TREE, &|out| put_tree_header(&tree.header(), out))?;
+        for (path, acl) in tree.deleted.iter() {
+            item(RULE_DELETED_NODE, &|out| {
+                put_bytes(out, path.as_bytes());
+                put_acl(acl, out);
+            })?;
+        }
         for lease in state.leases() {
             if let Some(session) = lease.session() {
                 item(RULE_SESSION, &|out| put_session(lease.id, session, out))?;
@@ -391,6 +405,10 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             roles: input.list(Input::string)?,
         },
         RULE_TREE => RuleItem::Tree(input.tree_header()?),
+        RULE_DELETED_NODE => RuleItem::DeletedNode {
+            path: Bytes::copy_from_slice(input.bytes()?),
+            acl: input.acl()?,
+        },
         RULE_SESSION => RuleItem::Session {
             id: input.i64()?,
             session: input.session()?,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::path::shared;
+use super::path::{REVISION_KEY, shared};
 use super::table::{Source, Stamp};
 use super::{Node, Tree};
 use crate::key::Key;
@@ -24,6 +24,8 @@ pub(super) struct Edit<'a> {
     pub at: Stamp,
     /// The value and lease of each key to put, and `None` for each live key to delete.
     writes: BTreeMap<Key, Option<(Bytes, i64)>>,
+    /// Whether the tree has changed even if there are no writes.
+    needs_revision: bool,
 }
 
 impl State {
@@ -41,8 +43,12 @@ impl State {
             tree: Arc::make_mut(&mut tree),
             state: self,
             writes: BTreeMap::new(),
+            needs_revision: false,
         };
-        let (result, writes) = (change(&mut edit), edit.writes);
+        let (result, mut writes) = (change(&mut edit), edit.writes);
+        if edit.needs_revision && writes.is_empty() {
+            writes.insert(Key::copy_from(REVISION_KEY), Some((Bytes::new(), 0)));
+        }
         if result.is_ok() {
             Writer::new(self, by).write_all(writes);
         }
@@ -52,21 +58,35 @@ impl State {
 }
 
 impl Edit<'_> {
-    /// Returns whether the command creates a revision.
-    pub fn has_writes(&self) -> bool {
-        !self.writes.is_empty()
+    /// Returns whether a schema applies to a node, with a pattern that reaches into the last `tail_bytes`.
+    pub fn has_schema(&self, path: &[u8], tail_bytes: usize) -> bool {
+        let key = self.tree.prefix.key_of(path);
+        self.state.rules.has_schema_for(&key, tail_bytes)
     }
 
-    /// Gives a node's key this data. The caller stores the node.
-    pub fn put(&mut self, path: &Key, node: &mut Node, data: Option<&Bytes>) {
-        node.set_data(data.map(Bytes::as_ref));
-        let value = data.cloned().unwrap_or_default();
-        self.writes
-            .insert(self.key_of(path), Some((value, node.kind.lease())));
+    /// Notes the first data of a node. A directory below a schema is pinned, because no schema allows an empty
+    /// value, but clients must create the ancestors of their nodes.
+    pub fn set_first_data(&self, path: &[u8], node: &mut Node, data: Option<&[u8]>) {
+        node.set_data(data);
+        if node.kind.is_directory(data) && self.has_schema(path, usize::MAX) {
+            node.pin();
+        }
     }
 
-    /// Writes an existing key again as it is, so that a change of its node has a revision.
+    /// Puts the key of a node, or deletes it if the node has none. The caller stores the node.
+    pub fn write_key(&mut self, path: &Key, node: &Node, data: Option<&Bytes>) {
+        if node.is_key {
+            let value = data.cloned().unwrap_or_default();
+            self.writes
+                .insert(self.key_of(path), Some((value, node.kind.lease())));
+        } else {
+            self.delete(path);
+        }
+    }
+
+    /// Writes a node's key again as it is, if it has one, so that the history shows who changed the node.
     pub fn touch(&mut self, path: &Key) {
+        self.needs_revision = true;
         let key = self.key_of(path);
         if let Some(live) = self.state.live.get(&key) {
             let unchanged = || Some((live.value_bytes(), live.lease()));
@@ -76,6 +96,7 @@ impl Edit<'_> {
 
     /// Deletes a node's key, if it has one.
     pub fn delete(&mut self, path: &Key) {
+        self.needs_revision = true;
         let key = self.key_of(path);
         if self.state.live.contains_key(&key) {
             self.writes.insert(key, None);

@@ -10,6 +10,9 @@ use crate::map::Map;
 
 /// A generation of events is full at this size.
 const GENERATION_BYTES: usize = 4 << 20;
+/// A revision that extends a generation beyond this number of events loses them all, so that the deletion of
+/// a huge range needs bounded memory. A multi of ZooKeeper's default maximum size cannot reach the limit.
+const MAX_GENERATION_EVENTS: usize = 250_000;
 /// Size of an event without the path and the ACL that it keeps alive.
 const EVENT_COST_BYTES: usize = 56;
 
@@ -45,7 +48,7 @@ impl TreeEvent {
     }
 }
 
-/// The reader has fallen too far behind, or the state was loaded from a snapshot.
+/// The reader has fallen too far behind, a revision was huge, or the state was loaded from a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the events of the tree are no longer kept; clients must set their watches again")]
 pub struct EventsLost;
@@ -76,6 +79,9 @@ impl EventLog {
     }
 
     pub fn push(&mut self, revision: i64, event: TreeEvent) {
+        if revision <= self.complete_after {
+            return;
+        }
         let newer = &mut self.newer;
         if newer.size_bytes >= GENERATION_BYTES && revision != newer.last_revision {
             self.complete_after = self.complete_after.max(self.older.last_revision);
@@ -84,6 +90,9 @@ impl EventLog {
         newer.last_revision = revision;
         newer.size_bytes += EVENT_COST_BYTES + event.path.as_bytes().len() + event.acl.size_bytes();
         newer.events.insert((revision, newer.events.len()), event);
+        if newer.events.len() > MAX_GENERATION_EVENTS {
+            *self = EventLog::starting_after(revision);
+        }
     }
 
     /// Drops the generations up to `revision` that one huge revision has inflated. A quiet store would
@@ -108,5 +117,27 @@ impl EventLog {
             .range(from..)
             .chain(self.newer.events.range(from..));
         Ok(events.map(|(_, event)| event))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_huge_revision_is_reported_as_lost_and_keeps_no_events() {
+        let event = TreeEvent {
+            zxid: 0,
+            kind: EventKind::Deleted,
+            path: Key::copy_from(b"/a"),
+            acl: Acl::OPEN,
+        };
+        let mut log = EventLog::starting_after(1);
+        for _ in 0..MAX_GENERATION_EVENTS + 10 {
+            log.push(2, event.clone());
+        }
+        log.push(3, event);
+        assert!(log.after(1).is_err());
+        assert_eq!((log.after(2).unwrap().count(), log.newer.events.len()), (1, 1));
     }
 }

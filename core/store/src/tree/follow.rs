@@ -34,7 +34,7 @@ impl State {
                 tree.cursor = Some(record.key_bytes());
                 return Ok(());
             }
-            tree.put_key(record, time_unix_ms);
+            tree.put_key(record, time_unix_ms, Source::Keys);
         }
         tree.cursor = None;
         tree.events = EventLog::starting_after(self.revision);
@@ -60,6 +60,7 @@ impl Tree {
                 .count() as i32;
             if path == CONFIG {
                 node.acl = Acl::from_iter([AclEntry::for_anyone(READ)]);
+                node.aversion = -1;
             }
             tree.store(&Key::copy_from(path), node);
         }
@@ -72,9 +73,9 @@ impl Tree {
     }
 
     /// Follows a new record, unless it is a tombstone.
-    pub fn follow_put(&mut self, record: &Record, time_unix_ms: i64) {
+    pub fn follow_put(&mut self, record: &Record, time_unix_ms: i64, source: Source) {
         if !record.is_tombstone() && self.covers(record.key()) {
-            self.put_key(record, time_unix_ms);
+            self.put_key(record, time_unix_ms, source);
         }
     }
 
@@ -92,18 +93,18 @@ impl Tree {
         }
     }
 
-    pub(super) fn put_key(&mut self, record: &Record, time_unix_ms: i64) {
+    pub(super) fn put_key(&mut self, record: &Record, time_unix_ms: i64, source: Source) {
         let Some(path) = self.prefix.path_of(record.key()) else {
             return;
         };
-        let changed = self.stamp(record.mod_revision(), time_unix_ms, Source::Keys);
+        let changed = self.stamp(record.mod_revision(), time_unix_ms, source);
         if let Some((path, mut node)) = self.copy(&path) {
             node.set_record(Some(record));
             node.count_change(&changed);
             self.change(&path, node, &changed);
         } else {
-            let created = self.stamp(record.create_revision(), time_unix_ms, Source::Keys);
-            let mut node = Node::new(created.zxid, time_unix_ms);
+            let created = self.stamp(record.create_revision(), time_unix_ms, source);
+            let mut node = self.derive(&path, &created);
             node.set_record(Some(record));
             node.mzxid = changed.zxid;
             node.version = i32::try_from(record.version() - 1).unwrap_or(i32::MAX);

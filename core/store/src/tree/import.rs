@@ -2,7 +2,7 @@
 
 use super::edit::Edit;
 use super::error::require;
-use super::path::BUILT_IN;
+use super::path::{BUILT_IN, parent_of};
 use super::{Import, ImportedNode, MAX_ACL_BYTES, Node, TreeError};
 use crate::error::CommandError;
 use crate::key::Key;
@@ -20,14 +20,14 @@ impl Import {
 
 impl ImportedNode {
     /// Returns whether the node is built in and has nothing that needs a key.
-    pub(super) fn is_plain_built_in(&self) -> bool {
+    fn is_plain_built_in(&self) -> bool {
         let is_empty = self.data.as_ref().is_none_or(|data| data.is_empty());
         BUILT_IN.contains(&self.path.as_bytes()) && is_empty && self.acl.is_open()
     }
 
     fn to_node(&self) -> Node {
         let stat = &self.stat;
-        let mut node = Node {
+        Node {
             mzxid: stat.mzxid,
             pzxid: stat.pzxid,
             mtime: stat.mtime,
@@ -38,11 +38,7 @@ impl ImportedNode {
             acl: self.acl.clone(),
             is_imported: true,
             ..Node::new(stat.czxid, stat.ctime)
-        };
-        if !self.is_plain_built_in() {
-            node.set_data(self.data.as_deref());
         }
-        node
     }
 }
 
@@ -62,15 +58,17 @@ impl Edit<'_> {
             });
         if result.is_err() {
             *self.tree = before;
-        } else if !self.has_writes() {
-            self.tree.events = before.events;
         }
         result
     }
 
     fn import_all<'a>(&mut self, import: &'a Import) -> Result<(), (&'a String, TreeError)> {
         for path in &import.remove {
-            if let Some((shared, node)) = self.tree.copy(path.as_bytes()).filter(|(_, node)| node.is_key) {
+            if let Some((shared, node)) = self
+                .tree
+                .copy(path.as_bytes())
+                .filter(|(_, node)| node.is_explicit())
+            {
                 check_replaceable(&node, import.overwrite).map_err(|error| (path, error))?;
                 self.delete(&shared);
                 self.tree.remove_key(&shared, node, &self.at);
@@ -88,13 +86,17 @@ impl Edit<'_> {
         require(self.tree.prefix.allows(path), TreeError::BadArguments)?;
         let has_valid_acl = !source.acl.entries().is_empty() && source.acl.size_bytes() <= MAX_ACL_BYTES;
         require(has_valid_acl, TreeError::InvalidAcl)?;
-        let exists = BUILT_IN.contains(&path) || self.tree.get(path).is_some_and(|node| node.is_key);
+        let exists = BUILT_IN.contains(&path) || self.tree.get(path).is_some_and(|node| node.is_explicit());
         require(exists || overwrite || !source.must_exist, TreeError::NodeExists)?;
 
         let mut node = source.to_node();
+        if !source.is_plain_built_in() {
+            self.set_first_data(path, &mut node, source.data.as_deref());
+        }
         let Some((path, present)) = self.tree.copy(path) else {
+            self.tree.imply(parent_of(path), &self.at);
             let path = Key::copy_from(path);
-            self.put(&path, &mut node, source.data.as_ref());
+            self.write_key(&path, &node, source.data.as_ref());
             self.tree.add(&path, node, &self.at);
             return Ok(());
         };
@@ -109,11 +111,7 @@ impl Edit<'_> {
             return Ok(());
         }
         check_replaceable(&present, overwrite)?;
-        if node.is_key {
-            self.put(&path, &mut node, source.data.as_ref());
-        } else {
-            self.delete(&path);
-        }
+        self.write_key(&path, &node, source.data.as_ref());
         if has_same_value && node.mzxid == present.mzxid {
             self.tree.store(&path, node);
         } else {
@@ -125,7 +123,7 @@ impl Edit<'_> {
 
 fn check_replaceable(node: &Node, overwrite: bool) -> Result<(), TreeError> {
     require(
-        overwrite || node.is_imported || !node.is_key,
+        overwrite || node.is_imported || !node.is_explicit(),
         TreeError::NodeExists,
     )
 }

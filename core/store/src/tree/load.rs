@@ -3,11 +3,12 @@
 use bytes::Bytes;
 
 use super::acl::AclPool;
+use super::deleted::DeletedAcls;
 use super::events::EventLog;
 use super::import::MAX_SOURCE_ZXID;
 use super::node::next_version;
 use super::path::{BUILT_IN, Prefix, ROOT, parent_of, shared};
-use super::table::is_needed;
+use super::table::{Source, is_needed};
 use super::{Node, Tree, is_valid_prefix};
 use crate::key::Key;
 use crate::loader::LoadError;
@@ -40,6 +41,17 @@ fn check(condition: bool, path: &[u8], fault: &'static str) -> Result<(), LoadEr
     Err(LoadError::Node { path, fault })
 }
 
+impl Node {
+    /// As [`Node::set_record`], but a valid pinned node stays as it is while it has no key.
+    fn match_record(&mut self, record: Option<&Record>) {
+        let is_validly_pinned =
+            self.is_pinned && !self.is_key && self.data_length == 0 && self.kind.lease() == 0;
+        if record.is_some() || !is_validly_pinned {
+            self.set_record(record);
+        }
+    }
+}
+
 impl Tree {
     pub fn header(&self) -> TreeHeader {
         TreeHeader {
@@ -58,6 +70,7 @@ impl Tree {
             nodes: Map::default(),
             reapable: Map::default(),
             acls: AclPool::default(),
+            deleted: DeletedAcls::default(),
             events: EventLog::starting_after(revision),
             size_bytes: 0,
         }
@@ -76,7 +89,7 @@ impl Tree {
         let key = self.prefix.key_of(path);
         let record = live.get(&*key).filter(|_| self.covers(&key));
         let mut expected = node.clone();
-        expected.set_record(record);
+        expected.match_record(record);
         expected.is_null = node.is_null && node.data_length == 0;
         check(node == expected, path, "it does not match its key")?;
         if path != ROOT {
@@ -98,8 +111,9 @@ impl Tree {
         let mut derived = Tree::new(self.prefix.as_bytes());
         derived.zxid_offset = self.zxid_offset;
         derived.events = self.events.clone();
+        derived.deleted = self.deleted.clone();
         for (_, record) in live.iter() {
-            derived.put_key(record, time_unix_ms);
+            derived.put_key(record, time_unix_ms, Source::Keys);
         }
         derived.cursor = None;
         *self = derived;
@@ -108,13 +122,16 @@ impl Tree {
     /// See [`StateLoader::outdated_node`](crate::StateLoader::outdated_node).
     pub fn merge_node(&mut self, live: &Map<Key, Record>, item: NodeItem<'_>, saved_revision: i64) {
         let NodeItem { path, mut node } = item;
+        if node.is_pinned && self.prefix.allows(path) {
+            self.imply(path, &self.stamp(saved_revision, node.ctime, Source::Nodes));
+        }
         let Some((shared, derived)) = self.copy(path) else {
             return;
         };
         let record = live.get(&*self.prefix.key_of(path));
         let is_changed = record.map_or(node.is_key, |record| record.mod_revision() > saved_revision);
         let is_null = node.is_null && !is_changed;
-        node.set_record(record);
+        node.match_record(record);
         node.is_null = is_null;
         if is_changed {
             node.version = next_version(node.version).max(derived.version);
@@ -141,7 +158,7 @@ impl Tree {
         self.nodes.iter().try_for_each(|(path, node)| {
             let path = path.as_bytes();
             check(
-                node.is_key || is_needed(path, node),
+                node.is_explicit() || is_needed(path, node),
                 path,
                 "it has neither a key nor children",
             )

@@ -66,6 +66,12 @@ impl NodeKind {
         matches!(self, NodeKind::Container | NodeKind::Ttl { .. })
     }
 
+    /// Returns whether a new node with this data can exist without a key. An ephemeral node needs one for its
+    /// lease.
+    pub(super) fn is_directory(self, data: Option<&[u8]>) -> bool {
+        self.lease() == 0 && data.is_none_or(<[u8]>::is_empty)
+    }
+
     /// Returns whether a session may create a node of this kind.
     pub(super) fn is_valid_for(self, session: i64) -> bool {
         match self {
@@ -94,7 +100,9 @@ pub(crate) struct Node {
     pub kind: NodeKind,
     pub acl: Acl,
     pub is_key: bool,
-    /// Whether the empty value of the key stands for ZooKeeper's null.
+    /// Whether the node has no key, but stays without children.
+    pub is_pinned: bool,
+    /// Whether the empty data stands for ZooKeeper's null.
     pub is_null: bool,
     /// See [`NodeView::is_imported`](super::NodeView::is_imported).
     pub is_imported: bool,
@@ -117,6 +125,7 @@ impl Node {
             kind: NodeKind::Persistent,
             acl: Acl::OPEN,
             is_key: false,
+            is_pinned: false,
             is_null: false,
             is_imported: false,
         }
@@ -138,9 +147,18 @@ impl Node {
         }
     }
 
+    /// Returns whether the node exists for its own sake, and is not merely implied or built in.
+    pub(super) fn is_explicit(&self) -> bool {
+        self.is_key || self.is_pinned
+    }
+
+    pub(super) fn pin(&mut self) {
+        (self.is_key, self.is_pinned) = (false, true);
+    }
+
     /// Notes that the node has a key with this data.
     pub(super) fn set_data(&mut self, data: Option<&[u8]>) {
-        self.is_key = true;
+        (self.is_key, self.is_pinned) = (true, false);
         self.is_null = data.is_none();
         self.data_length = data.map_or(0, |data| data.len() as i32);
     }

@@ -11,7 +11,7 @@ use super::error::require;
 use super::node::next_version;
 use super::path::{BUILT_IN, parent_of};
 use super::rights::Rights;
-use super::{ANY_VERSION, Acl, Create, EventKind, Node, Op, OpFailure, OpOutcome, TreeError, TreeWrite};
+use super::{ANY_VERSION, Acl, Create, Node, Op, OpFailure, OpOutcome, TreeError, TreeWrite};
 use crate::auth::Access;
 use crate::command::PutViolation;
 use crate::key::Key;
@@ -48,7 +48,7 @@ impl Edit<'_> {
         };
         let result = request.run_all(violations);
         if let Some(before) = before
-            && (result.is_err() || !request.ensure_revision())
+            && result.is_err()
         {
             *self.tree = before;
         }
@@ -63,12 +63,6 @@ impl Request<'_, '_> {
         for (index, op) in self.write.ops.iter().enumerate() {
             self.is_data_valid = first_violation != Some(index);
             outcomes.push(self.run(op).map_err(|error| OpFailure { index, error })?);
-        }
-        // Implied parents stay until now, because a recursive delete names them in the same multi.
-        for op in &self.write.ops {
-            if let Op::Delete { path, .. } = op {
-                self.edit.tree.prune(parent_of(path.as_bytes()), &self.edit.at);
-            }
         }
         Ok(outcomes)
     }
@@ -112,24 +106,27 @@ impl Request<'_, '_> {
                 TreeError::NoAuth
             });
         }
-        let needs_key = parent.as_ref().is_some_and(|parent| !parent.is_key);
+        let is_parent_explicit = parent.as_ref().is_some_and(Node::is_explicit);
         let parent = parent.or_else(|| self.ancestor_of_presumed(parent_path));
         let parent = parent.ok_or(TreeError::NoNode)?;
         self.check_acl(&parent, CREATE)?;
         require(self.edit.tree.prefix.allows(path), TreeError::BadArguments)?;
         require(!exists, TreeError::NodeExists)?;
         require(parent.kind.lease() == 0, TreeError::NoChildrenForEphemerals)?;
-        // The validator did not know the number, so it missed the schemas whose patterns depend on it.
-        let was_missed = create.sequential && self.has_schema(path, name.len() - create.path.len());
-        require(self.is_data_valid && !was_missed, TreeError::SchemaViolation)?;
-
-        if needs_key {
-            self.keep_implied(parent_path);
-        }
-        let (path, at) = (Key::copy_from(path), self.edit.at);
+        let at = self.edit.at;
         let mut node = Node::new(at.zxid, at.time_unix_ms);
         (node.kind, node.acl) = (create.kind, acl);
-        self.edit.put(&path, &mut node, create.data.as_ref());
+        self.edit.set_first_data(path, &mut node, create.data.as_deref());
+        // The validator did not know the number, so it missed the schemas whose patterns depend on it.
+        let was_missed =
+            create.sequential && node.is_key && self.edit.has_schema(path, name.len() - create.path.len());
+        require(self.is_data_valid && !was_missed, TreeError::SchemaViolation)?;
+
+        if !is_parent_explicit {
+            self.keep_parent(parent_path);
+        }
+        let path = Key::copy_from(path);
+        self.edit.write_key(&path, &node, create.data.as_ref());
         let stat = node.stat();
         self.edit.tree.add(&path, node, &at);
         Ok(OpOutcome::Create { path: name, stat })
@@ -150,8 +147,8 @@ impl Request<'_, '_> {
         check_version(node.version, version)?;
         require(node.children == 0, TreeError::NotEmpty)?;
 
-        if !parent.is_key && parent.children == 1 {
-            self.keep_implied(parent_path);
+        if !parent.is_explicit() && parent.children == 1 {
+            self.keep_parent(parent_path);
         }
         self.edit.delete(&path);
         self.edit.tree.remove(&path, &self.edit.at);
@@ -164,7 +161,8 @@ impl Request<'_, '_> {
         check_version(node.version, version)?;
         require(self.is_data_valid, TreeError::SchemaViolation)?;
 
-        self.edit.put(&path, &mut node, data);
+        node.set_data(data.map(Bytes::as_ref));
+        self.edit.write_key(&path, &node, data);
         node.count_change(&self.edit.at);
         let stat = node.stat();
         self.edit.tree.change(&path, node, &self.edit.at);
@@ -176,16 +174,12 @@ impl Request<'_, '_> {
         let acl = self.resolve(acl)?;
         let (shared, mut node) = self.target(path, ADMIN)?;
         check_version(node.aversion, version)?;
-        require(
-            node.is_key || !self.has_schema(path, usize::MAX),
-            TreeError::SchemaViolation,
-        )?;
 
-        if node.is_key {
+        if node.is_explicit() {
             self.work_bytes += node.data_length as usize;
             self.edit.touch(&shared);
         } else {
-            self.edit.put(&shared, &mut node, Some(&Bytes::new()));
+            self.make_explicit(&shared, &mut node);
         }
         node.acl = acl;
         node.aversion = next_version(node.aversion);
@@ -195,39 +189,25 @@ impl Request<'_, '_> {
         Ok(OpOutcome::SetAcl(stat))
     }
 
-    /// Turns an implied parent into an empty key, because ZooKeeper's clients expect it to outlive its
-    /// children. It stays implied if that key would bypass a role or a schema.
-    fn keep_implied(&mut self, path: &[u8]) {
-        if !BUILT_IN.contains(&path)
-            && self.rights().may_write(path)
-            && !self.has_schema(path, usize::MAX)
-            && let Some((path, mut node)) = self.edit.tree.copy(path)
-        {
-            self.edit.put(&path, &mut node, Some(&Bytes::new()));
+    /// Keeps an implied or presumed parent, because ZooKeeper's clients expect it and its counter of sequential
+    /// names to outlive its children.
+    fn keep_parent(&mut self, path: &[u8]) {
+        if !BUILT_IN.contains(&path) {
+            self.edit.tree.imply(path, &self.edit.at);
+            let (path, mut node) = self.edit.tree.copy(path).expect("the parent was implied");
+            self.make_explicit(&path, &mut node);
             self.edit.tree.store(&path, node);
         }
     }
 
-    /// A multi that deletes all that it creates changes only parents, so it writes one of their keys again.
-    /// Returns `false` if it may write no such key; its changes then have no revision and must be dropped.
-    fn ensure_revision(&mut self) -> bool {
-        if !self.edit.has_writes() {
-            let events = self
-                .edit
-                .tree
-                .events
-                .after(self.edit.state.revision)
-                .into_iter()
-                .flatten();
-            let parent = events
-                .filter(|event| event.kind == EventKind::ChildrenChanged)
-                .map(|event| event.path.clone())
-                .find(|path| self.edit.value(path).is_some() && self.rights().may_write(path.as_bytes()));
-            if let Some(parent) = parent {
-                self.edit.touch(&parent);
-            }
+    /// Gives a node an empty key, or pins it if that key would bypass a role or a schema.
+    fn make_explicit(&mut self, path: &Key, node: &mut Node) {
+        if self.rights().may_write(path.as_bytes()) {
+            self.edit.set_first_data(path.as_bytes(), node, Some(b""));
+        } else {
+            node.pin();
         }
-        self.edit.has_writes()
+        self.edit.write_key(path, node, None);
     }
 
     /// Returns the nearest ancestor of a presumed node, which decides whether nodes may be created below it.
@@ -256,12 +236,6 @@ impl Request<'_, '_> {
         let resolved = acl.resolve(&self.write.ids)?;
         self.work_bytes += resolved.size_bytes();
         Ok(resolved)
-    }
-
-    /// Returns whether a schema applies to a node, with a pattern that reaches into the last `tail_bytes`.
-    fn has_schema(&self, path: &[u8], tail_bytes: usize) -> bool {
-        let key = self.edit.tree.prefix.key_of(path);
-        self.edit.state.rules.has_schema_for(&key, tail_bytes)
     }
 
     fn rights(&self) -> Rights<'_> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use triomphe::Arc;
 
 use super::acl::AclPool;
+use super::deleted::DeletedAcls;
 use super::events::EventLog;
 use super::path::{BUILT_IN, Prefix, directory_of, parent_of};
 use super::{EventKind, Node, TreeEvent};
@@ -27,6 +28,7 @@ pub(crate) struct Tree {
     /// The paths of the container and TTL nodes.
     pub(super) reapable: Map<Key, ()>,
     pub(super) acls: AclPool,
+    pub deleted: DeletedAcls,
     pub events: EventLog,
     pub size_bytes: u64,
 }
@@ -41,11 +43,12 @@ pub(super) struct Stamp {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     /// A request of a session, or the reaping of a node.
     Nodes,
     /// A command that writes keys and does not know the tree.
     Keys,
+    Rollback,
     Import,
 }
 
@@ -98,12 +101,28 @@ impl Tree {
         }
     }
 
-    /// Adds a new node and implies its missing ancestors. The path is valid, which bounds the recursion.
-    pub(super) fn add(&mut self, path: &Key, node: Node, at: &Stamp) {
-        let parent = parent_of(path.as_bytes());
-        if !self.nodes.contains_key(parent) {
-            self.add(&Key::copy_from(parent), Node::new(at.zxid, at.time_unix_ms), at);
+    /// Implies a node and its ancestors if they are missing. The path is valid, which bounds the recursion.
+    pub(super) fn imply(&mut self, path: &[u8], at: &Stamp) {
+        if !self.nodes.contains_key(path) {
+            let node = self.derive(path, at);
+            self.add(&Key::copy_from(path), node, at);
         }
+    }
+
+    /// Implies the parent of a new node for which nobody has given an ACL, and returns that node. It inherits
+    /// the ACL of its parent, because an open one would expose a part of a protected subtree.
+    pub(super) fn derive(&mut self, path: &[u8], at: &Stamp) -> Node {
+        self.imply(parent_of(path), at);
+        let parent = self.get(parent_of(path)).expect("the parent was implied");
+        let former = self.deleted.get(path).filter(|_| at.source == Source::Rollback);
+        Node {
+            acl: former.unwrap_or(&parent.acl).clone(),
+            ..Node::new(at.zxid, at.time_unix_ms)
+        }
+    }
+
+    /// Adds a new node whose parent exists.
+    pub(super) fn add(&mut self, path: &Key, node: Node, at: &Stamp) {
         self.emit(EventKind::Created, path, &node, at);
         self.store(path, node);
         self.update_parent(path.as_bytes(), 1, at);
@@ -120,13 +139,21 @@ impl Tree {
         let node = self.nodes.remove(path).expect("the node was looked up");
         self.release(path, &node);
         self.emit(EventKind::Deleted, path, &node, at);
-        self.update_parent(path.as_bytes(), -1, at);
+        let is_parent_open = self.update_parent(path.as_bytes(), -1, at).acl.is_open();
+        // A rollback restores no ephemeral node, and an open ACL below an open one is inherited.
+        if node.kind.lease() == 0 {
+            if node.acl.is_open() && is_parent_open {
+                self.deleted.remove(path);
+            } else {
+                self.deleted.insert(path.clone(), node.acl.clone());
+            }
+        }
     }
 
     /// Removes a node if nothing implies it any more, and likewise its ancestors.
-    pub(super) fn prune(&mut self, mut path: &[u8], at: &Stamp) {
+    fn prune(&mut self, mut path: &[u8], at: &Stamp) {
         while let Some((shared, node)) = self.nodes.get_key_value(path)
-            && !node.is_key
+            && !node.is_explicit()
             && !is_needed(path, node)
         {
             self.remove(&shared.clone(), at);
@@ -134,7 +161,7 @@ impl Tree {
         }
     }
 
-    /// Handles the deletion of a node's key. A node that stays keeps its ACL, which guards its children.
+    /// Handles the deletion of a node's key or pin. A node that stays keeps the ACL that guards its children.
     pub(super) fn remove_key(&mut self, path: &Key, mut node: Node, at: &Stamp) {
         if is_needed(path.as_bytes(), &node) {
             node.set_record(None);
@@ -146,7 +173,7 @@ impl Tree {
         }
     }
 
-    fn update_parent(&mut self, child: &[u8], added: i32, at: &Stamp) {
+    fn update_parent(&mut self, child: &[u8], added: i32, at: &Stamp) -> &Node {
         let (path, mut parent) = self.copy(parent_of(child)).expect("a node has a parent");
         parent.children += added;
         // The source of an import has counted the child already.
@@ -155,7 +182,7 @@ impl Tree {
             parent.creations = parent.creations.wrapping_add(added.max(0));
         }
         // A rollback or a restore brings sequential nodes back as keys. Their names must not be issued again.
-        if at.source == Source::Keys
+        if matches!(at.source, Source::Keys | Source::Rollback)
             && added > 0
             && let Some(number) = sequence_number(child)
         {
@@ -163,7 +190,9 @@ impl Tree {
         }
         parent.is_imported &= at.source == Source::Import;
         self.emit(EventKind::ChildrenChanged, &path, &parent, at);
-        *self.nodes.get_mut(&path).expect("a node has a parent") = Arc::new(parent);
+        let stored = Arc::make_mut(self.nodes.get_mut(&path).expect("a node has a parent"));
+        *stored = parent;
+        stored
     }
 
     fn emit(&mut self, kind: EventKind, path: &Key, node: &Node, at: &Stamp) {
@@ -179,7 +208,7 @@ impl Tree {
     }
 }
 
-/// Returns whether a node exists even without a key.
+/// Returns whether a node exists even without a key or a pin.
 pub(super) fn is_needed(path: &[u8], node: &Node) -> bool {
     node.children > 0 || BUILT_IN.contains(&path)
 }

@@ -84,13 +84,14 @@ impl<'a> TreeView<'a> {
 
     /// Returns the values of a command that schemas must validate, each with its index for
     /// [`PutViolation::put`](crate::PutViolation::put) and its key. The key of a sequential node ends with
-    /// `##########`.
+    /// `##########`. New directories are omitted, because they get no key if a schema applies.
     pub fn values(self, command: &TreeCommand) -> Vec<(u32, Bytes, Bytes)> {
         let value = |index, path: &str, data: &Option<Bytes>| {
             let key = self.tree.prefix.key_of(path.as_bytes()).into_owned();
             (index, Bytes::from(key), data.clone().unwrap_or_default())
         };
         let of_op = |(index, op): (u32, &Op)| match op {
+            Op::Create(create) if create.kind.is_directory(create.data.as_deref()) => None,
             Op::Create(create) => {
                 let number = if create.sequential { UNKNOWN_NUMBER } else { "" };
                 Some(value(index, &format!("{}{number}", create.path), &create.data))
@@ -102,7 +103,7 @@ impl<'a> TreeView<'a> {
             TreeCommand::Write(write) => (0..).zip(&write.ops).filter_map(of_op).collect(),
             TreeCommand::Import(import) => (0..)
                 .zip(&import.nodes)
-                .filter(|(_, node)| !node.is_plain_built_in())
+                .filter(|(_, node)| !NodeKind::Persistent.is_directory(node.data.as_deref()))
                 .map(|(index, node)| value(index, &node.path, &node.data))
                 .collect(),
             _ => Vec::new(),
@@ -151,7 +152,7 @@ impl<'a> NodeView<'a> {
         self.node.kind
     }
 
-    /// Returns whether the node has a key. Otherwise it is implied or built in.
+    /// Returns whether the node has a key. Otherwise it is implied, pinned or built in.
     pub fn is_key(&self) -> bool {
         self.node.is_key
     }

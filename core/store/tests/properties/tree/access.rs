@@ -66,8 +66,10 @@ fn a_user_reaches_its_prefix_without_writing_outside_it() {
     assert_eq!(zk.store.state().key_count(), 2);
     zk.ok(delete("/shop/prod/a"));
     zk.ok(delete("/shop/prod/b"));
-    assert_eq!(zk.store.state().tree().unwrap().node_count(), 4);
+    assert_eq!(zk.events(), "Deleted /shop/prod/b, ChildrenChanged /shop/prod");
+    assert_eq!(zk.store.state().key_count(), 0);
 
+    let mut zk = shop();
     zk.admin(write(&[], vec![set_acl("/", acl(1, "world", "anyone"))]));
     assert_eq!(zk.error(create("/shop/prod/a")), NoAuth);
 }
@@ -113,7 +115,13 @@ fn roles_apply_to_the_final_name_and_to_the_kind_of_access() {
     assert_eq!((zk.exists("/a"), zk.error(create("/a/b"))), (Err(NoNode), NoAuth));
 }
 
-fn bind(zk: &mut Fixture, pattern: &str) {
+fn sequential_with_data(path: &str) -> Op {
+    create_with(path, |create| {
+        (create.sequential, create.data) = (true, Some(bytes("1")))
+    })
+}
+
+pub fn bind(zk: &mut Fixture, pattern: &str) {
     zk.admin(Command::SetSchema(SetSchema {
         pattern: bytes(pattern),
         schema: Some(SchemaRule::default()),
@@ -125,11 +133,18 @@ fn bind(zk: &mut Fixture, pattern: &str) {
 fn a_violation_fails_its_operation() {
     let mut zk = Fixture::new();
     bind(&mut zk, "/*");
-    let ops = vec![sequential("/a"), check_version("/", 0), set("/", Some("x"))];
+    let ops = vec![
+        sequential_with_data("/a"),
+        create("/directory"),
+        set("/", Some("x")),
+    ];
     let Command::Tree(command) = write(&[], ops.clone()) else {
         unreachable!()
     };
-    let expected = [(0, bytes("/a##########"), bytes("")), (2, bytes("/"), bytes("x"))];
+    let expected = [
+        (0, bytes("/a##########"), bytes("1")),
+        (2, bytes("/"), bytes("x")),
+    ];
     assert_eq!(zk.store.state().tree().unwrap().values(&command), expected);
     assert_eq!(
         zk.apply(*command),
@@ -151,14 +166,85 @@ fn no_key_appears_that_the_validator_has_not_seen() {
     for pattern in ["/a*", "/a/n*", "/a/m0*", "/a/k0000000002"] {
         bind(&mut zk, pattern);
     }
-    let child = zk.ok(sequential("/a/n"));
-    for op in [
-        sequential("/a/m"),
-        sequential("/a/k"),
-        set_acl("/a", Acl::default()),
-    ] {
-        assert_eq!(zk.error(op), SchemaViolation);
+    let child = zk.ok(sequential_with_data("/a/n"));
+    for path in ["/a/m", "/a/k"] {
+        assert_eq!(zk.error(sequential_with_data(path)), SchemaViolation);
     }
+    zk.ok(set_acl("/a", Acl::default()));
     assert!(!zk.has_key("/a"));
-    zk.multi([delete(&child), delete("/a/b"), delete("/a")]).unwrap();
+    for path in [&child, "/a/b", "/a"] {
+        zk.ok(delete(path));
+    }
+}
+
+#[test]
+fn a_directory_below_a_schema_has_no_key_until_it_has_data() {
+    let mut zk = Fixture::new();
+    bind(&mut zk, "/*");
+    zk.ok(create("/a"));
+    assert_eq!(zk.events(), "Created /a, ChildrenChanged /");
+    zk.ok(create_as("/a/b", NodeKind::Container));
+    zk.store = crate::reload(&zk.store.state());
+    assert!(!zk.has_key("/a") && !zk.has_key("/a/b"));
+    zk.multi([create("/a/b/c"), delete("/a/b/c")]).unwrap();
+    zk.admin(TreeCommand::Reap {
+        paths: vec!["/a/b".into()],
+    });
+    assert_eq!(zk.events(), "Deleted /a/b, ChildrenChanged /a");
+    assert_eq!(zk.data("/a"), Ok(None));
+    zk.ok(set("/a", Some("1")));
+    zk.admin(delete_keys("/a", ""));
+    assert_eq!(zk.exists("/a"), Err(NoNode));
+
+    let Command::Tree(command) = write(&[], vec![create_as("/e", EPHEMERAL), set("/e", None)]) else {
+        unreachable!()
+    };
+    assert_eq!(zk.store.state().tree().unwrap().values(&command).len(), 2);
+}
+
+#[test]
+fn a_parent_outside_the_roles_keeps_its_counter() {
+    let mut zk = shop();
+    let lock = create_with("/shop/prod/n", |create| {
+        (create.sequential, create.kind) = (true, EPHEMERAL)
+    });
+    for number in 0..2 {
+        assert_eq!(zk.ok(lock.clone()), format!("/shop/prod/n{number:010}"));
+        zk.admin(close(0));
+        zk.store = crate::reload(&zk.store.state());
+        zk.admin(open(SESSION));
+    }
+}
+
+#[test]
+fn nodes_without_an_acl_of_their_own_inherit_one() {
+    let mut zk = shop();
+    zk.ids = vec![Id::new("digest", "ann:hash")];
+    zk.admin(write(&zk.ids, vec![set_acl("/", acl(31, "auth", ""))]));
+    zk.ok(create("/shop/prod/open"));
+    zk.admin(put("/shop/prod/a/b", 0));
+    zk.stat("/shop/prod/a/b");
+    zk.ids.clear();
+    assert_eq!(zk.data("/shop/prod/a/b"), Err(NoAuth));
+    assert_eq!(zk.error(delete("/shop/prod/open")), NoAuth);
+}
+
+#[test]
+fn a_rollback_restores_the_acls_of_deleted_nodes() {
+    let mut zk = Fixture::new();
+    zk.multi([
+        create("/a"),
+        create("/a/open"),
+        set_acl("/a", acl(31, "digest", "ann:hash")),
+    ])
+    .unwrap();
+    let revision = zk.zxid();
+    zk.admin(delete_keys("/a", "/b"));
+    zk.store = crate::reload(&zk.store.state());
+    zk.admin(roll_back(revision));
+    assert_eq!(zk.data("/a"), Err(NoAuth));
+    zk.stat("/a/open");
+    zk.admin(delete_keys("/a", "/b"));
+    zk.admin(put("/a", 0));
+    zk.stat("/a");
 }

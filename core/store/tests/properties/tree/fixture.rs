@@ -42,6 +42,15 @@ impl Fixture {
             .unwrap()
     }
 
+    /// Wraps a command as a validator does that finds no violation.
+    pub fn accepted(&self, command: impl Into<Command>) -> Command {
+        Command::Validated(Validated {
+            schema_revision: self.store.state().schema_revision(),
+            violations: Vec::new(),
+            command: Box::new(command.into()),
+        })
+    }
+
     /// Runs operations whose data a validator has accepted.
     pub fn multi(&mut self, ops: impl IntoIterator<Item = Op>) -> Result<Vec<OpOutcome>, OpFailure> {
         self.validated(ops.into_iter().collect(), Vec::new())
@@ -165,6 +174,15 @@ pub fn delete_keys(key: &str, range_end: &str) -> Command {
         key: bytes(key),
         range_end: bytes(range_end),
         prev_kv: false,
+    })
+}
+
+pub fn roll_back(revision: i64) -> Command {
+    Command::Rollback(Rollback {
+        key: bytes("\0"),
+        range_end: bytes("\0"),
+        revision,
+        planned_at: i64::MAX,
     })
 }
 

@@ -10,6 +10,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::access::{bind, user_of};
 use super::fixture::*;
 use super::model::{Model, Node, Nodes, is_built_in, parent};
 use crate::{config, reload};
@@ -40,6 +41,9 @@ fn key_of(prefix: &str, path: &str) -> Bytes {
 }
 
 fn path_of(prefix: &str, key: &[u8]) -> Option<String> {
+    if key.starts_with(b"/_cfgstore/") {
+        return None;
+    }
     if key == key_of(prefix, "/") {
         return Some("/".into());
     }
@@ -140,12 +144,7 @@ fn any_key_command(prefix: &'static str) -> BoxedStrategy<Command> {
             2 => txn(vec![TxnOp::Put(put), TxnOp::DeleteRange(delete)]),
             3 => txn(vec![TxnOp::DeleteRange(delete), TxnOp::Put(put)]),
             4 => Command::Compact(Compact { revision }),
-            5 => Command::Rollback(Rollback {
-                key: bytes("\0"),
-                range_end: bytes("\0"),
-                revision,
-                planned_at: i64::MAX,
-            }),
+            5 => roll_back(revision),
             6 => Command::LeaseRevoke(LeaseRevoke { id: lease.abs() }),
             7 => Command::LeaseGrant(LeaseGrant {
                 id: LEASE,
@@ -189,6 +188,19 @@ fn nodes_of(tree: TreeView<'_>) -> Nodes {
         .collect()
 }
 
+fn deleted_acls(state: &State) -> BTreeMap<String, Acl> {
+    let mut acls = BTreeMap::new();
+    codec::encode_rules(state, |item| {
+        codec::decode_rule(item).map(|item| {
+            if let codec::RuleItem::DeletedNode { path, acl } = item {
+                acls.insert(str::from_utf8(&path).unwrap().to_owned(), acl);
+            }
+        })
+    })
+    .unwrap();
+    acls
+}
+
 /// Checks that the nodes are exactly the keys, their ancestors and the built-in ones.
 fn check_keys(state: &State, nodes: &Nodes, prefix: &str) {
     let all = Range {
@@ -218,7 +230,7 @@ fn check_keys(state: &State, nodes: &Nodes, prefix: &str) {
 }
 
 fn check_reads(tree: TreeView<'_>, nodes: &Nodes, now_ms: i64) {
-    let (caller, ids) = (Caller::default(), [Id::new("super", "")]);
+    let (caller, ids) = (Caller::internal(), [Id::new("super", "")]);
     let reader = tree.reader(&caller, &ids).unwrap();
     for (index, (path, node)) in nodes.iter().enumerate() {
         let directory = format!("{}/", path.trim_end_matches('/'));
@@ -266,6 +278,8 @@ fn check_effect(
         nodes: nodes_of(old),
         events: Vec::new(),
         zxid: old.zxid() + 1,
+        deleted: deleted_acls(before),
+        is_rollback: matches!(command, Command::Rollback(_)),
         now_ms,
     };
     let events = new.events_after(before.revision()).unwrap();
@@ -294,6 +308,7 @@ fn check_effect(
         ),
     }
     assert_eq!(nodes_of(new), model.nodes);
+    assert_eq!(deleted_acls(after), model.deleted);
     assert_eq!(
         Vec::from_iter(events.map(|event| (event.kind, event.path().to_owned()))),
         model.events
@@ -336,6 +351,36 @@ fn run(prefix: &str, commands: Vec<Command>) {
     }
 }
 
+/// Runs commands where roles and schemas forbid some empty keys. The model does not know pinned nodes.
+fn run_restricted(commands: Vec<(Command, bool)>) {
+    let mut zk = user_of(PermissionKind::ReadWrite, "/a/b/", "/a/b0");
+    for pattern in ["/", "/a/b*"] {
+        bind(&mut zk, pattern);
+    }
+    for (step, (mut command, is_user)) in (0..).zip(commands) {
+        let (before, now_ms) = (zk.store.state(), step * STEP_MS);
+        if command.has_puts() {
+            command = zk.accepted(command);
+        }
+        let caller = if is_user {
+            zk.caller.clone()
+        } else {
+            Caller::internal()
+        };
+        let mut restarted = reload(&before);
+        assert_eq!(
+            zk.store.apply(now_ms, &caller, &command),
+            restarted.apply(now_ms, &caller, &command)
+        );
+        let after = zk.store.state();
+        assert_eq!(content(&restarted.state()), content(&after));
+        let (old, new) = (before.tree().unwrap(), after.tree().unwrap());
+        assert!(after.revision() > before.revision() || nodes_of(old) == nodes_of(new));
+        assert_eq!(new.events_after(after.revision()).unwrap().count(), 0);
+        check_reads(new, &nodes_of(new), now_ms);
+    }
+}
+
 proptest! {
     #![proptest_config(config(128))]
 
@@ -346,6 +391,13 @@ proptest! {
         })
     ) {
         run(prefix, [first, then].concat());
+    }
+
+    #[test]
+    fn pinned_nodes_are_equal_on_all_members(
+        commands in vec((any_command("/"), proptest::bool::weighted(0.3)), 0..60)
+    ) {
+        run_restricted(commands);
     }
 
     #[test]

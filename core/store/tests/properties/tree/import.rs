@@ -104,3 +104,28 @@ fn a_deleted_node_returns_only_on_request() {
     zk.admin(import(&nodes, &[], true));
     assert!(zk.has_key("/a"));
 }
+
+#[test]
+fn directories_are_imported_below_a_schema() {
+    let mut zk = Fixture::new();
+    super::access::bind(&mut zk, "/*");
+    let mut nodes = [node("/q", 20, 0)];
+    assert_eq!(
+        zk.store
+            .state()
+            .tree()
+            .unwrap()
+            .values(&import(&nodes, &[], false)),
+        []
+    );
+    for must_exist in [false, true] {
+        nodes[0].must_exist = must_exist;
+        zk.admin(zk.accepted(import(&nodes, &[], false)));
+        assert_eq!(
+            (zk.stat("/q"), zk.has_key("/q"), zk.store.revision()),
+            (nodes[0].stat, false, 2)
+        );
+    }
+    zk.admin(zk.accepted(import(&[], &["/q"], false)));
+    assert_eq!(zk.events(), "Deleted /q, ChildrenChanged /");
+}

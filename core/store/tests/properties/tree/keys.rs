@@ -84,3 +84,22 @@ fn the_loader_refuses_a_missing_or_outdated_node() {
         assert!(matches!(load(&state, skipped), Err(LoadError::Node { .. })));
     }
 }
+
+#[test]
+fn an_outdated_backup_keeps_pinned_nodes() {
+    let mut zk = Fixture::new();
+    super::access::bind(&mut zk, "/*");
+    zk.multi([create("/q"), create("/q/a"), delete("/q/a")]).unwrap();
+    let state = zk.store.state();
+    let mut loader = StateLoader::new(StateHeader::of(&state)).unwrap();
+    codec::encode_rules(&state, |item| loader.rule(codec::decode_rule(item).unwrap())).unwrap();
+    for record in state.records_in_seq_order() {
+        loader.record(codec::RecordView::of(&record)).unwrap();
+    }
+    loader.derive_nodes();
+    codec::encode_nodes(&state, |item| {
+        codec::decode_node(item).map(|node| loader.outdated_node(node, state.revision()))
+    })
+    .unwrap();
+    assert_eq!(Fixture::on(loader.finish().unwrap()).stat("/q"), zk.stat("/q"));
+}

@@ -118,3 +118,21 @@ fn a_slice_of_nodes_to_reap_fits_into_a_command() {
         (17, slice.paths.last())
     );
 }
+
+#[test]
+fn all_members_forget_the_same_acls_of_deleted_nodes() {
+    let mut zk = Fixture::new();
+    let protected = |path: &str| create_with(path, |create| create.acl = acl_of_size(MAX_ACL_BYTES));
+    zk.multi([protected("/older"), protected("/newer")]).unwrap();
+    let revision = zk.zxid();
+    for path in ["/older", "/newer"] {
+        zk.ok(delete(path));
+        zk.store = crate::reload(&zk.store.state());
+        for other in (0..600).map(|number| format!("{path}{number}")) {
+            zk.multi([protected(&other), delete(&other)]).unwrap();
+        }
+    }
+    zk.admin(roll_back(revision));
+    zk.stat("/older");
+    assert_eq!(zk.exists("/newer"), Err(TreeError::NoAuth));
+}

@@ -52,6 +52,9 @@ pub struct Model {
     pub events: Vec<(EventKind, String)>,
     pub zxid: i64,
     pub now_ms: i64,
+    /// The ACLs of deleted nodes.
+    pub deleted: BTreeMap<String, Acl>,
+    pub is_rollback: bool,
 }
 
 pub fn parent(path: &str) -> &str {
@@ -91,12 +94,20 @@ impl Model {
         let stat = &mut self.nodes.entry(path.into()).or_default().stat;
         [stat.czxid, stat.mzxid, stat.pzxid] = [self.zxid; 3];
         [stat.ctime, stat.mtime] = [self.now_ms; 2];
+        let former = self.deleted.get(path).filter(|_| self.is_rollback);
+        self.node(path).acl = former.unwrap_or(&self.nodes[parent(path)].acl).clone();
         self.count_child(EventKind::Created, path, 1);
         self.node(path)
     }
 
     fn remove(&mut self, path: &str) {
-        self.nodes.remove(path);
+        let node = self.nodes.remove(path).unwrap();
+        if node.stat.ephemeral_owner == 0 {
+            self.deleted.remove(path);
+            if [&node.acl, &self.nodes[parent(path)].acl] != [&Acl::default(); 2] {
+                self.deleted.insert(path.into(), node.acl);
+            }
+        }
         self.count_child(EventKind::Deleted, path, -1);
         let above = self.node(parent(path));
         if !above.is_key && above.stat.num_children == 0 && !is_built_in(parent(path)) {
@@ -151,17 +162,7 @@ impl Model {
         let before = self.clone();
         let run = |(index, op)| self.run(op).map_err(|error| OpFailure { index, error });
         let result: Result<Vec<_>, _> = ops.iter().enumerate().map(run).collect();
-        // Changes need a revision, and a revision needs a key that exists before or after it.
-        let has_key = |path: &String| {
-            [&before, self]
-                .iter()
-                .any(|model| model.nodes.get(path).is_some_and(|node| node.is_key))
-        };
-        let has_revision = self.events.iter().any(|(_, path)| has_key(path))
-            || ops
-                .iter()
-                .any(|op| matches!(op, Op::SetAcl { path, .. } if has_key(path)));
-        if result.is_err() || !has_revision {
+        if result.is_err() {
             *self = before;
         }
         result

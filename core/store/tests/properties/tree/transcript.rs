@@ -91,6 +91,13 @@ fn a_multi_that_cancels_itself_out_has_events() {
         .unwrap();
     let expected = "Created /t/p, ChildrenChanged /t, DataChanged /t/p, Deleted /t/p, ChildrenChanged /t";
     assert_eq!(zk.events(), expected);
+    zk.multi([sequential("/n"), delete("/n0000000001")]).unwrap();
+    assert_eq!(zk.ok(sequential("/n")), "/n0000000002");
+}
+
+#[test]
+fn the_acl_of_the_configuration_has_no_version() {
+    assert_eq!(Fixture::new().stat("/zookeeper/config").aversion, -1);
 }
 
 #[test]
