@@ -73,8 +73,9 @@ fn existing_keys_become_nodes_and_the_prefix_is_final() {
 }
 
 #[test]
-fn the_tree_waits_for_a_leader_and_for_all_members() {
-    let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &["--zookeeper-reap-interval=20ms"]);
+fn the_tree_waits_for_all_members_and_any_leader_maintains_it() {
+    let flags = ["--zookeeper-reap-interval=20ms", "--quota-backend-bytes=200000"];
+    let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &flags);
     cluster.wait_caught_up();
     (0..3).for_each(|index| cluster.kill(index));
     let addresses = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
@@ -110,6 +111,13 @@ fn the_tree_waits_for_a_leader_and_for_all_members() {
     let mut client = wait_for("a session", || connect(1 - loser).ok());
     run(&mut client, with_ttl("/short", 1).into()).unwrap();
     deleted(&mut client, "/short");
+    for _ in 0..15 {
+        client.succeed(set("/", &"x".repeat(10_000)));
+    }
+    cluster.wait_caught_up();
+    wait_until("the history is compacted", || {
+        cluster.metric(2, "cfgstore_store_history_bytes") < 100_000.0
+    });
 }
 
 #[test]
