@@ -1,6 +1,8 @@
 //! A client for one connection, which can send requests without waiting for earlier responses.
 
 mod reply;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::collections::VecDeque;

@@ -19,6 +19,8 @@ mod node;
 pub mod opcode;
 mod request;
 mod response;
+#[cfg(test)]
+mod tests;
 
 pub use client::{Client, ClientError, Event, Incoming, Reply};
 pub use connect::{ConnectRequest, ConnectResponse};
