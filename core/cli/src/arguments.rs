@@ -11,6 +11,7 @@ mod security;
 mod tls;
 mod users;
 mod wait;
+mod zookeeper;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ pub use security::{Security, SourceSecurity};
 pub use tls::{TlsCommand, TlsInit};
 pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
 pub use wait::Wait;
+pub use zookeeper::{Import, ZookeeperCommand};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -47,6 +49,7 @@ Examples:
   cfgctl --endpoints http://a:2379 snapshot save backup.db
   cfgctl --endpoints http://a:2379 mirror save seed.snap
   cfgctl --endpoints http://a:2379 migrate --from http://etcd:2379
+  cfgctl --endpoints http://a:2379 zookeeper import --from zk1:2181,zk2:2181 --follow
 
 Without --endpoints, cfgctl uses the embedded store of this host, and starts it if it is not running, as the PHP \
 extension does.
@@ -58,6 +61,7 @@ Exit codes:
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
   10 any other error                       8  --wait: the change is stored, but not confirmed everywhere
 `diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
+`zookeeper import` exits with 8 if it has copied the tree, but the source still changes.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).";
 
 /// Command-line client for cfgstore and etcd.
@@ -149,6 +153,9 @@ pub enum Command {
     /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
     /// differ. Users and roles are not copied; `snapshot restore` preserves them.
     Migrate(Migrate),
+    /// Move from a ZooKeeper ensemble
+    #[command(subcommand)]
+    Zookeeper(ZookeeperCommand),
     /// Work with this host's shared-memory copy of the store
     #[command(subcommand)]
     Mirror(MirrorCommand),

@@ -77,7 +77,8 @@ impl Failure {
         }
     }
 
-    /// A write succeeded, but `--wait` could not confirm it on every host.
+    /// A write succeeded, but `--wait` could not confirm it on every host, or an import could not confirm
+    /// that its copy is current.
     pub fn unconfirmed(message: &str) -> Failure {
         Failure {
             code: UNCONFIRMED,

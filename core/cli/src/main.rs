@@ -15,6 +15,7 @@ mod mirror;
 mod notify;
 mod operate;
 mod output;
+mod retry;
 mod schema;
 mod security;
 mod signals;
@@ -24,6 +25,7 @@ mod time;
 mod tls;
 mod users;
 mod value;
+mod zookeeper;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -31,7 +33,7 @@ use std::time::Duration;
 use cfgstore_client::{Address, Client, DeleteOptions, Error, Options, PutOptions, Range, WatchOptions};
 use clap::Parser;
 
-use arguments::{Arguments, Command, Connection, KeysCommand, TlsCommand};
+use arguments::{Arguments, Command, Connection, KeysCommand, TlsCommand, ZookeeperCommand};
 use failure::Failure;
 use hosts::Waiter;
 use output::Output;
@@ -55,6 +57,9 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
     let done = match arguments.command {
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
         Command::Migrate(migrate) => migrate::run(connection, &migrate, output).await,
+        Command::Zookeeper(ZookeeperCommand::Import(import)) => {
+            zookeeper::import(connection, &import, output).await
+        }
         Command::Mirror(command) => mirror::run(connection, command, output).await,
         Command::Notify(command) => notify::run(connection, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,

@@ -38,10 +38,10 @@ pub fn of_endpoints(given: &Security) -> Result<Resolved, Failure> {
 pub fn of_source(given: &SourceSecurity) -> Result<Resolved, Failure> {
     let settings = SecuritySettings {
         password_file: given.from_password_file.clone(),
-        ca_file: given.from_cacert.clone(),
-        cert_file: given.from_cert.clone(),
-        key_file: given.from_key.clone(),
-        server_name: given.from_server_name.clone(),
+        ca_file: given.tls.from_cacert.clone(),
+        cert_file: given.tls.from_cert.clone(),
+        key_file: given.tls.from_key.clone(),
+        server_name: given.tls.from_server_name.clone(),
         ..SecuritySettings::default()
     };
     resolve(with_user(settings, given.from_user.as_ref()), " at the source")

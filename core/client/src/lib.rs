@@ -72,6 +72,7 @@ mod txn;
 pub mod upstream;
 mod users;
 mod watch;
+pub mod zookeeper;
 
 pub use cfgstore_documents as documents;
 pub use cfgstore_seal::{self as seal, LiveKeyring};

@@ -226,6 +226,18 @@ impl Context {
         caller: Caller,
         command: Command,
     ) -> Result<Done, Status> {
+        self.propose_validated(limits, caller, command)
+            .await?
+            .map_err(errors::of_command)
+    }
+
+    /// Like [`propose_authorized`](Context::propose_authorized). The inner error comes from the store.
+    pub async fn propose_validated(
+        &self,
+        limits: CheckLimits,
+        caller: Caller,
+        command: Command,
+    ) -> Result<Result<Done, CommandError>, Status> {
         let proposals = if command.has_puts() {
             MAX_PROPOSAL_ATTEMPTS
         } else {
@@ -242,15 +254,13 @@ impl Context {
             {
                 // The command was validated against outdated schemas. Validate it again.
                 Err(CommandError::SchemasChanged { .. }) => {}
-                applied => return applied.map_err(errors::of_command),
+                applied => return Ok(applied),
             }
         }
         // This is the last attempt. If the schemas change again, nothing is applied and the client can safely
         // retry.
         let validated = self.validator.validated(&self.member.state(), command).await?;
-        self.propose_unvalidated(limits, caller, validated)
-            .await?
-            .map_err(errors::of_command)
+        self.propose_unvalidated(limits, caller, validated).await
     }
 
     /// Returns the limits for commands from clients.

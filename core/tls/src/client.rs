@@ -104,6 +104,15 @@ impl Connector {
         self.handshake(host, socket, b"http/1.1").await
     }
 
+    /// Like [`Connector::connect`], for a protocol that has no ALPN name.
+    pub async fn connect_without_alpn<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: &str,
+        socket: S,
+    ) -> io::Result<ClientStream<S>> {
+        self.handshake(host, socket, b"").await
+    }
+
     async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
@@ -143,7 +152,9 @@ pub(crate) fn configure(
         Some(identity) => builder.with_client_cert_resolver(identity.last_valid()?),
         None => builder.with_no_client_auth(),
     };
-    config.alpn_protocols = vec![alpn.to_vec()];
+    if !alpn.is_empty() {
+        config.alpn_protocols = vec![alpn.to_vec()];
+    }
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config).into())
 }

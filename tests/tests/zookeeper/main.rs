@@ -2,6 +2,7 @@
 
 mod access;
 mod blocking;
+mod import;
 mod limits;
 mod order;
 mod sessions;

@@ -50,6 +50,12 @@ pub struct SourceSecurity {
     /// Like --password-file, for the source
     #[arg(long, help_heading = "Source", value_name = "FILE")]
     pub from_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub tls: SourceTls,
+}
+
+#[derive(Debug, Args)]
+pub struct SourceTls {
     /// Like --cacert, for the source
     #[arg(long, help_heading = "Source", value_name = "FILE")]
     pub from_cacert: Option<PathBuf>,

@@ -1,19 +1,16 @@
 //! Writes to the target in batches.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{Client, Txn};
 
 use crate::failure::Failure;
+use crate::retry;
 
 /// Batches stay below the servers' default limits of 128 operations and 1.5 MiB.
 const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 512 << 10;
-
-/// Maximum attempts per batch. Batches are idempotent, so an unknown outcome is retried too.
-const ATTEMPTS: u32 = 10;
 
 /// Collects changes and writes them in batches.
 pub struct Writer {
@@ -67,17 +64,7 @@ impl Writer {
         if batch.is_empty() || self.dry_run {
             return Ok(());
         }
-        let mut attempt = 0;
-        loop {
-            attempt += 1;
-            let error = match self.client.txn(batch.clone()).await {
-                Ok(_) => return Ok(()),
-                Err(error) => error,
-            };
-            if attempt == ATTEMPTS || !(error.maybe_committed || error.retryable()) {
-                return Err(error.into());
-            }
-            tokio::time::sleep(Duration::from_millis(100) * attempt).await;
-        }
+        retry::idempotent(async || self.client.txn(batch.clone()).await).await?;
+        Ok(())
     }
 }

@@ -19,6 +19,7 @@ pub(crate) mod hash_kv;
 mod health;
 mod history;
 mod hosts;
+mod import;
 mod kv;
 mod lease;
 mod lock;
@@ -41,6 +42,7 @@ use cfgstore_proto::cfgstore::v1::history_server::HistoryServer;
 use cfgstore_proto::cfgstore::v1::hosts_server::HostsServer;
 use cfgstore_proto::cfgstore::v1::notifications_server::NotificationsServer;
 use cfgstore_proto::cfgstore::v1::schemas_server::SchemasServer;
+use cfgstore_proto::cfgstore::v1::zoo_keeper_server::ZooKeeperServer;
 use cfgstore_proto::etcdserverpb::auth_server::AuthServer;
 use cfgstore_proto::etcdserverpb::cluster_server::ClusterServer;
 use cfgstore_proto::etcdserverpb::kv_server::KvServer;
@@ -149,6 +151,9 @@ pub(crate) fn routes(
         .add_service(HostsServer::new(hosts).max_decoding_message_size(hosts::MAX_MESSAGE_BYTES))
         .add_service(HealthServer::new(health::Health(ctx.clone())))
         .add_service(SchemasServer::new(schemas::SchemaService(ctx.clone())).max_decoding_message_size(limit))
+        .add_service(
+            ZooKeeperServer::new(import::ImportService(ctx.clone())).max_decoding_message_size(limit),
+        )
         .add_service(AgentServer::new(agent).max_decoding_message_size(limit));
     routes
         .routes()

@@ -27,6 +27,8 @@ const LOCK_OWNER: Refusals = [
     None,
 ];
 
+const NO_TREE: &str = "FailedPrecondition: cfgstore: the ZooKeeper tree is not enabled; start a member with \
+                       --listen-zookeeper-urls";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
 
 /// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
@@ -105,6 +107,8 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Schemas/List", "", ANY_USER, OK),
     ("Schemas/Check", "'key':<a/s>", OWNER, OK),
     ("Schemas/Unbind", "'pattern':'a/s'", ROOT, OK),
+    ("ZooKeeper/Import", "", ROOT, NO_TREE),
+    ("ZooKeeper/List", "'path':'/'", ROOT, NO_TREE),
     ("Auth/AuthDisable", "", ROOT, OK),
 ];
 
