@@ -6,8 +6,11 @@
 
 use std::cmp::Ordering;
 
-use crate::key::Key;
+use crate::command::{Range, SortOrder, SortTarget};
+use crate::key::{Key, KeyRange};
 use crate::map::Map;
+use crate::outcome::RangeOutcome;
+use crate::range::sort;
 use crate::record::Record;
 use crate::state::State;
 
@@ -115,6 +118,59 @@ impl State {
         let (before, ()) = self.queues.0.range(entries).next_back()?;
         self.get(before.key.as_bytes())
     }
+
+    /// Serves a read from the index if it sorts exactly the entries of one queue by age, as clients do to find
+    /// their predecessor. Returns `None` for other reads.
+    pub(crate) fn range_of_queue(&self, range: &Range, limit: usize) -> Option<RangeOutcome> {
+        let is_by_age = range.sort_target == SortTarget::Create
+            && range.sort_order != SortOrder::None
+            && [
+                range.min_mod_revision,
+                range.max_mod_revision,
+                range.min_create_revision,
+            ] == [0; 3]
+            && !range.count_only
+            && self.is_current(range.revision);
+        if !is_by_age {
+            return None;
+        }
+        let name = range.key.strip_suffix(b"/")?;
+        let before = |revision| self.queues.0.range(bound(name, i64::MIN)..bound(name, revision));
+        let count = before(i64::MAX).len();
+        if range.range_end.strip_suffix(b"0") != Some(name)
+            || count != self.keys_covered(KeyRange::new(&range.key, &range.range_end))
+        {
+            return None;
+        }
+        let mut entries = match range.max_create_revision {
+            0 => before(i64::MAX),
+            newest => before(newest.saturating_add(1)),
+        };
+        let more = entries.len() > limit;
+        let mut next = || match range.sort_order {
+            SortOrder::Descend => entries.next_back(),
+            _ => entries.next(),
+        };
+        let mut records: Vec<&Record> = Vec::new();
+        while let Some((entry, ())) = next() {
+            // Entries of the same age are in key order in both directions, so the limit must not split them yet.
+            if records
+                .get(limit - 1)
+                .is_some_and(|last| last.create_revision() != entry.create_revision)
+            {
+                break;
+            }
+            records.push(self.get(entry.key.as_bytes())?);
+        }
+        records.sort_unstable_by_key(|&record| record.key());
+        sort(&mut records, range.sort_target, range.sort_order);
+        Some(RangeOutcome {
+            revision: self.revision,
+            records: records.into_iter().take(limit).cloned().collect(),
+            count: count as i64,
+            more,
+        })
+    }
 }
 
 impl Record {
@@ -138,7 +194,7 @@ fn bound(name: &[u8], create_revision: i64) -> QueueEntry {
 mod tests {
     use super::*;
     use crate::caller::Caller;
-    use crate::command::{Command, DeleteRange, LeaseGrant, Put};
+    use crate::command::{Command, DeleteRange, LeaseGrant, Put, Txn, TxnOp};
     use crate::store::Store;
 
     fn put(store: &mut Store, key: &str, lease: i64) -> i64 {
@@ -163,6 +219,50 @@ mod tests {
 
     fn key(record: Option<&Record>) -> Option<String> {
         record.map(|record| String::from_utf8(record.key().to_vec()).unwrap())
+    }
+
+    #[test]
+    fn a_read_by_age_has_the_same_result_with_and_without_the_index() {
+        let mut store = Store::new();
+        let grant = Command::LeaseGrant(LeaseGrant { id: 1, ttl_secs: 60 });
+        store.apply(0, &Caller::default(), &grant).unwrap();
+        for keys in [&["l/9"][..], &["l/7", "l/3", "l/5"], &["m/1"], &["l/1"]] {
+            let put = |&key: &&'static str| {
+                TxnOp::Put(Put {
+                    key: key.into(),
+                    lease: 1,
+                    ..Put::default()
+                })
+            };
+            let txn = Txn {
+                success: keys.iter().map(put).collect(),
+                ..Txn::default()
+            };
+            store.apply(0, &Caller::default(), &Command::Txn(txn)).unwrap();
+        }
+        let mut range = Range {
+            key: "l/".into(),
+            range_end: "l0".into(),
+            sort_target: SortTarget::Create,
+            ..Range::default()
+        };
+        for order in [SortOrder::Ascend, SortOrder::Descend] {
+            for (limit, newest) in (1..7).flat_map(|limit| (-1..7).map(move |newest| (limit, newest))) {
+                (range.sort_order, range.limit, range.max_create_revision) = (order, limit, newest);
+                // This filter excludes nothing, but rules out the index.
+                let scanned = store.state().range(&Range {
+                    min_mod_revision: 1,
+                    ..range.clone()
+                });
+                assert_eq!(
+                    store.state().range_of_queue(&range, limit as usize),
+                    scanned.ok(),
+                    "{range:?}"
+                );
+            }
+        }
+        put(&mut store, "l/other", 1);
+        assert_eq!(store.state().range_of_queue(&range, 1), None);
     }
 
     #[test]

@@ -118,6 +118,9 @@ impl State {
     pub(crate) fn range_readable(&self, range: &Range) -> RangeOutcome {
         let keys = KeyRange::new(&range.key, &range.range_end);
         let limit = limit(range);
+        if let Some(outcome) = self.range_of_queue(range, limit) {
+            return outcome;
+        }
         let sort_by_key = range.sort_target == SortTarget::Key;
         let reverse = sort_by_key && range.sort_order == SortOrder::Descend;
         let candidates_max = candidates_max(range);
@@ -213,7 +216,7 @@ fn passes_filters(range: &Range, record: &Record) -> bool {
 }
 
 /// Sorts stably, so that ties stay in key order in both directions.
-fn sort(records: &mut [&Record], target: SortTarget, order: SortOrder) {
+pub(crate) fn sort(records: &mut [&Record], target: SortTarget, order: SortOrder) {
     let compare = |a: &&Record, b: &&Record| match target {
         SortTarget::Key => a.key().cmp(b.key()),
         SortTarget::Version => a.version().cmp(&b.version()),
