@@ -15,7 +15,7 @@ pub enum FeatureLevel {
     Keys = 0,
     /// Users and roles, and the fields of a [`Caller`] that access control needs.
     Users = 1,
-    /// ZooKeeper's nodes and sessions.
+    /// ZooKeeper's nodes and sessions, and jobs without history.
     Tree = 2,
 }
 
@@ -35,9 +35,10 @@ impl FeatureLevel {
             || caller.local_user.is_some();
         match command {
             Command::Tree(_) => FeatureLevel::Tree,
-            Command::Validated(validated) if matches!(*validated.command, Command::Tree(_)) => {
-                FeatureLevel::Tree
-            }
+            Command::Validated(validated) => FeatureLevel::of(caller, &validated.command),
+            // An older member would add the job to its change log.
+            Command::Put(put) if put.is_of_job() => FeatureLevel::Tree,
+            Command::Txn(txn) if txn.puts_job() => FeatureLevel::Tree,
             _ if needs_users => FeatureLevel::Users,
             _ => FeatureLevel::Keys,
         }

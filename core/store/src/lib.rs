@@ -36,6 +36,7 @@ mod error;
 mod events;
 mod feature;
 mod history;
+mod jobs;
 mod key;
 mod lease;
 mod lineage;
@@ -77,6 +78,7 @@ pub use command::{
 pub use error::CommandError;
 pub use events::{Changes, Event, Events};
 pub use feature::FeatureLevel;
+pub use jobs::jobs_prefix;
 pub use key::{Key, KeyRange, MAX_KEY_BYTES, prefix_range_end};
 pub use lease::Lease;
 pub use lineage::{Ancestor, MAX_ANCESTORS};

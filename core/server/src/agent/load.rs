@@ -12,6 +12,7 @@ use cfgstore_client::{ChangeBatch, ChangeKind, Client, Error, ErrorKind, Result,
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_store::{jobs_prefix, prefix_range_end};
 use tokio::sync::Notify;
 
 use crate::host::mirror_writer::is_public;
@@ -31,7 +32,7 @@ pub(super) struct Loaded {
 }
 
 impl Loaded {
-    /// Returns whether a key exists, including reserved keys.
+    /// Returns whether a key exists, including reserved keys other than jobs.
     pub fn has(&self, key: &[u8]) -> bool {
         self.kvs.contains_key(key)
     }
@@ -138,8 +139,12 @@ impl Pages {
         }
         self.newest = page.header.unwrap_or_default().revision;
         if let (Some((_, end)), Some(last), true) = (self.unread.pop_front(), page.kvs.last(), page.more) {
-            self.unread
-                .push_front(([&last.key[..], b"\0"].concat().into(), end));
+            // A queue can hold millions of jobs, and an agent needs none of them.
+            let next = match jobs_prefix(&last.key) {
+                Some(jobs) => prefix_range_end(jobs),
+                None => [&last.key[..], b"\0"].concat().into(),
+            };
+            self.unread.push_front((next, end));
         }
         page.kvs.into_iter().for_each(|kv| self.put(kv));
         Ok(())
@@ -211,6 +216,23 @@ mod tests {
         assert_eq!(next_limit(&[kv(0)]), MAX_PAGE_KEYS);
         assert_eq!(next_limit(&[kv((1 << 20) - 32), kv((1 << 20) - 32)]), 2);
         assert_eq!(next_limit(&[kv(100 << 20)]), 1);
+    }
+
+    #[test]
+    fn the_rest_of_a_queue_is_skipped() {
+        let job = KeyValue {
+            key: "/_cfgstore/lock/q##queue/jobs/payloads/1".into(),
+            ..kv(0)
+        };
+        let mut pages = Pages::new(&KeyRanges::all());
+        pages
+            .add(pb::RangeResponse {
+                kvs: vec![job],
+                more: true,
+                ..Default::default()
+            })
+            .unwrap();
+        assert_eq!(pages.next_range().unwrap().0, "/_cfgstore/lock/q##queue/jobs0");
     }
 
     /// A store as of each of its revisions, and the changes that led there.

@@ -6,7 +6,7 @@ use super::{ENTRY_COST_BYTES, KeySet};
 use crate::key::{KeyRange, prefix_range_end};
 
 /// The prefix under which cfgstore's clients keep the queue of each lock, followed by the lock's name.
-const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
+pub(crate) const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
 
 /// The operations that a permission allows. The numbers are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@
 //! [`Retention::floor_revision`]).
 //!
 //! Keys created with a lease (locks, registrations) are not logged, because they are not configuration and
-//! can change very often. A key that gets a lease later is still logged.
+//! can change very often. A key that gets a lease later is still logged. [Jobs](crate::jobs) count as leased.
 
 mod read;
 mod retention;
@@ -385,13 +385,13 @@ impl ChangeLog {
 /// Returns whether a replaced record that is not in the log counts as missing history. Leased keys have no
 /// history, and the floor covers deleted keys.
 fn is_unleased_put(replaced: &Record) -> bool {
-    !replaced.is_tombstone() && replaced.lease() == 0
+    !replaced.is_tombstone() && !replaced.is_transient()
 }
 
 /// Returns whether the change belongs to a key that was created with a lease.
 fn is_ephemeral(record: &Record, replaced: Option<&Record>) -> bool {
     if record.is_tombstone() {
-        return replaced.is_some_and(|replaced| replaced.lease() != 0);
+        return replaced.is_some_and(Record::is_transient);
     }
-    record.lease() != 0 && !replaced.is_some_and(is_unleased_put)
+    record.is_transient() && !replaced.is_some_and(is_unleased_put)
 }
