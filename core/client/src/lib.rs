@@ -1,8 +1,8 @@
 //! The client core of cfgstore.
 //!
-//! This crate implements addresses, connections, retries, watches, locks and autostart for all language
-//! bindings. It speaks etcd v3, so it works with a cfgstore member, a host agent or etcd. Operations that a
-//! server lacks fail with [`ErrorKind::Unsupported`].
+//! This crate implements addresses, connections, retries, watches, locks, recipes and autostart for all
+//! language bindings. It speaks etcd v3, so it works with a cfgstore member, a host agent or etcd. Operations
+//! that a server lacks fail with [`ErrorKind::Unsupported`].
 //!
 //! - [`Client`] is the asynchronous client. It needs a tokio runtime with I/O and time enabled.
 //! - [`blocking::Client`] is the same for programs without a runtime: with no thread at all (PHP), or with
@@ -58,6 +58,7 @@ mod options;
 mod pin;
 mod plain;
 mod readable;
+mod recipes;
 mod refusal;
 mod replaced;
 mod revision;
@@ -98,6 +99,7 @@ pub use notification_target::NotificationTarget;
 pub use notifications::{DeadLetter, NotificationRule, NotificationStatus};
 pub use options::Options;
 pub use pin::{ANCESTORS_HEADER, ClusterPin};
+pub use recipes::{DoubleBarrier, Job, LeaderLatch};
 pub use replaced::StoreRevision;
 pub use schemas::{BoundSchema, Violation, Violations};
 pub use security::{PASSWORD_VARIABLE, SecuritySettings};

@@ -50,6 +50,9 @@ enum Hold {
     Lease(LeaseHold),
 }
 
+/// A hold with the lock's key and token.
+type Taken = (Hold, Bytes, i64);
+
 impl Lock {
     pub(crate) async fn acquire(client: &Client, name: &[u8], options: &LockOptions) -> Result<Lock> {
         let key = client.keyspace().lock(name)?;
@@ -71,26 +74,70 @@ impl Lock {
 
     /// Returns `None` if another client still holds the lock after the wait.
     async fn take(client: &Client, name: String, key: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
-        if options.ttl.is_zero() {
-            return Err(Error::invalid("a lock needs a time to live of more than zero"));
-        }
-        let taken = if client.connections().endpoints()[0].is_unix() {
-            match AgentHold::acquire(client, &name, key.clone(), options).await {
-                Err(error) if error.kind == ErrorKind::Unsupported => {
-                    LeaseHold::acquire(client, &name, key, options).await?
-                }
-                held => held?,
-            }
-        } else {
-            LeaseHold::acquire(client, &name, key, options).await?
+        let taken = match Lock::ask_agent(client, &name, &key, options).await {
+            Some(taken) => taken?,
+            None => LeaseHold::acquire(client, &name, key, options).await?,
         };
-        Ok(taken.map(|(hold, key, token)| Lock {
+        Ok(taken.map(|taken| Lock::new(name, taken)))
+    }
+
+    /// Returns a lock that only keeps a lease alive. The caller attaches keys to the lease and then calls
+    /// [`Lock::set_fence`]. An agent needs a lock to hold, so `unique` must be a name that nobody else uses.
+    pub(crate) async fn for_lease(
+        client: &Client,
+        name: String,
+        unique: Bytes,
+        ttl: Duration,
+    ) -> Result<Lock> {
+        let wait = client.options().call_timeout;
+        let taken = match Lock::ask_agent(client, &name, &unique, &LockOptions { ttl, wait }).await {
+            Some(taken) => taken?.ok_or_else(|| no_response(&name))?,
+            None => {
+                lease::check_renewable(client, &name)?;
+                (Hold::Lease(LeaseHold::begin(client, ttl).await?), unique, 0)
+            }
+        };
+        Ok(Lock::new(name, taken))
+    }
+
+    /// Returns `None` if the options are valid but no agent serves the client's address.
+    async fn ask_agent(
+        client: &Client,
+        name: &str,
+        key: &Bytes,
+        options: &LockOptions,
+    ) -> Option<Result<Option<Taken>>> {
+        if options.ttl.is_zero() {
+            return Some(Err(Error::invalid(
+                "a lock needs a time to live of more than zero",
+            )));
+        }
+        if !client.connections().endpoints()[0].is_unix() {
+            return None;
+        }
+        match AgentHold::acquire(client, name, key.clone(), options).await {
+            Err(error) if error.kind == ErrorKind::Unsupported => None,
+            taken => Some(taken),
+        }
+    }
+
+    fn new(name: String, (hold, key, token): Taken) -> Lock {
+        Lock {
             name,
             key,
             token,
             hold: Some(hold),
             lost: None,
-        }))
+        }
+    }
+
+    /// Sets the key that guards writes, and its create revision.
+    pub(crate) fn set_fence(&mut self, key: Bytes, token: i64) {
+        (self.key, self.token) = (key, token);
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Returns the fencing token, which is greater than that of every earlier holder. Pass it to the
@@ -104,11 +151,12 @@ impl Lock {
         &self.key
     }
 
-    /// Returns the lease id, or 0 if the host's agent manages the lease.
+    /// Returns the lease id, or 0 after the release.
     pub fn lease(&self) -> i64 {
         match &self.hold {
             Some(Hold::Lease(hold)) => hold.lease(),
-            Some(Hold::Agent(_)) | None => 0,
+            Some(Hold::Agent(hold)) => hold.lease,
+            None => 0,
         }
     }
 
@@ -119,6 +167,15 @@ impl Lock {
             Some(Hold::Lease(hold)) => hold.wait_until_lost().await,
             Some(Hold::Agent(_)) | None => std::future::pending().await,
         }
+    }
+
+    /// Waits until the lock is lost. This method is cancel-safe.
+    pub(crate) async fn lost(&mut self) -> Error {
+        let reason = match &mut self.hold {
+            Some(Hold::Agent(hold)) => hold.wait_until_lost().await,
+            _ => self.lease_lost().await,
+        };
+        lost(&self.name, self.lost.insert(reason))
     }
 
     /// Returns whether the lock is still held according to local state. Does not wait for the server.
@@ -160,14 +217,6 @@ impl Lock {
             None => released,
         }
     }
-
-    /// Releases an agent's lock by closing the connection, which needs no runtime. Does nothing for other
-    /// locks.
-    pub(crate) fn abandon(&self) {
-        if let Some(Hold::Agent(hold)) = &self.hold {
-            hold.shut_down();
-        }
-    }
 }
 
 impl std::fmt::Debug for Lock {
@@ -188,15 +237,27 @@ pub(crate) fn lost(name: &str, reason: &str) -> Error {
     )
 }
 
+pub(crate) fn inherited(name: &str) -> Error {
+    let message = format!("lock {name} belongs to the process that took it, not to its forked child");
+    Error::new(ErrorKind::LockLost, message)
+}
+
+fn no_response(name: &str) -> Error {
+    let message = format!("lock {name}: the server did not respond in time; try again");
+    Error::new(ErrorKind::Unavailable, message)
+}
+
 fn wait_timed_out(name: &str, wait: Duration) -> Error {
-    let waited = match wait {
+    let message = format!("lock {name} is held by another client; {}", waited(wait));
+    Error::new(ErrorKind::Timeout, message)
+}
+
+/// Describes a wait for an error message.
+pub(crate) fn waited(wait: Duration) -> String {
+    match wait {
         Duration::ZERO => "did not wait".to_owned(),
         wait => format!("waited {:.1} s", wait.as_secs_f64()),
-    };
-    Error::new(
-        ErrorKind::Timeout,
-        format!("lock {name} is held by another client; {waited}"),
-    )
+    }
 }
 
 /// Converts to milliseconds, rounding up so that a non-zero duration never becomes 0.

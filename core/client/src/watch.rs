@@ -133,6 +133,18 @@ impl Watch {
         })
     }
 
+    /// Watches the keys of `range`, without applying the client's prefix.
+    pub(crate) fn as_is(client: Client, range: &pb::RangeRequest, from_revision: i64) -> Result<Watch> {
+        let mut watch = Watch::new(
+            client,
+            WatchOptions::prefix("")
+                .with_reserved()
+                .from_revision(from_revision),
+        )?;
+        (watch.span.key, watch.span.range_end) = (range.key.clone(), range.range_end.clone());
+        Ok(watch)
+    }
+
     pub(crate) fn of_ranges(client: Client, ranges: Ranges) -> Result<Watch> {
         let (first_key, _) = ranges
             .pairs

@@ -1,5 +1,6 @@
 //! Tests locks against a real etcd and against a scripted agent.
 
+mod recipes;
 mod support;
 
 use std::time::{Duration, Instant};

@@ -7,9 +7,8 @@ use tokio::time::timeout;
 
 use super::Mode;
 use super::driver::Driver;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::Result;
 use crate::fork::Identity;
-use crate::keyspace::printable;
 use crate::lock::{self, LockOptions};
 
 /// Maximum time that `drop` waits for the server to release a lock.
@@ -31,14 +30,18 @@ pub struct Lock {
 impl Lock {
     pub(super) fn acquire(driver: Arc<Driver>, name: &[u8], options: &LockOptions) -> Result<Lock> {
         let inner = driver.run(async |client| client.lock(name, options).await)?;
-        Ok(Lock {
-            name: printable(name),
+        Ok(Lock::new(driver, inner))
+    }
+
+    pub(super) fn new(driver: Arc<Driver>, inner: lock::Lock) -> Lock {
+        Lock {
+            name: inner.name().to_owned(),
             token: inner.token(),
             key: inner.key().to_vec(),
             inner: Some(inner),
             driver,
             owner: Identity::current(),
-        })
+        }
     }
 
     /// See [`crate::Lock::token`].
@@ -56,7 +59,7 @@ impl Lock {
         self.check().is_ok()
     }
 
-    /// Fails with [`ErrorKind::LockLost`] if the lock is no longer held.
+    /// Fails with [`LockLost`](crate::ErrorKind::LockLost) if the lock is no longer held.
     pub fn check(&mut self) -> Result<()> {
         let driver = self.driver.clone();
         let inner = self.own()?;
@@ -67,8 +70,8 @@ impl Lock {
         }
     }
 
-    /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
-    /// already lost. A second call does nothing.
+    /// Releases the lock and waits for confirmation. Fails with [`LockLost`](crate::ErrorKind::LockLost) if the
+    /// lock was already lost. A second call does nothing.
     pub fn release(&mut self) -> Result<()> {
         let driver = self.driver.clone();
         let inner = self.own()?;
@@ -78,13 +81,7 @@ impl Lock {
     fn own(&mut self) -> Result<&mut lock::Lock> {
         match &mut self.inner {
             Some(inner) if self.owner == Identity::current() => Ok(inner),
-            _ => Err(Error::new(
-                ErrorKind::LockLost,
-                format!(
-                    "lock {} belongs to the process that took it, not to its forked child",
-                    self.name
-                ),
-            )),
+            _ => Err(lock::inherited(&self.name)),
         }
     }
 }
@@ -107,8 +104,6 @@ impl Drop for Lock {
                 .block_on(async { Ok(timeout(RELEASE_ON_DROP_TIMEOUT, inner.release()).await.is_ok()) });
             return;
         }
-        // Close the connection now, because the runtime may not run again soon.
-        inner.abandon();
         let background = self.driver.background();
         let _context = background
             .as_ref()

@@ -8,6 +8,7 @@
 mod driver;
 mod lock;
 mod pollable;
+mod recipes;
 mod watch;
 
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use tokio::time::timeout_at;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Hold, LockOptions, millis};
+use super::{Hold, LockOptions, Taken, millis};
 use crate::call::{Call, on};
 use crate::client::Client;
 use crate::connection::Connection;
@@ -23,20 +23,19 @@ use crate::refusal::Failure;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct AgentHold {
-    connection: Connection,
+    pub lease: i64,
+    _guard: ShutdownGuard,
     requests: mpsc::Sender<pb::HoldRequest>,
     responses: Streaming<pb::HoldResponse>,
 }
 
-/// Shuts the connection down on drop unless the lock was acquired. The agent must not acquire the lock for a
-/// canceled call, and the runtime that would close the connection may never run again.
-struct ShutdownGuard(Option<Connection>);
+/// Shuts the connection down on drop, which releases the lock or cancels the wait for it. The runtime that
+/// would close the connection may never run again.
+struct ShutdownGuard(Connection);
 
 impl Drop for ShutdownGuard {
     fn drop(&mut self) {
-        if let Some(connection) = &self.0 {
-            connection.socket().shut_down();
-        }
+        self.0.socket().shut_down();
     }
 }
 
@@ -47,13 +46,12 @@ impl AgentHold {
         name: &str,
         key: Bytes,
         options: &LockOptions,
-    ) -> Result<Option<(Hold, Bytes, i64)>> {
+    ) -> Result<Option<Taken>> {
         let mut connection = client.dedicated_connection(client.deadline()).await?;
         if client.options().has_private_agent() {
             // The lock would end with this token. The agent has the same user, and can log in again.
             connection = connection.without_token();
         }
-        let mut guard = ShutdownGuard(Some(connection.clone()));
         // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
         let deadline = client.deadline_after(options.wait);
         let acquire = pb::Acquire {
@@ -63,7 +61,7 @@ impl AgentHold {
         };
         let result = timeout_at(deadline, open(connection.clone(), acquire)).await;
         let call = Call::read("lock", b"");
-        let (hold, response) = match result {
+        let (mut hold, response) = match result {
             Ok(Ok(opened)) => opened,
             Ok(Err(status)) => {
                 return Err(with_lock_name(
@@ -81,7 +79,7 @@ impl AgentHold {
         };
         match response {
             Some(Response::Acquired(held)) => {
-                guard.0 = None;
+                hold.lease = held.lease;
                 Ok(Some((Hold::Agent(Box::new(hold)), held.key, held.token)))
             }
             Some(Response::TimedOut(_)) => Ok(None),
@@ -98,14 +96,20 @@ impl AgentHold {
 
     /// Returns the reason if the messages received so far show that the lock was lost.
     pub fn lost(&mut self) -> Option<String> {
-        // Dropping the future is safe: a partial message stays buffered in the stream.
-        match self.responses.message().now_or_never()? {
-            Ok(Some(pb::HoldResponse {
-                response: Some(Response::Lost(lost)),
-            })) => Some(lost.reason),
-            Ok(Some(_)) => None,
-            Ok(None) => Some("the agent closed the lock's stream".to_owned()),
-            Err(status) => Some(Failure::of(&status).text),
+        self.wait_until_lost().now_or_never()
+    }
+
+    /// Dropping the future is safe: a partial message stays buffered in the stream.
+    pub async fn wait_until_lost(&mut self) -> String {
+        loop {
+            match self.responses.message().await {
+                Ok(Some(pb::HoldResponse {
+                    response: Some(Response::Lost(lost)),
+                })) => return lost.reason,
+                Ok(Some(_)) => {}
+                Ok(None) => return "the agent closed the lock's stream".to_owned(),
+                Err(status) => return Failure::of(&status).text,
+            }
         }
     }
 
@@ -126,8 +130,6 @@ impl AgentHold {
             Ok::<bool, Status>(false)
         };
         let released = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
-        // Closing the connection releases the lock in any case.
-        self.connection.socket().shut_down();
         match released {
             Ok(Ok(true)) => Ok(()),
             Ok(Ok(false)) => Err(super::lost(name, "the agent closed the lock's stream")),
@@ -140,16 +142,13 @@ impl AgentHold {
             )),
         }
     }
-
-    pub fn shut_down(&self) {
-        self.connection.socket().shut_down();
-    }
 }
 
 async fn open(
     connection: Connection,
     acquire: pb::Acquire,
 ) -> std::result::Result<(AgentHold, Option<Response>), Status> {
+    let guard = ShutdownGuard(connection.clone());
     let (requests, outgoing) = mpsc::channel(2);
     // The channel is empty, so this cannot fail.
     let _ = requests.try_send(pb::HoldRequest {
@@ -160,7 +159,8 @@ async fn open(
     let first = responses.message().await?;
     Ok((
         AgentHold {
-            connection,
+            lease: 0,
+            _guard: guard,
             requests,
             responses,
         },

@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
-use super::{Hold, LockOptions};
+use super::{Hold, LockOptions, Taken};
 use crate::blocking::LONGEST_WAIT;
 use crate::call::{Call, attempt, on};
 use crate::client::Client;
@@ -25,6 +25,8 @@ use crate::refusal::Effect;
 /// prefix.
 const MAX_KEYS_READ: i64 = 300;
 
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
 pub(super) struct LeaseHold {
     client: Client,
     lease: i64,
@@ -35,6 +37,8 @@ pub(super) struct LeaseHold {
 struct LeaseState {
     /// The lease cannot expire before this time.
     alive_until: Instant,
+    /// Why the latest renewal failed.
+    last_error: Option<String>,
     ended: Option<String>,
 }
 
@@ -45,7 +49,10 @@ impl LeaseState {
         if let Some(reason) = &self.ended {
             return Some(reason.clone());
         }
-        (Instant::now() >= self.alive_until).then(|| TOO_LATE.to_owned())
+        (Instant::now() >= self.alive_until).then(|| match &self.last_error {
+            Some(error) => format!("{TOO_LATE}: {error}"),
+            None => TOO_LATE.to_owned(),
+        })
     }
 }
 
@@ -56,16 +63,8 @@ impl LeaseHold {
         name: &str,
         key: Bytes,
         options: &LockOptions,
-    ) -> Result<Option<(Hold, Bytes, i64)>> {
-        if !client.always_driven() {
-            return Err(Error::new(
-                ErrorKind::Unsupported,
-                format!(
-                    "lock {name}: a client without a background thread cannot keep a lock alive against members; \
-                     use the agent of this host (a unix socket or the embedded store)"
-                ),
-            ));
-        }
+    ) -> Result<Option<Taken>> {
+        check_renewable(client, name)?;
         let deadline = client.deadline_after(options.wait);
         if options.wait.is_zero() && first_in_queue(client, &key).await?.is_some() {
             return Ok(None);
@@ -88,11 +87,12 @@ impl LeaseHold {
     }
 
     /// Grants a lease and starts renewing it. The lease is revoked on drop.
-    async fn begin(client: &Client, ttl: Duration) -> Result<LeaseHold> {
+    pub async fn begin(client: &Client, ttl: Duration) -> Result<LeaseHold> {
         let granted = Instant::now();
         let lease = client.lease_grant(ttl).await?;
         let state = Arc::new(watch::Sender::new(LeaseState {
             alive_until: granted + ttl,
+            last_error: None,
             ended: None,
         }));
         let renewal_task = tokio::spawn(keep_alive(client.clone(), lease, ttl, state.clone())).abort_handle();
@@ -129,10 +129,7 @@ impl LeaseHold {
                 Ok(()) = self.another_is_ahead(&key, &own_leases), if options.wait.is_zero() => return Ok(None),
             };
             let failure = match response {
-                Err(_) if options.wait.is_zero() => {
-                    let message = format!("lock {name}: the server did not respond in time; try again");
-                    return Err(Error::new(ErrorKind::Unavailable, message));
-                }
+                Err(_) if options.wait.is_zero() => return Err(super::no_response(name)),
                 Err(_) => return Ok(None),
                 Ok(Ok(response)) => return Ok(Some(response.into_inner().key)),
                 Ok(Err(status)) => connection.failure(&status),
@@ -232,6 +229,20 @@ impl Drop for LeaseHold {
     }
 }
 
+/// Fails if nothing would renew a lease between the client's calls.
+pub(super) fn check_renewable(client: &Client, name: &str) -> Result<()> {
+    if client.always_driven() {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::Unsupported,
+        format!(
+            "lock {name}: a client without a background thread cannot keep a lock alive against members; \
+             use the agent of this host (a unix socket or the embedded store)"
+        ),
+    ))
+}
+
 /// Returns the lease of the lock's oldest known queue entry. `None` does not guarantee that the lock is free.
 async fn first_in_queue(client: &Client, name: &Bytes) -> Result<Option<i64>> {
     let queue = [name, &b"/"[..]].concat();
@@ -279,16 +290,27 @@ async fn keep_alive(client: Client, lease: i64, mut ttl: Duration, state: Arc<wa
         let ended = match response {
             Ok(response) if response.ttl > 0 => {
                 ttl = Duration::from_secs(response.ttl.unsigned_abs());
-                state.send_modify(|state| state.alive_until = sent_at + ttl);
+                state.send_modify(|state| (state.alive_until, state.last_error) = (sent_at + ttl, None));
                 sleep(ttl / 3).await;
                 continue;
             }
             Ok(_) => "its lease ended".to_owned(),
-            Err(error) if !error.retryable() => error.message,
-            Err(_) if state.borrow().lost().is_some() => TOO_LATE.to_owned(),
-            Err(_) => {
-                sleep(Duration::from_millis(100)).await;
-                continue;
+            Err(error) if error.kind == ErrorKind::Denied => error.message,
+            // Other failures do not end the lease. A login, for example, may succeed once the password file
+            // has been updated.
+            Err(error) => {
+                let pause = if error.retryable() {
+                    RETRY_DELAY
+                } else {
+                    attempt_timeout / 2
+                };
+                state.send_modify(|state| state.last_error = Some(error.message));
+                let lost = state.borrow().lost();
+                let Some(reason) = lost else {
+                    sleep(pause).await;
+                    continue;
+                };
+                reason
             }
         };
         state.send_modify(|state| state.ended = Some(ended));

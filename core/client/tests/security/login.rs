@@ -1,5 +1,7 @@
 //! Logins, and the replacement of rejected tokens.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use cfgstore_client::upstream::Forwarder;
 use cfgstore_client::{Client, ClusterPin, ErrorKind, LockOptions, Password, Secret, WatchOptions};
@@ -71,6 +73,29 @@ fn a_client_logs_in_again_whenever_its_token_is_rejected() {
             );
             assert!(!format!("{error:?} {client:?}").contains("hunter"));
         }
+    });
+}
+
+#[test]
+fn a_failed_login_does_not_end_a_lock_before_its_lease() {
+    let etcd = Etcd::start();
+    run(async {
+        let root = add_users(etcd.options()).await;
+        root.enable_auth().await.unwrap();
+        let shop = Client::new(with_user(etcd.options(), "shop", "hunter2")).unwrap();
+        let (began, ttl) = (Instant::now(), Duration::from_secs(4));
+        let options = LockOptions {
+            ttl,
+            ..LockOptions::default()
+        };
+        let lock = shop.lock("/shop/job", &options).await.unwrap();
+        root.change_password("shop", &Secret::new("another"))
+            .await
+            .unwrap();
+        // etcd renews a lease with any token. This call makes the client discard its token in any case.
+        put(&shop, "/shop/a").await.unwrap_err();
+        let reason = lock.lease_lost().await;
+        assert!(began.elapsed() >= ttl && reason.contains("login"), "{reason}");
     });
 }
 

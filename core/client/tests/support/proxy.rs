@@ -22,6 +22,7 @@ struct Control {
     refuses: AtomicBool,
     /// Number of connections accepted so far.
     accepted: AtomicUsize,
+    fatal_response: Mutex<Option<&'static [u8]>>,
     open: Mutex<Vec<TcpStream>>,
     /// Number of open connections.
     alive: AtomicUsize,
@@ -71,6 +72,11 @@ impl Proxy {
         *self.control.slow_requests.lock().unwrap() = Some((containing, delay));
     }
 
+    /// Closes the connection instead of delivering the next response that contains these bytes.
+    pub fn cut_at_response(&self, containing: &'static [u8]) {
+        *self.control.fatal_response.lock().unwrap() = Some(containing);
+    }
+
     pub fn refuse(&self, refuse: bool) {
         self.control.refuses.store(refuse, Ordering::SeqCst);
     }
@@ -96,12 +102,19 @@ fn forward(mut from: TcpStream, mut to: TcpStream, control: Arc<Control>, is_res
     std::thread::spawn(move || {
         let mut buffer = [0; 64 * 1024];
         while let Ok(length @ 1..) = from.read(&mut buffer) {
+            let contains = |bytes: &[u8]| {
+                buffer[..length]
+                    .windows(bytes.len())
+                    .any(|window| window == bytes)
+            };
+            let is_fatal = |bytes: &mut &[u8]| is_response && contains(bytes);
+            if control.fatal_response.lock().unwrap().take_if(is_fatal).is_some() {
+                break;
+            }
             let slow_requests = *control.slow_requests.lock().unwrap();
             if let Some((bytes, delay)) = slow_requests
                 && !is_response
-                && buffer[..length]
-                    .windows(bytes.len())
-                    .any(|window| window == bytes)
+                && contains(bytes)
             {
                 std::thread::sleep(delay);
             }

@@ -1,0 +1,23 @@
+//! Coordination recipes: reader-writer lock, semaphore, leader latch, double barrier and work queue.
+//!
+//! All of them rest on one primitive. A [`participant`] has a lease that is kept alive like that of any
+//! [`Lock`](crate::Lock), and a key on that lease in one or more *sets*. A set is a key prefix, ordered by
+//! create revision. Each recipe is a rule that reads these sets and decides whether its participant may
+//! proceed, or else names the keys for which its [`waiter`] watches.
+//!
+//! No recipe needs to clean up. However a participant ends, its lease ends and removes it from all sets in one
+//! revision. The recipes use only etcd's API.
+
+mod barrier;
+mod keys;
+mod latch;
+mod participant;
+mod queue;
+mod read_write;
+mod requests;
+mod semaphore;
+mod waiter;
+
+pub use barrier::DoubleBarrier;
+pub use latch::LeaderLatch;
+pub use queue::Job;

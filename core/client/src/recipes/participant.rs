@@ -1,0 +1,146 @@
+//! One caller's part in a recipe.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use futures_util::future::BoxFuture;
+
+use super::keys::{Keys, PARTICIPANTS, random_name};
+use super::requests::{Found, Step, put, single, written_at};
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::fork::Identity;
+use crate::lock::{self, Lock};
+
+/// The set of the uncontended locks through which agents keep the participants' leases alive.
+const HOLDS: &str = "holds/";
+/// Maximum number of times that a step with an unknown outcome is sent.
+const MAX_SENDS: usize = 3;
+
+/// Identifies a participant. It owns nothing: the [`Lock`] from [`Participant::join`] keeps it alive.
+#[derive(Debug, Clone)]
+pub(super) struct Participant {
+    pub keys: Keys,
+    pub lease: i64,
+    pub ttl: Duration,
+    /// The revision at which it joined, which orders the participants.
+    pub ticket: i64,
+    owner: Identity,
+}
+
+impl Participant {
+    /// Joins [`PARTICIPANTS`] with `value`, and `sets` in the same revision. The lock's token is the ticket.
+    pub async fn join(
+        client: &Client,
+        keys: Keys,
+        ttl: Duration,
+        sets: &[&str],
+        value: &[u8],
+    ) -> Result<(Lock, Participant)> {
+        let hold = keys.entry(HOLDS, random_name()?);
+        // The box keeps the futures of all recipes small.
+        let lock = Box::pin(Lock::for_lease(client, keys.label(), hold, ttl)).await;
+        let mut lock = lock.map_err(undone)?;
+        let mut me = Participant {
+            keys,
+            lease: lock.lease(),
+            ttl,
+            ticket: 0,
+            owner: Identity::current(),
+        };
+        let key = me.entry(PARTICIPANTS);
+        let mut writes = vec![put(key.clone(), value.to_vec(), me.lease)];
+        writes.extend(sets.iter().map(|set| put(me.entry(set), "", me.lease)));
+        let step = Step {
+            conditions: vec![written_at(key.clone(), 0)],
+            writes,
+            reads: vec![single(key.clone())],
+        };
+        let found = me.send(client, step).await.map_err(undone)?;
+        me.ticket = found.first(0).ok_or_else(|| me.gone())?.create_revision;
+        lock.set_fence(key, me.ticket);
+        Ok((lock, me))
+    }
+
+    /// Returns this participant's key in a set. Members index keys of this form by their create revision.
+    pub fn entry(&self, set: &str) -> Bytes {
+        self.keys.entry(set, format!("{:x}", self.lease))
+    }
+
+    /// Selects up to `limit` older entries of a set, nearest first, and the size of the whole set.
+    pub fn ahead(&self, set: &str, limit: i64) -> RangeRequest {
+        RangeRequest {
+            sort_target: SortTarget::Create.into(),
+            sort_order: SortOrder::Descend.into(),
+            max_create_revision: self.ticket - 1,
+            limit,
+            ..self.keys.all(set)
+        }
+    }
+
+    /// Sends a step, and fails with [`ErrorKind::LockLost`] unless this participant exists afterwards.
+    ///
+    /// The step is repeated if its outcome is unknown. Its writes must therefore falsify its conditions for
+    /// good, and the caller must learn the outcome from the reads.
+    pub async fn send(&self, client: &Client, mut step: Step) -> Result<Found> {
+        if self.owner != Identity::current() {
+            return Err(lock::inherited(&self.keys.label()));
+        }
+        step.reads.push(single(self.entry(PARTICIPANTS)));
+        let mut sends = 0;
+        let mut error = loop {
+            sends += 1;
+            match step.clone().send(client, &self.keys).await {
+                Ok(mut found) => match found.ranges.pop() {
+                    Some(own) if !own.kvs.is_empty() => return Ok(found),
+                    _ => break self.gone(),
+                },
+                Err(error) if error.kind == ErrorKind::NotFound => break self.gone(),
+                Err(error) if error.maybe_committed && sends < MAX_SENDS => {}
+                Err(error) => break error,
+            }
+        };
+        if sends > 1 && !error.maybe_committed {
+            // Every language reports an unknown outcome with this kind, but not with all others.
+            let message = format!("{error}; an earlier attempt of this call may have taken effect");
+            error = Error::new(ErrorKind::Unavailable, message).with_unknown_effect();
+        }
+        Err(error)
+    }
+
+    pub fn gone(&self) -> Error {
+        lock::lost(&self.keys.label(), "its key is gone")
+    }
+
+    /// Returns the error for a wait that ended because of `obstacle`.
+    pub fn timed_out(&self, obstacle: &str, wait: Duration) -> Error {
+        let message = format!("{}: {obstacle}; {}", self.keys.label(), lock::waited(wait));
+        Error::new(ErrorKind::Timeout, message)
+    }
+}
+
+/// Runs `admission` while `lock` is alive. If that returns `None`, the participant has left on return.
+pub(super) async fn admitted<T>(
+    mut lock: Lock,
+    admission: BoxFuture<'_, Result<Option<T>>>,
+) -> Result<Option<(Lock, T)>> {
+    let outcome = tokio::select! {
+        outcome = admission => outcome.map_err(undone)?,
+        error = lock.lost() => return Err(error),
+    };
+    let Some(outcome) = outcome else {
+        return lock.release().await.map(|()| None).map_err(undone);
+    };
+    lock.check()?;
+    Ok(Some((lock, outcome)))
+}
+
+/// Adapts an error that ends the participant, and with it the effects of its writes.
+fn undone(error: Error) -> Error {
+    Error {
+        maybe_committed: false,
+        ..error
+    }
+}

@@ -1,0 +1,53 @@
+//! The semaphore. Its holders are the participants that have left [`WAITING`].
+
+use std::time::Duration;
+
+use super::keys::{Keys, PARTICIPANTS, WAITING};
+use super::participant::{Participant, admitted};
+use super::requests::{Step, delete, single, written_at};
+use super::waiter::Waiter;
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::lock::{Lock, LockOptions};
+
+impl Client {
+    /// Acquires one of the `permits` of the semaphore `name`, in order of arrival. All callers should pass the
+    /// same number. Fails with [`Timeout`](crate::ErrorKind::Timeout) after [`LockOptions::wait`].
+    pub async fn semaphore(&self, name: &[u8], permits: i64, options: &LockOptions) -> Result<Lock> {
+        if permits < 1 {
+            return Err(Error::invalid(format!(
+                "permits is {permits}; a semaphore needs at least 1"
+            )));
+        }
+        let keys = Keys::new(self, "semaphore", name)?;
+        let (lock, me) = Participant::join(self, keys, options.ttl, &[WAITING], b"").await?;
+        match admitted(lock, Box::pin(take_permit(self, &me, permits, options.wait))).await? {
+            Some((lock, ())) => Ok(lock),
+            None => Err(me.timed_out("no permit is free", options.wait)),
+        }
+    }
+}
+
+async fn take_permit(client: &Client, me: &Participant, permits: i64, wait: Duration) -> Result<Option<()>> {
+    let mut waiter = Waiter::new(client, me, wait);
+    loop {
+        let [all, waiting] = waiter
+            .read([me.keys.count(PARTICIPANTS), me.ahead(WAITING, permits)])
+            .await?;
+        let holders = all.count - waiting.count;
+        // Everyone leaves a permit for each older waiter, so nobody can take this one before the write below.
+        if holders + (waiting.kvs.len() as i64) < permits {
+            break;
+        }
+        if !waiter.changed_in_turn(&waiting, PARTICIPANTS).await? {
+            return Ok(None);
+        }
+    }
+    let step = Step {
+        conditions: vec![written_at(me.entry(WAITING), me.ticket)],
+        writes: vec![delete(single(me.entry(WAITING)))],
+        reads: Vec::new(),
+    };
+    me.send(client, step).await?;
+    Ok(Some(()))
+}
