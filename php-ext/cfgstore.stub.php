@@ -560,6 +560,46 @@ namespace Cfgstore {
         public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
 
         /**
+         * Acquires a reader-writer lock together with other readers, after the writers that arrived earlier.
+         *
+         * This method and the following recipes share the parameters, exceptions and lifetime of lock(). Once a recipe
+         * has admitted the caller, reads include everything that was written before. See docs/recipes.md.
+         */
+        public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /** Acquires a reader-writer lock exclusively, after all readers and writers that arrived earlier. */
+        public function writeLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /** Acquires one of the permits of a semaphore, in order of arrival. All callers should pass the same number. */
+        public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /** Becomes a candidate in an election, without waiting. While the candidate leads, leader() returns $id. */
+        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): LeaderLatch {}
+
+        /** Returns the id of an election's leader, or null if it has no candidate. */
+        public function leader(string $name): ?string {}
+
+        /**
+         * Enters a barrier once $parties callers wait for it, or at once while another party is at work.
+         *
+         * @throws Exception\TimeoutException  Too few parties arrived.
+         */
+        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrier {}
+
+        /**
+         * Appends a job to a queue and returns its id. The value is encoded as in put().
+         *
+         * @throws Exception\ExceptionInterface  See put().
+         */
+        public function putJob(string $queue, #[\SensitiveParameter] mixed $value): string {}
+
+        /** Takes the oldest available job of a queue, or returns null after $wait seconds. */
+        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?Job {}
+
+        /** Returns the number of jobs that are not completed, including those that workers hold. */
+        public function countJobs(string $queue): int {}
+
+        /**
          * Starts a transaction: conditions and writes that are applied atomically in one revision.
          */
         public function transaction(): Transaction {}
@@ -908,6 +948,66 @@ namespace Cfgstore {
          * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
          *                                      protected resource. Transaction::ifHeld() detects this before a write.
          */
+        public function release(): void {}
+    }
+
+    /** A candidacy in an election. It ends like a Lock. */
+    final class LeaderLatch
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
+         * keeps its position. Releasing the lock closes the latch.
+         *
+         * @throws Exception\LockLostException  The candidacy has ended.
+         */
+        public function awaitLeadership(float $wait = 0.0): ?Lock {}
+
+        /** Ends the candidacy, and with it the leadership. See Lock::release(). */
+        public function close(): void {}
+    }
+
+    /** A party that has entered a barrier. */
+    final class DoubleBarrier
+    {
+        /** If this lock ends before leave(), the others do not wait for this party. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /**
+         * Waits until all parties have finished, and ends the lock.
+         *
+         * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
+         * @throws Exception\LockLostException  The others may not have waited for this party.
+         */
+        public function leave(float $wait = 60.0): void {}
+    }
+
+    /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
+    final class Job
+    {
+        /** The id that Client::putJob() returned. */
+        public readonly string $id;
+        /** How often the job has been taken, including this time. */
+        public readonly int $attempts;
+        /** The lock on this job. Its token is greater than that of every earlier attempt. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /** Returns the payload. Like Client::get(), it throws if a sealed value cannot be opened. */
+        public function value(): mixed {}
+
+        /**
+         * Removes the job from its queue and ends the lock. The call can be repeated after a timeout or an outage.
+         *
+         * @throws Exception\LockLostException  This worker no longer holds the job.
+         */
+        public function complete(): void {}
+
+        /** Returns the job to its queue, unless it is completed. See Lock::release(). */
         public function release(): void {}
     }
 

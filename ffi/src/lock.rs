@@ -2,9 +2,10 @@
 
 use std::ffi::c_char;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use cfgstore_client::blocking::Lock;
-use cfgstore_client::{LockOptions, MAX_KEY_BYTES};
+use cfgstore_client::{LockOptions, MAX_KEY_BYTES, Result, Txn};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
 
@@ -14,14 +15,60 @@ use crate::options::milliseconds;
 use crate::status::cfgstore_status_t;
 use crate::store::cfgstore_t;
 
-/// An acquired lock, which has one holder at a time and is renewed automatically. cfgstore_lock_release()
-/// releases it and frees this handle. If the process exits, a lock taken over a unix socket is released
-/// immediately, and any other lock after its time to live.
+/// An acquired lock, which is renewed automatically. cfgstore_lock_release() releases it and frees this
+/// handle. If the process exits, a lock taken over a unix socket is released immediately, and any other lock
+/// after its time to live.
 pub struct cfgstore_lock_t {
     token: i64,
+    key: Vec<u8>,
     lock: Mutex<Lock>,
     /// Keeps an in-process member running. It must be dropped after the lock.
-    _store: Store,
+    pub(crate) store: Store,
+}
+
+impl cfgstore_lock_t {
+    pub(crate) fn new(store: &Store, lock: Lock) -> cfgstore_lock_t {
+        cfgstore_lock_t {
+            token: lock.token(),
+            key: lock.key().to_vec(),
+            lock: Mutex::new(lock),
+            store: store.clone(),
+        }
+    }
+
+    /// Adds the condition that this lock is held.
+    pub(crate) fn guard(&self, txn: Txn) -> Txn {
+        txn.if_held(&self.key, self.token)
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        self.lock.lock().ignore_poison().check()
+    }
+
+    pub(crate) fn release(&self) -> Result<()> {
+        self.lock.lock().ignore_poison().release()
+    }
+}
+
+/// Converts the first arguments of a function that names a lock or a recipe.
+pub(crate) fn named<'a>(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+) -> Result<(&'a Store, &'a [u8])> {
+    let store = &handle(store, "store")?.store;
+    Ok((store, bytes(name.cast(), name_length, MAX_KEY_BYTES, "name")?))
+}
+
+pub(crate) fn lock_options(ttl_ms: i64, wait_ms: i64) -> Result<LockOptions> {
+    Ok(LockOptions {
+        ttl: duration(ttl_ms, "ttl_ms")?,
+        wait: duration(wait_ms, "wait_ms")?,
+    })
+}
+
+pub(crate) fn duration(ms: i64, name: &str) -> Result<Duration> {
+    milliseconds(ms).ok_or_else(|| invalid(format!("{name} is {ms}; it must not be negative")))
 }
 
 /// Acquires the lock `name`. Lock names use the store's prefix but are separate from keys. Later reads
@@ -44,18 +91,9 @@ pub unsafe extern "C" fn cfgstore_lock_acquire(
 ) -> cfgstore_status_t {
     reading(error, || {
         let lock = out(lock, "lock")?;
-        let store = handle(store, "store")?;
-        let name = bytes(name.cast(), name_length, MAX_KEY_BYTES, "name")?;
-        let ttl = milliseconds(ttl_ms)
-            .ok_or_else(|| invalid(format!("ttl_ms is {ttl_ms}; it must not be negative")))?;
-        let wait = milliseconds(wait_ms)
-            .ok_or_else(|| invalid(format!("wait_ms is {wait_ms}; it must not be negative")))?;
-        let taken = store.store.lock(name, &LockOptions { ttl, wait })?;
-        lock.give(cfgstore_lock_t {
-            token: taken.token(),
-            lock: Mutex::new(taken),
-            _store: store.store.clone(),
-        });
+        let (store, name) = named(store, name, name_length)?;
+        let taken = store.lock(name, &lock_options(ttl_ms, wait_ms)?)?;
+        lock.give(cfgstore_lock_t::new(store, taken));
         Ok(())
     })
 }
@@ -74,10 +112,7 @@ pub unsafe extern "C" fn cfgstore_lock_is_held(
     lock: *const cfgstore_lock_t,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
-    reading(error, || {
-        let lock = handle(lock, "lock")?;
-        lock.lock.lock().ignore_poison().check()
-    })
+    reading(error, || handle(lock, "lock")?.check())
 }
 
 /// Releases the lock and waits until it is free. The handle is freed even on failure. NULL is allowed.
@@ -90,7 +125,7 @@ pub unsafe extern "C" fn cfgstore_lock_release(
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
     reading(error, || match take(lock) {
-        Some(lock) => lock.lock.into_inner().ignore_poison().release(),
+        Some(lock) => lock.release(),
         None => Ok(()),
     })
 }

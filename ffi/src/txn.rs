@@ -9,6 +9,7 @@ use cfgstore_local::Store;
 
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
+use crate::lock::cfgstore_lock_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, condition, key_argument, value_argument};
 
@@ -61,6 +62,20 @@ pub unsafe extern "C" fn cfgstore_txn_if_revision(
             None => txn,
             Some(revision) => txn.if_revision(key, revision),
         })
+    })
+}
+
+/// Adds the condition that `lock` is still held. Otherwise the commit fails with CFGSTORE_LOCK_LOST. The
+/// transaction does not keep the pointer. Does not wait.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_txn_if_held(
+    txn: *const cfgstore_txn_t,
+    lock: *const cfgstore_lock_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    change(txn, error, || {
+        let lock = handle(lock, "lock")?;
+        Ok(move |txn: Txn| lock.guard(txn))
     })
 }
 

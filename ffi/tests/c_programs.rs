@@ -144,6 +144,17 @@ fn every_function_behaves_as_documented() {
 }
 
 #[test]
+fn the_recipes_and_their_example_run() {
+    run_everywhere(C, "recipes.c");
+    let (directory, source) = (TestDir::new(), repository().join("examples/c/worker.c"));
+    let program = compile(C, &source, Linking::Shared, directory.path());
+    assert_eq!(
+        run(&program, &embedded(directory.path())),
+        "mail to \"ada@example.org\"\n"
+    );
+}
+
+#[test]
 fn bad_input_returns_a_status() {
     run_everywhere(C, "bad_input.c");
 }

@@ -7,7 +7,7 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// The source files, in the order of the header.
-const SOURCES: [&str; 12] = [
+const SOURCES: [&str; 14] = [
     "version.rs",
     "status.rs",
     "error.rs",
@@ -18,6 +18,8 @@ const SOURCES: [&str; 12] = [
     "txn.rs",
     "watch.rs",
     "lock.rs",
+    "recipes.rs",
+    "queue.rs",
     "trace.rs",
     "info.rs",
 ];

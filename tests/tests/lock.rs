@@ -1,7 +1,7 @@
 //! A lock is released however its php-fpm request ends, and fencing tokens always increase.
 
-use cfgstore_client::LockOptions;
 use cfgstore_client::blocking::Client;
+use cfgstore_client::{ErrorKind, LockOptions, Range};
 use cfgstore_tests::{Cluster, Fpm, FpmOptions, Host, HttpConnection, Kind, Remote, wait_until};
 use std::time::{Duration, Instant};
 
@@ -73,6 +73,58 @@ fn a_requests_lock_ends_with_the_request() {
             "{end}: the lock was always released late"
         );
     }
+}
+
+#[test]
+fn recipes_end_with_their_request_or_their_agent() {
+    let remote = Remote::start();
+    let options = FpmOptions {
+        workers: 1,
+        settings: vec![remote.setting()],
+        ..FpmOptions::default()
+    };
+    let fpm = Fpm::start(&remote.host, &options);
+    assert_eq!(fpm.get("/recipes.php?end=end").status, 200);
+    let (client, workers) = (remote.agent_client(), fpm.workers());
+    let leased = || {
+        let kvs = client.range(&Range::prefix("/_cfgstore/")).unwrap().kvs;
+        kvs.into_iter()
+            .filter(|kv| kv.lease != 0)
+            .map(|kv| kv.key.escape_ascii().to_string())
+    };
+    client.put_job(b"r", "1".into()).unwrap();
+    for end in ["exit", "fatal", "end"] {
+        wait_until("the recipes to end", || leased().count() == 0);
+        fpm.get(&format!("/recipes.php?end={end}"));
+    }
+    assert_eq!(fpm.workers(), workers);
+
+    let options = LockOptions {
+        ttl: Duration::from_secs(4),
+        wait: Duration::from_secs(60),
+    };
+    let (mut lock, stale) = client.take_job(b"r", &options).unwrap().unwrap();
+    assert_eq!(stale.attempts(), 4);
+    let idle = remote.agent_client();
+    let idle = std::thread::spawn({
+        let options = options.clone();
+        move || idle.take_job(b"r", &options).map(drop)
+    });
+    wait_until("a second worker to wait", || {
+        leased().any(|key| key.contains("/waiting/"))
+    });
+    remote.host.signal_servers(libc::SIGKILL);
+    wait_until("the agent to exit", || {
+        remote.host.servers().is_empty() && !lock.is_held()
+    });
+    // This request starts a new agent.
+    assert_eq!(fpm.get("/lock.php?end=end").status, 200);
+    // The kill may precede the response to the worker's arrival. It then fails after the restart.
+    idle.join().unwrap().unwrap_err();
+    let (_lock, job) = client.take_job(b"r", &options).unwrap().unwrap();
+    assert_eq!(job.id(), stale.id());
+    assert_eq!(client.complete_job(&stale).unwrap_err().kind, ErrorKind::LockLost);
+    client.complete_job(&job).unwrap();
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use cfgstore_client::LockOptions;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
@@ -68,6 +69,10 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
         }
         Ok(Seconds(Duration::from_secs_f64(seconds.min(LONGEST_SECS))))
     }
+}
+
+pub(crate) fn lock_options(Seconds(ttl): Seconds, Seconds(wait): Seconds) -> LockOptions {
+    LockOptions { ttl, wait }
 }
 
 /// The `default` argument of a read. If it is omitted, a missing key raises an exception.

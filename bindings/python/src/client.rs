@@ -1,19 +1,23 @@
 //! The `Client` and `Entry` classes.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use cfgstore_client::{DeleteOptions, Error, ErrorKind, KeyValue, LockOptions, PutOptions, WatchOptions};
+use cfgstore_client::{
+    DeleteOptions, Error, ErrorKind, KeyValue, LockOptions, PutOptions, WatchOptions, blocking,
+};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
-use crate::argument::{Fallback, Key, Seconds, borrow_key};
+use crate::argument::{Fallback, Key, Seconds, borrow_key, lock_options};
 use crate::cache::Cache;
 use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid, raised};
 use crate::lock::Lock;
+use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, with_store};
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
@@ -58,6 +62,14 @@ impl Client {
         let store = self.store(py)?;
         // The clone may be the last one by now, so it is also dropped without the GIL.
         waiting(py, move || call(&store))?.into_python(py)
+    }
+
+    fn acquire(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&blocking::Client) -> cfgstore_client::Result<blocking::Lock> + Send,
+    ) -> PyResult<Lock> {
+        self.call(py, |store| Ok(Lock::new(store, store.synced(call)?)))
     }
 
     /// Like [`Client::call`], for a read, which is traced only if it goes to the server.
@@ -267,15 +279,108 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        Lock::acquire(
-            py,
-            self.store(py)?,
-            name.0,
-            LockOptions {
-                ttl: ttl.0,
-                wait: wait.0,
-            },
-        )
+        self.acquire(py, |client| client.lock(name.0, &lock_options(ttl, wait)))
+    }
+
+    /// Like lock(), for a reader-writer lock. Readers share it, after the writers that arrived earlier.
+    #[pyo3(
+        signature = (name, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(Duration::ZERO)),
+        text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
+    )]
+    fn read_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
+        self.acquire(py, |client| client.read_lock(&name.0, &lock_options(ttl, wait)))
+    }
+
+    /// Like read_lock(), but waits for all earlier readers and writers, and excludes later ones.
+    #[pyo3(
+        signature = (name, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(Duration::ZERO)),
+        text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
+    )]
+    fn write_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
+        self.acquire(py, |client| client.write_lock(&name.0, &lock_options(ttl, wait)))
+    }
+
+    /// Like lock(), for one of the permits of a semaphore. All callers should pass the same number.
+    #[pyo3(
+        signature = (name, permits, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(Duration::ZERO)),
+        text_signature = "($self, name, permits, *, ttl=10.0, wait=0.0)"
+    )]
+    fn semaphore(
+        &self,
+        py: Python<'_>,
+        name: Key,
+        permits: i64,
+        ttl: Seconds,
+        wait: Seconds,
+    ) -> PyResult<Lock> {
+        self.acquire(py, |client| {
+            client.semaphore(&name.0, permits, &lock_options(ttl, wait))
+        })
+    }
+
+    /// Becomes a candidate in an election, without waiting. While the candidate leads, leader() returns id.
+    #[pyo3(
+        signature = (name, id=Key::default(), *, ttl=Seconds(LockOptions::default().ttl)),
+        text_signature = "($self, name, id='', *, ttl=10.0)"
+    )]
+    fn leader_latch(&self, py: Python<'_>, name: Key, id: Key, ttl: Seconds) -> PyResult<LeaderLatch> {
+        let started = self.call(py, |store| {
+            let started = store.client().leader_latch(&name.0, &id.0, ttl.0)?;
+            Ok(with_store(store, started))
+        })?;
+        Held::new(py, started).map(LeaderLatch)
+    }
+
+    /// Returns the id of an election's leader, or None if it has no candidate.
+    fn leader<'py>(&self, py: Python<'py>, name: Key) -> PyResult<Option<Bound<'py, PyString>>> {
+        let id = self.call(py, |store| store.client().leader(&name.0))?;
+        id.map(|id| value::key(py, &id)).transpose()
+    }
+
+    /// Enters a barrier once this many parties wait for it, or at once while another party is at work. Raises
+    /// Timeout after wait seconds.
+    #[pyo3(
+        signature = (name, parties, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(BARRIER_WAIT)),
+        text_signature = "($self, name, parties, *, ttl=10.0, wait=60.0)"
+    )]
+    fn double_barrier(
+        &self,
+        py: Python<'_>,
+        name: Key,
+        parties: i64,
+        ttl: Seconds,
+        wait: Seconds,
+    ) -> PyResult<DoubleBarrier> {
+        let entered = self.call(py, |store| {
+            let entered =
+                store.synced(|client| client.double_barrier(&name.0, parties, &lock_options(ttl, wait)))?;
+            Ok(with_store(store, entered))
+        })?;
+        Held::new(py, entered).map(DoubleBarrier)
+    }
+
+    /// Appends a job to a queue and returns its id. The value is encoded as in put().
+    fn put_job(&self, py: Python<'_>, queue: Key, value: &Bound<'_, PyAny>) -> PyResult<String> {
+        let encoded = value::encode(value)?;
+        self.call(py, |store| store.client().put_job(&queue.0, encoded))
+    }
+
+    /// Takes the oldest available Job of a queue, or returns None after wait seconds. ttl is as in lock().
+    #[pyo3(
+        signature = (queue, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(Duration::ZERO)),
+        text_signature = "($self, queue, *, ttl=10.0, wait=0.0)"
+    )]
+    fn take_job(&self, py: Python<'_>, queue: Key, ttl: Seconds, wait: Seconds) -> PyResult<Option<Job>> {
+        let taken = self.call(py, |store| {
+            let taken = store.synced(|client| client.take_job(&queue.0, &lock_options(ttl, wait)))?;
+            Ok(taken.map(|taken| with_store(store, taken)))
+        })?;
+        taken.map(|taken| Held::new(py, taken).map(Job)).transpose()
+    }
+
+    /// Returns the number of jobs that are not completed, including those that workers hold.
+    fn count_jobs(&self, py: Python<'_>, queue: Key) -> PyResult<i64> {
+        self.call(py, |store| store.client().count_jobs(&queue.0))
     }
 
     /// Returns the revision that reads see.

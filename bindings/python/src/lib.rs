@@ -9,6 +9,7 @@ mod client;
 mod detach;
 mod errors;
 mod lock;
+mod recipes;
 mod status;
 mod template;
 mod trace;
@@ -185,6 +186,9 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<watch::Watch>()?;
     module.add_class::<watch::Change>()?;
     module.add_class::<lock::Lock>()?;
+    module.add_class::<recipes::LeaderLatch>()?;
+    module.add_class::<recipes::DoubleBarrier>()?;
+    module.add_class::<recipes::Job>()?;
     module.add_class::<transaction::Transaction>()?;
     py.import("atexit")?
         .call_method1("register", (wrap_pyfunction!(_end_members, module)?,))?;

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use cfgstore_client::{Error, ErrorKind, LockOptions, blocking};
+use cfgstore_client::{Error, ErrorKind, Txn, blocking};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
 use pyo3::prelude::*;
@@ -11,33 +11,58 @@ use crate::detach::DetachOnDrop;
 use crate::errors::{self, IntoPython};
 use crate::wait::waiting;
 
-/// A lock acquired by Client.lock(). A with statement releases it. It is renewed automatically until it is
+/// A lock acquired through a Client. A with statement releases it. It is renewed automatically until it is
 /// released or garbage collected, or the process exits. A forked child does not hold it.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Lock {
     token: i64,
+    key: Vec<u8>,
     /// Never locked while Python code runs, because a thread switch could then cause a deadlock.
     held: Mutex<Option<DetachOnDrop<AcquiredLock>>>,
 }
 
 struct AcquiredLock {
     lock: blocking::Lock,
-    _store: Store,
+    store: Store,
 }
 
 impl Lock {
-    pub fn acquire(py: Python<'_>, store: Store, name: Vec<u8>, options: LockOptions) -> PyResult<Lock> {
-        let taken = waiting(py, move || {
-            store
-                .lock(&name, &options)
-                .map(|lock| AcquiredLock { lock, _store: store })
-        })?;
-        let taken = taken.into_python(py)?;
-        Ok(Lock {
-            token: taken.lock.token(),
-            held: Mutex::new(Some(DetachOnDrop::new(taken))),
-        })
+    pub fn new(store: &Store, lock: blocking::Lock) -> Lock {
+        let store = store.clone();
+        Lock {
+            token: lock.token(),
+            key: lock.key().to_vec(),
+            held: Mutex::new(Some(DetachOnDrop::new(AcquiredLock { lock, store }))),
+        }
     }
+
+    /// Adds the condition that this lock is held.
+    pub fn guard(&self, txn: Txn) -> Txn {
+        txn.if_held(&self.key, self.token)
+    }
+
+    /// Makes a call on the lock's store, unless the lock was released. See [`waiting`].
+    pub fn call<T: Send>(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
+    ) -> PyResult<T> {
+        let store = {
+            let held = self.held.lock().ignore_poison();
+            held.as_ref().map(|taken| taken.store.clone())
+        };
+        waiting(py, move || call(&store.ok_or_else(released)?))?.into_python(py)
+    }
+
+    /// Releases the lock without waiting for a response.
+    pub fn discard(&self) {
+        let taken = self.held.lock().ignore_poison().take();
+        drop(taken);
+    }
+}
+
+fn released() -> Error {
+    Error::new(ErrorKind::LockLost, "the lock was released")
 }
 
 #[pymethods]
@@ -56,19 +81,17 @@ impl Lock {
     }
 
     /// Raises LockLost, with the reason, unless it is still held.
-    fn check(&self, py: Python<'_>) -> PyResult<()> {
+    pub fn check(&self, py: Python<'_>) -> PyResult<()> {
         let checked = {
             let mut held = self.held.lock().ignore_poison();
             held.as_mut().map(|taken| taken.lock.check())
         };
-        checked
-            .unwrap_or_else(|| Err(Error::new(ErrorKind::LockLost, "the lock was released")))
-            .into_python(py)
+        checked.unwrap_or_else(|| Err(released())).into_python(py)
     }
 
     /// Releases the lock and waits until it is free. Releasing it again does nothing. Raises LockLost if the
     /// lock was already lost, so that another client may have held it.
-    fn release(&self, py: Python<'_>) -> PyResult<()> {
+    pub fn release(&self, py: Python<'_>) -> PyResult<()> {
         let taken = self.held.lock().ignore_poison().take();
         match taken {
             Some(mut taken) => waiting(py, || taken.lock.release())?.into_python(py),
@@ -80,7 +103,7 @@ impl Lock {
         slf
     }
 
-    fn __exit__(
+    pub fn __exit__(
         &self,
         py: Python<'_>,
         kind: &Bound<'_, PyAny>,

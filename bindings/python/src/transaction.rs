@@ -12,6 +12,7 @@ use pyo3::pybacked::PyBackedBytes;
 use crate::argument::Key;
 use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
+use crate::lock::Lock;
 use crate::value;
 use crate::wait::waiting;
 
@@ -55,6 +56,11 @@ impl Transaction {
     /// Requires that the key does not exist.
     fn if_absent(slf: Py<Self>, key: Key) -> Py<Self> {
         Transaction::add(slf, |txn| txn.if_absent(key.0))
+    }
+
+    /// Requires that the lock is still held. Otherwise commit() raises LockLost.
+    fn if_held(slf: Py<Self>, lock: &Lock) -> Py<Self> {
+        Transaction::add(slf, |txn| lock.guard(txn))
     }
 
     /// Writes a value, as JSON.

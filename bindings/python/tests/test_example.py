@@ -1,4 +1,4 @@
-"""The example runs."""
+"""The examples run."""
 
 import os
 import subprocess
@@ -7,13 +7,20 @@ import unittest
 
 from support import TIMEOUT, new_directory
 
-EXAMPLE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../examples/python/quickstart.py")
+EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../examples/python")
 
 
 class Example(unittest.TestCase):
-    def test_the_quickstart(self):
-        command = [sys.executable, EXAMPLE, "embedded:" + new_directory(self)]
+    def run_example(self, name):
+        command = [sys.executable, f"{EXAMPLES}/{name}", "embedded:" + new_directory(self)]
         done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
         self.assertEqual((done.returncode, done.stderr), (0, ""))
+        return done.stdout
+
+    def test_the_recipes(self):
+        self.assertEqual(self.run_example("recipes.py"), "this process leads\nsum of squares: 55\n")
+
+    def test_the_quickstart(self):
+        printed = self.run_example("quickstart.py")
         for line in ["got {'host': 'db1'}", "changed: put database", "changed: delete database", "done"]:
-            self.assertIn(line, done.stdout)
+            self.assertIn(line, printed)

@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::{HistoryQuery, Violation};
+use cfgstore_client::{HistoryQuery, Violation, blocking};
 use ext_php_rs::builders::ClassBuilder;
 use ext_php_rs::flags::MethodFlags;
 use ext_php_rs::types::Zval;
@@ -28,6 +28,7 @@ use super::diff::{self, Difference};
 use super::history::{self, BlamedValue, HistoryEntry};
 use super::lock::{self, Lock};
 use super::notifications::{self, DeadLetter, Notification};
+use super::recipes::{self, DoubleBarrier, Job, LeaderLatch};
 use super::retention::{self, Retention};
 use super::schema::{self, Schema};
 use super::session::Session;
@@ -336,6 +337,88 @@ impl Client {
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
         method(|| lock::acquire(&self.session()?, name.0, ttl.0, wait.0))
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 0.0))]
+    fn read_lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
+        method(|| {
+            let options = lock::options(ttl.0, wait.0)?;
+            recipes::acquire(self.session()?, name.0, options, blocking::Client::read_lock)
+        })
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 0.0))]
+    fn write_lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
+        method(|| {
+            let options = lock::options(ttl.0, wait.0)?;
+            recipes::acquire(self.session()?, name.0, options, blocking::Client::write_lock)
+        })
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 0.0))]
+    fn semaphore(
+        &self,
+        name: Text,
+        permits: Required<i64>,
+        ttl: Optional<f64>,
+        wait: Optional<f64>,
+    ) -> Return<Object<Lock>> {
+        method(|| {
+            let options = lock::options(ttl.0, wait.0)?;
+            recipes::acquire(self.session()?, name.0, options, |client, name, options| {
+                client.semaphore(name, permits.0, options)
+            })
+        })
+    }
+
+    #[php(defaults(id = EMPTY, ttl = 10.0))]
+    fn leader_latch(
+        &self,
+        name: Text,
+        id: Optional<&[u8]>,
+        ttl: Optional<f64>,
+    ) -> Return<Object<LeaderLatch>> {
+        method(|| LeaderLatch::start(self.session()?, name.0, id.0, ttl.0))
+    }
+
+    fn leader(&self, name: Text) -> Return<Option<Bytes>> {
+        method(|| {
+            let session = self.session()?;
+            let name = session.full_name(name.0)?;
+            session.call(|client| client.leader(&name))
+        })
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 60.0))]
+    fn double_barrier(
+        &self,
+        name: Text,
+        parties: Required<i64>,
+        ttl: Optional<f64>,
+        wait: Optional<f64>,
+    ) -> Return<Object<DoubleBarrier>> {
+        method(|| DoubleBarrier::enter(self.session()?, name.0, parties.0, lock::options(ttl.0, wait.0)?))
+    }
+
+    fn put_job(&self, queue: Text, value: &Zval) -> Return<String> {
+        method(|| {
+            let (json, session) = self.encode(value)?;
+            let queue = session.full_name(queue.0)?;
+            session.call(|client| client.put_job(&queue, json))
+        })
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 0.0))]
+    fn take_job(&self, queue: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Option<Object<Job>>> {
+        method(|| Job::take(self.session()?, queue.0, lock::options(ttl.0, wait.0)?))
+    }
+
+    fn count_jobs(&self, queue: Text) -> Return<i64> {
+        method(|| {
+            let session = self.session()?;
+            let queue = session.full_name(queue.0)?;
+            session.call(|client| client.count_jobs(&queue))
+        })
     }
 
     fn transaction(&self) -> Return<Object<Transaction>> {

@@ -26,12 +26,12 @@ const MIN_TTL_SECONDS: f64 = 2.0;
 #[php(name = "Cfgstore\\Lock")]
 #[derive(Default)]
 pub struct Lock {
-    /// `None` if `Client::lock()` did not create the object.
+    /// `None` if a client did not create the object.
     state: Option<Rc<LockState>>,
 }
 
 /// The key and the token are not read from the properties, because a script can modify even readonly ones.
-struct LockState {
+pub struct LockState {
     /// `None` after the release.
     lock: RefCell<Option<blocking::Lock>>,
     key: Vec<u8>,
@@ -57,7 +57,7 @@ impl RequestLocks {
     pub fn release_all(&self) {
         while let Some(state) = self.0.borrow_mut().pop() {
             if let Some(state) = state.upgrade() {
-                state.lock.take();
+                state.discard();
             }
         }
     }
@@ -74,29 +74,19 @@ pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Ob
     if name.is_empty() {
         return Err(invalid("the lock has no name; name at least one byte"));
     }
-    let options = LockOptions {
-        ttl: duration("ttl", ttl)?,
-        wait: duration("wait", wait)?,
-    };
+    let options = options(ttl, wait)?;
     let lock = session.call(|client| client.lock(session.scope.prefixed(name), &options))?;
-    let store = session.scope.store.clone();
-    let ttl_ms = ttl.ceil().max(MIN_TTL_SECONDS) * 1000.0;
-    let state = Rc::new(LockState {
-        key: lock.key().to_vec(),
-        token: lock.token(),
-        lock: RefCell::new(Some(lock)),
-        max_silence_ms: (agent_silence_ms(&store) < SILENT_MS).then_some((ttl_ms * 2.0 / 3.0) as u64),
-        store,
-    });
-    globals().locks.add(&state);
-    let object = Object::new(Lock {
-        state: Some(state.clone()),
-    })?;
-    protect(|| init_properties(&object.0, [state.token.to_php(), string(&state.key)]))?;
-    Ok(object)
+    LockState::new(session, lock, &options).to_object()
 }
 
-fn duration(name: &str, seconds: f64) -> Result<Duration> {
+pub fn options(ttl: f64, wait: f64) -> Result<LockOptions> {
+    Ok(LockOptions {
+        ttl: duration("ttl", ttl)?,
+        wait: duration("wait", wait)?,
+    })
+}
+
+pub fn duration(name: &str, seconds: f64) -> Result<Duration> {
     if seconds >= 0.0 {
         return Ok(Duration::from_secs_f64(seconds.min(MAX_SECONDS)));
     }
@@ -112,6 +102,29 @@ fn agent_silence_ms(store: &Store) -> u64 {
 }
 
 impl LockState {
+    /// Binds a lock to the current request.
+    pub fn new(session: &Session, lock: blocking::Lock, options: &LockOptions) -> Rc<LockState> {
+        let store = session.scope.store.clone();
+        let ttl_ms = options.ttl.as_secs_f64().ceil().max(MIN_TTL_SECONDS) * 1000.0;
+        let state = Rc::new(LockState {
+            key: lock.key().to_vec(),
+            token: lock.token(),
+            lock: RefCell::new(Some(lock)),
+            max_silence_ms: (agent_silence_ms(&store) < SILENT_MS).then_some((ttl_ms * 2.0 / 3.0) as u64),
+            store,
+        });
+        globals().locks.add(&state);
+        state
+    }
+
+    pub fn to_object(self: &Rc<LockState>) -> Result<Object<Lock>> {
+        let object = Object::new(Lock {
+            state: Some(self.clone()),
+        })?;
+        protect(|| init_properties(&object.0, [self.token.to_php(), string(&self.key)]))?;
+        Ok(object)
+    }
+
     fn check_agent(&self) -> Result {
         let silent_ms = agent_silence_ms(&self.store);
         if silent_ms == u64::MAX || self.max_silence_ms.is_none_or(|max| silent_ms < max) {
@@ -132,7 +145,32 @@ impl LockState {
         Ok(held && self.check_agent().is_ok())
     }
 
-    fn release(&self) -> Result {
+    /// Fails with the reason if the lock is no longer held.
+    pub fn check(&self) -> Result {
+        interrupts::deferring(|| {
+            self.lock
+                .borrow_mut()
+                .as_mut()
+                .map_or(Ok(()), blocking::Lock::check)
+        })?;
+        self.check_not_released()?;
+        self.check_agent()
+    }
+
+    pub fn check_not_released(&self) -> Result {
+        if self.lock.borrow().is_none() {
+            let message = format!("the lock with token {} was released", self.token);
+            return Err(Failure::new(ErrorKind::LockLost, message));
+        }
+        Ok(())
+    }
+
+    /// Releases the lock without waiting for a response.
+    pub fn discard(&self) {
+        self.lock.take();
+    }
+
+    pub fn release(&self) -> Result {
         // The lock is taken out first, because a signal handler may use the object during the wait.
         let Some(mut lock) = self.lock.take() else {
             return Ok(());

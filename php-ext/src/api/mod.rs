@@ -6,6 +6,7 @@ pub mod exceptions;
 mod history;
 pub mod lock;
 mod notifications;
+mod recipes;
 mod retention;
 mod schema;
 mod session;
@@ -33,5 +34,6 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Class::register_native::<watch::Subscription>(|_| ())?;
     Class::register_native::<watch::Watch>(watch::install_handlers)?;
     lock::register()?;
+    recipes::register()?;
     client::register()
 }

@@ -36,6 +36,21 @@ impl Session {
         Ok(revision)
     }
 
+    /// Ensures that later reads see everything that other clients have written so far.
+    pub fn catch_up(&self) -> Result {
+        let current = self.call(Client::store_revision)?;
+        self.scope.store.require(current.revision, current.cluster_id);
+        Ok(())
+    }
+
+    /// Prepends the client's prefix to the name of a recipe.
+    pub fn full_name(&self, name: &[u8]) -> Result<Vec<u8>> {
+        if name.is_empty() {
+            return Err(invalid("the name is empty; name at least one byte"));
+        }
+        Ok(self.scope.prefixed(name))
+    }
+
     pub fn put(&self, key: &[u8], value: Bytes, if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
         let options = PutOptions {
             if_revision: check_condition(if_revision, 3)?,

@@ -48,11 +48,17 @@ impl Store {
 
     /// Takes a lock. Later reads include everything that its earlier holders wrote.
     pub fn lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
-        let lock = self.client().lock(name, options)?;
+        self.synced(|client| client.lock(name, options))
+    }
+
+    /// Makes a call that waits for other clients. Later reads include everything that was written before it
+    /// returned.
+    pub fn synced<T>(&self, call: impl FnOnce(&blocking::Client) -> Result<T>) -> Result<T> {
+        let outcome = call(self.client())?;
         // The fencing token is not a sufficient bound. It dates from when this client joined the queue, and the
         // previous holder may have written since.
         self.catch_up()?;
-        Ok(lock)
+        Ok(outcome)
     }
 
     /// Starts a watch at `from_revision`. If that is `None`, the watch starts after the server's current

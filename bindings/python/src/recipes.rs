@@ -1,0 +1,158 @@
+//! The leader latch, the double barrier and jobs. Each of them lasts as long as its lock.
+
+use std::time::Duration;
+
+use cfgstore_client::{self as client, blocking};
+use cfgstore_local::Store;
+use pyo3::prelude::*;
+
+use crate::argument::Seconds;
+use crate::errors::IntoPython;
+use crate::lock::Lock;
+use crate::value;
+
+/// The default wait at a barrier.
+pub(crate) const BARRIER_WAIT: Duration = Duration::from_secs(60);
+
+/// A recipe with its lock.
+pub(crate) struct Held<T> {
+    recipe: T,
+    lock: Py<Lock>,
+}
+
+impl<T> Held<T> {
+    pub fn new(py: Python<'_>, (lock, recipe): (Lock, T)) -> PyResult<Held<T>> {
+        Ok(Held {
+            recipe,
+            lock: Py::new(py, lock)?,
+        })
+    }
+}
+
+/// Wraps the lock of a recipe. This needs no GIL.
+pub(crate) fn with_store<T>(store: &Store, (lock, recipe): (blocking::Lock, T)) -> (Lock, T) {
+    (Lock::new(store, lock), recipe)
+}
+
+/// A candidacy in an election, created by Client.leader_latch(). A with statement closes it.
+#[pyclass(frozen, module = "cfgstore")]
+pub(crate) struct LeaderLatch(pub Held<client::LeaderLatch>);
+
+#[pymethods]
+impl LeaderLatch {
+    /// Returns the leader's Lock once this candidate leads. After wait seconds it returns None, and the
+    /// candidate keeps its position. Raises LockLost if the candidacy has ended.
+    #[pyo3(signature = (wait=Seconds(Duration::ZERO)), text_signature = "($self, wait=0.0)")]
+    fn await_leadership(&self, py: Python<'_>, wait: Seconds) -> PyResult<Option<Py<Lock>>> {
+        let Held { recipe, lock } = &self.0;
+        lock.get().check(py)?;
+        let leads = lock.get().call(py, |store| {
+            store.synced(|client| client.await_leadership(recipe, wait.0))
+        })?;
+        lock.get().check(py)?;
+        Ok(leads.then(|| lock.clone_ref(py)))
+    }
+
+    /// Ends the candidacy, and with it the leadership. See Lock.release().
+    fn close(&self, py: Python<'_>) -> PyResult<()> {
+        self.0.lock.get().release(py)
+    }
+
+    fn __enter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __exit__(
+        &self,
+        py: Python<'_>,
+        kind: &Bound<'_, PyAny>,
+        error: &Bound<'_, PyAny>,
+        trace: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        self.0.lock.get().__exit__(py, kind, error, trace)
+    }
+}
+
+/// A party that has entered a barrier with Client.double_barrier().
+#[pyclass(frozen, module = "cfgstore")]
+pub(crate) struct DoubleBarrier(pub Held<client::DoubleBarrier>);
+
+#[pymethods]
+impl DoubleBarrier {
+    /// The party's Lock. If it ends before leave(), the others do not wait for this party.
+    #[getter]
+    fn lock(&self, py: Python<'_>) -> Py<Lock> {
+        self.0.lock.clone_ref(py)
+    }
+
+    /// Waits until all parties have finished, and ends the lock. Raises Timeout after wait seconds, and can
+    /// then be called again.
+    #[pyo3(signature = (wait=Seconds(BARRIER_WAIT)), text_signature = "($self, wait=60.0)")]
+    fn leave(&self, py: Python<'_>, wait: Seconds) -> PyResult<()> {
+        let Held { recipe, lock } = &self.0;
+        lock.get().call(py, |store| {
+            store.synced(|client| client.leave_barrier(recipe, wait.0))
+        })?;
+        lock.get().discard();
+        Ok(())
+    }
+}
+
+/// A job from Client.take_job(). It returns to its queue unless complete() is called, at the latest when its
+/// process exits. A with statement calls release().
+#[pyclass(frozen, module = "cfgstore")]
+pub(crate) struct Job(pub Held<client::Job>);
+
+#[pymethods]
+impl Job {
+    /// The id that Client.put_job() returned.
+    #[getter]
+    fn id(&self) -> String {
+        self.0.recipe.id()
+    }
+
+    /// How often the job has been taken, including this time.
+    #[getter]
+    fn attempts(&self) -> i64 {
+        self.0.recipe.attempts()
+    }
+
+    /// The Lock on this job. Its token is greater than that of every earlier attempt.
+    #[getter]
+    fn lock(&self, py: Python<'_>) -> Py<Lock> {
+        self.0.lock.clone_ref(py)
+    }
+
+    /// Returns the payload, decoded as by Client.get(). Raises Sealed if it cannot be opened.
+    fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        value::decode(py, self.0.recipe.payload().into_python(py)?)
+    }
+
+    /// Removes the job from its queue and ends the lock. Raises LockLost if this worker no longer holds the
+    /// job. After any other error, it can be called again.
+    fn complete(&self, py: Python<'_>) -> PyResult<()> {
+        let Held { recipe, lock } = &self.0;
+        lock.get().call(py, |store| store.client().complete_job(recipe))?;
+        lock.get().discard();
+        Ok(())
+    }
+
+    /// Returns the job to the front of its queue, unless it is completed. See Lock.release().
+    fn release(&self, py: Python<'_>) -> PyResult<()> {
+        self.0.lock.get().release(py)
+    }
+
+    fn __enter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __exit__(
+        &self,
+        py: Python<'_>,
+        kind: &Bound<'_, PyAny>,
+        error: &Bound<'_, PyAny>,
+        trace: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        self.0.lock.get().__exit__(py, kind, error, trace)
+    }
+}

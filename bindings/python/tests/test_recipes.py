@@ -1,0 +1,78 @@
+"""The objects of the recipes. The client core tests their rules."""
+
+import signal
+import subprocess
+import sys
+
+import cfgstore
+
+from support import TIMEOUT, ServerProcess, StoreTest, in_child
+
+WORKER = """
+import sys, cfgstore
+job = cfgstore.open(sys.argv[1]).take_job("q", ttl=float(sys.argv[2]))
+print(job.lock.token, flush=True)
+input()
+try:
+    job.complete()
+except cfgstore.LockLost:
+    print("lost")
+"""
+
+
+class Recipes(StoreTest):
+    def write(self, lock):
+        self.config.transaction().if_held(lock).put("guarded", 1).commit()
+
+    def test_shared_locks(self):
+        config = self.config
+        with config.read_lock("l"), config.read_lock("l"), config.semaphore("l", 2), config.semaphore("l", 2):
+            self.assertRaises(cfgstore.Timeout, config.write_lock, "l")
+            self.assertRaises(cfgstore.Timeout, config.semaphore, "l", 2)
+        with config.write_lock("l") as lock:
+            self.write(lock)
+        self.assertRaises(cfgstore.LockLost, self.write, lock)
+
+    def test_a_candidate_keeps_its_position_after_an_interrupt(self):
+        with self.config.leader_latch("e", "a") as first, self.config.leader_latch("e", "b") as second:
+            self.assertIsNone(second.await_leadership())
+            self.raise_on_alarm(KeyboardInterrupt)
+            with self.assertRaises(KeyboardInterrupt):
+                signal.setitimer(signal.ITIMER_REAL, 0.1)
+                second.await_leadership(TIMEOUT)
+            first.close()
+            self.write(second.await_leadership())
+            self.assertEqual(self.config.leader("e"), "b")
+        self.assertIsNone(self.config.leader("e"))
+        self.assertRaises(cfgstore.LockLost, second.await_leadership)
+
+    def test_a_barrier_ends_its_lock(self):
+        first, second = (self.config.double_barrier("b", 1) for _ in range(2))
+        self.assertRaises(cfgstore.Timeout, first.leave, 0)
+        self.write(first.lock)
+        del second
+        first.leave()
+        self.assertFalse(first.lock.is_held())
+
+    def test_a_job_survives_a_killed_or_stopped_worker(self):
+        server = ServerProcess(self)
+        config = self.open(server.socket)
+        for address, ttl, number, output in [
+            (server.socket, "600", signal.SIGKILL, ""),
+            (server.url, "3", signal.SIGSTOP, "lost\n"),
+        ]:
+            job_id = config.put_job("q", {"n": 1})
+            command = [sys.executable, "-c", WORKER, address, ttl]
+            worker = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            self.addCleanup(worker.kill)
+            token = int(worker.stdout.readline())
+            worker.send_signal(number)
+            with config.take_job("q", wait=TIMEOUT) as job:
+                self.assertEqual((job.id, job.attempts, job.value()), (job_id, 2, {"n": 1}))
+                self.assertGreater(job.lock.token, token)
+                worker.send_signal(signal.SIGCONT)
+                self.assertEqual(worker.communicate("\n")[0], output)
+                self.assertIn("forked child", in_child(job.complete))
+                self.assertEqual(config.count_jobs("q"), 1)
+                job.complete()
+            self.assertIsNone(config.take_job("q"))

@@ -1,0 +1,26 @@
+<?php
+// A reader-writer lock, a semaphore, an election and a barrier. Each ends with its object, its request or its process.
+
+$config = new Cfgstore\Client(prefix: '/examples/');
+
+$readers = [$config->readLock('catalog'), $config->readLock('catalog')];
+unset($readers);
+$lock = $config->writeLock('catalog', wait: 20.0);      // waits for the readers
+$config->transaction()->ifHeld($lock)->put('catalog-version', 2)->commit();
+$lock->release();
+
+$lock = $config->semaphore('exports', permits: 3, wait: 20.0);
+echo "one of at most three exports, with token {$lock->token}\n";
+$lock->release();
+
+$latch = $config->leaderLatch('scheduler', id: gethostname());
+if ($lock = $latch->awaitLeadership(wait: 5.0)) {
+    echo $config->leader('scheduler'), " leads\n";
+    $config->transaction()->ifHeld($lock)->put('scheduled', time())->commit();
+}
+$latch->close();
+
+$barrier = $config->doubleBarrier('reindex', parties: 1);   // use the number of your processes
+echo "all parties have arrived\n";
+$barrier->leave();
+echo "all parties have finished\n";

@@ -1,0 +1,184 @@
+//! `Cfgstore\LeaderLatch`, `Cfgstore\DoubleBarrier` and `Cfgstore\Job`. Each of them lasts as long as its lock.
+
+use std::rc::Rc;
+
+use cfgstore_client::{self as client, LockOptions, blocking};
+use ext_php_rs::{php_class, php_impl};
+
+use super::lock::{self, Lock, LockState};
+use super::session::Session;
+use crate::engine::arguments::Optional;
+use crate::engine::class::{Class, Object, init_properties};
+use crate::engine::convert::{Return, ToPhp, method};
+use crate::engine::json::Stored;
+use crate::engine::protect;
+use crate::failure::{Failure, Result};
+
+#[php_class]
+#[php(name = "Cfgstore\\LeaderLatch")]
+#[derive(Default)]
+pub struct LeaderLatch {
+    held: Option<Held<client::LeaderLatch>>,
+}
+
+#[php_class]
+#[php(name = "Cfgstore\\DoubleBarrier")]
+#[derive(Default)]
+pub struct DoubleBarrier {
+    held: Option<Held<client::DoubleBarrier>>,
+}
+
+#[php_class]
+#[php(name = "Cfgstore\\Job")]
+#[derive(Default)]
+pub struct Job {
+    held: Option<Held<client::Job>>,
+}
+
+/// A recipe with its lock. Nothing here is borrowed mutably during a wait, so signal handlers may use it.
+struct Held<T> {
+    recipe: T,
+    lock: Rc<LockState>,
+    session: Session,
+}
+
+impl<T> Held<T> {
+    fn new(session: Session, (lock, recipe): (blocking::Lock, T), options: &LockOptions) -> Held<T> {
+        let lock = LockState::new(&session, lock, options);
+        Held {
+            recipe,
+            lock,
+            session,
+        }
+    }
+
+    fn of(held: &Option<Held<T>>) -> Result<&Held<T>> {
+        held.as_ref()
+            .ok_or_else(|| Failure::of_class("Error", r"The object was not created by Cfgstore\Client"))
+    }
+
+    /// Makes the recipe's last call, and ends the lock if the call succeeds.
+    fn finish(&self, call: impl FnOnce(&blocking::Client, &T) -> client::Result<()>) -> Result {
+        self.lock.check_not_released()?;
+        self.session.call(|client| call(client, &self.recipe))?;
+        self.lock.discard();
+        Ok(())
+    }
+}
+
+pub fn register() -> ext_php_rs::error::Result<()> {
+    Class::register_native::<LeaderLatch>(|_| ())?;
+    Class::register_native::<DoubleBarrier>(|_| ())?.declare_readonly::<Object<Lock>>("lock");
+    let job = Class::register_native::<Job>(|_| ())?;
+    job.declare_readonly::<String>("id");
+    job.declare_readonly::<i64>("attempts");
+    job.declare_readonly::<Object<Lock>>("lock");
+    Ok(())
+}
+
+/// Acquires a recipe that consists of a lock alone.
+pub fn acquire(
+    session: Session,
+    name: &[u8],
+    options: LockOptions,
+    call: impl FnOnce(&blocking::Client, &[u8], &LockOptions) -> client::Result<blocking::Lock>,
+) -> Result<Object<Lock>> {
+    let name = session.full_name(name)?;
+    let lock = session.call(|client| call(client, &name, &options))?;
+    session.catch_up()?;
+    LockState::new(&session, lock, &options).to_object()
+}
+
+impl LeaderLatch {
+    pub fn start(session: Session, name: &[u8], id: &[u8], ttl: f64) -> Result<Object<LeaderLatch>> {
+        let (name, options) = (session.full_name(name)?, lock::options(ttl, 0.0)?);
+        let started = session.call(|client| client.leader_latch(&name, id, options.ttl))?;
+        Object::new(LeaderLatch {
+            held: Some(Held::new(session, started, &options)),
+        })
+    }
+}
+
+#[php_impl]
+impl LeaderLatch {
+    #[php(defaults(wait = 0.0))]
+    fn await_leadership(&self, wait: Optional<f64>) -> Return<Option<Object<Lock>>> {
+        method(|| {
+            let (held, wait) = (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
+            held.lock.check()?;
+            if !held
+                .session
+                .call(|client| client.await_leadership(&held.recipe, wait))?
+            {
+                return Ok(None);
+            }
+            held.session.catch_up()?;
+            held.lock.check()?;
+            held.lock.to_object().map(Some)
+        })
+    }
+
+    fn close(&self) -> Return {
+        method(|| Held::of(&self.held)?.lock.release())
+    }
+}
+
+impl DoubleBarrier {
+    pub fn enter(
+        session: Session,
+        name: &[u8],
+        parties: i64,
+        options: LockOptions,
+    ) -> Result<Object<DoubleBarrier>> {
+        let name = session.full_name(name)?;
+        let entered = session.call(|client| client.double_barrier(&name, parties, &options))?;
+        session.catch_up()?;
+        let held = Held::new(session, entered, &options);
+        let lock = held.lock.to_object()?;
+        let object = Object::new(DoubleBarrier { held: Some(held) })?;
+        protect(|| init_properties(&object.0, [lock.to_php()]))?;
+        Ok(object)
+    }
+}
+
+#[php_impl]
+impl DoubleBarrier {
+    #[php(defaults(wait = 60.0))]
+    fn leave(&self, wait: Optional<f64>) -> Return {
+        method(|| {
+            let (held, wait) = (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
+            held.finish(|client, barrier| client.leave_barrier(barrier, wait))?;
+            held.session.catch_up()
+        })
+    }
+}
+
+impl Job {
+    pub fn take(session: Session, queue: &[u8], options: LockOptions) -> Result<Option<Object<Job>>> {
+        let queue = session.full_name(queue)?;
+        let Some(taken) = session.call(|client| client.take_job(&queue, &options))? else {
+            return Ok(None);
+        };
+        session.catch_up()?;
+        let held = Held::new(session, taken, &options);
+        let (id, attempts, lock) = (held.recipe.id(), held.recipe.attempts(), held.lock.to_object()?);
+        let object = Object::new(Job { held: Some(held) })?;
+        protect(|| init_properties(&object.0, [id.to_php(), attempts.to_php(), lock.to_php()]))?;
+        Ok(Some(object))
+    }
+}
+
+#[php_impl]
+impl Job {
+    fn value(&self) -> Return<Stored> {
+        method(|| Ok(Stored::Bytes(Held::of(&self.held)?.recipe.payload()?.clone())))
+    }
+
+    fn complete(&self) -> Return {
+        method(|| Held::of(&self.held)?.finish(blocking::Client::complete_job))
+    }
+
+    fn release(&self) -> Return {
+        method(|| Held::of(&self.held)?.lock.release())
+    }
+}
