@@ -123,8 +123,10 @@ impl Servers {
     }
 
     async fn warm_up(&self, requests: usize) {
+        let mut first = zookeeper_session(&self.addresses[0]).await;
+        fill(&mut first).await.expect("first writes");
+        close(vec![first]).await;
         let mut clients = self.connect().await;
-        fill(&mut clients[0]).await.expect("first writes");
         for operation in [Operation::SetData, Operation::GetData] {
             let limit = Limit::Requests(requests.div_ceil(MANY_CLIENTS));
             run(operation, &mut clients, MANY_CLIENTS, limit)
