@@ -1,7 +1,7 @@
 //! The hosts that read a cluster, and the revision that each one shows.
 //!
-//! An agent reports to one member at a time, and members do not share reports. A [`Fleet`] therefore asks
-//! every member and merges the results.
+//! An agent reports to one member at a time, which shares the report with a delay. A [`Fleet`] therefore asks
+//! every member and merges the results, but needs only a majority.
 
 mod merge;
 mod report;
@@ -10,11 +10,17 @@ use std::time::Duration;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::hosts_client::HostsClient;
-use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::time::{Instant, timeout};
 
 use crate::call::{Call, attempt};
-use crate::{Address, Client, Member, Options, Range, Result};
+use crate::{Address, Client, ErrorKind, Member, Options, Range, Result};
 pub use report::{REPORT_INTERVAL, ReportStream};
+
+/// How long a check at least waits for a further member once a majority has responded.
+const CHECK_GRACE: Duration = Duration::from_millis(250);
+/// A list waits longer, because only the member of a host knows its pools.
+const LIST_GRACE: Duration = Duration::from_secs(2);
 
 /// The last report of an agent, or of a member that keeps a mirror. Only `user` is verified.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -126,7 +132,7 @@ impl Fleet {
 
     /// Returns all hosts with their pools, regardless of the keys. Requires the root role.
     pub async fn list(&self) -> Survey {
-        self.survey(|client| async move {
+        self.survey(LIST_GRACE, |client| async move {
             let attempt = attempt!(HostsClient, list, pb::ListHostsRequest {});
             client.call(Call::read("host list", b""), attempt).await
         })
@@ -136,7 +142,7 @@ impl Fleet {
     /// Returns the hosts that may read any of the keys, without their pools. Those that are behind `revision`
     /// are asked to report as soon as they reach it, which a later call then shows.
     pub async fn check(&self, revision: i64) -> Survey {
-        self.survey(|client| async move {
+        self.survey(CHECK_GRACE, |client| async move {
             check(
                 &client,
                 pb::CheckHostsRequest {
@@ -149,7 +155,7 @@ impl Fleet {
         .await
     }
 
-    async fn survey<F>(&self, ask: impl Fn(Client) -> F) -> Survey
+    async fn survey<F>(&self, grace: Duration, ask: impl Fn(Client) -> F) -> Survey
     where
         F: Future<Output = Result<pb::HostsResponse>>,
     {
@@ -157,10 +163,26 @@ impl Fleet {
         let calls = self
             .members
             .iter()
-            .map(|(_, client)| async move { ask(client.clone()?).await });
-        let (mut hosts, mut gaps) = (Vec::new(), Vec::new());
-        for ((member, _), response) in self.members.iter().zip(join_all(calls).await) {
-            let gap = match response {
+            .map(|(member, client)| async move { (member, async { ask(client.clone()?).await }.await) });
+        let (mut calls, began) = (FuturesUnordered::from_iter(calls), Instant::now());
+        let voters = self
+            .members
+            .iter()
+            .filter(|(member, _)| !member.is_learner)
+            .count();
+        let mut needed = voters / 2 + 1;
+        let (mut hosts, mut gaps, mut absent) = (Vec::new(), Vec::new(), Vec::new());
+        loop {
+            let limit = if needed == 0 {
+                grace.max(began.elapsed())
+            } else {
+                Duration::MAX
+            };
+            let Ok(Some((member, response))) = timeout(limit, calls.next()).await else {
+                break;
+            };
+            let gap = |reason: &str| format!("hosts of member {} may be missing: {reason}", member.name);
+            match response {
                 Ok(response) if (response.cluster_id, response.member_id) == (self.cluster_id, member.id) => {
                     hosts.extend(
                         response
@@ -168,14 +190,17 @@ impl Fleet {
                             .into_iter()
                             .map(|host| Host::from_wire(host, self.cluster_id)),
                     );
-                    response.incomplete
+                    gaps.extend((!response.incomplete.is_empty()).then(|| gap(&response.incomplete)));
+                    needed = needed.saturating_sub(usize::from(!member.is_learner));
                 }
-                Ok(_) => "another member responds at its client URL".to_owned(),
-                Err(error) => error.message,
-            };
-            if !gap.is_empty() {
-                gaps.push(format!("hosts of member {} may be missing: {gap}", member.name));
+                Ok(_) => absent.push(gap("another member responds at its client URL")),
+                // Such a member serves hosts of which no other member learns.
+                Err(error) if error.kind == ErrorKind::Unsupported => gaps.push(gap(&error.message)),
+                Err(error) => absent.push(gap(&error.message)),
             }
+        }
+        if needed > 0 {
+            gaps.append(&mut absent);
         }
         if self.members.is_empty() {
             gaps.push("no member has finished starting".to_owned());

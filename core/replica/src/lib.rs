@@ -69,6 +69,7 @@ pub use error::{BootstrapError, ConfigError, Damage, OpenError, ProposeError, Re
 pub use fatal::FatalHook;
 pub use leadership::Mandate;
 pub use member::{Applied, Member};
+pub use peer::notices::Notices;
 pub use raft::network::ALREADY_LOGGED;
 pub use restore::{RestoredMember, restore};
 pub use stats::{Histogram, MemberStats, PeerStats, Recorder, TransferStats};

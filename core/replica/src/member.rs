@@ -23,6 +23,7 @@ use crate::maintenance::Maintenance;
 use crate::membership::forward::Changes;
 use crate::membership::publish::MembershipStatus;
 use crate::membership::{self, Change};
+use crate::peer::notices::Notices;
 use crate::proposal::queue::{Origin, Proposer, Response};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
@@ -66,6 +67,7 @@ pub(crate) struct Inner {
     pub(crate) listening: Vec<SocketAddr>,
     pub(crate) membership_status: MembershipStatus,
     pub(crate) changes: Changes,
+    pub(crate) notices: Notices,
     pub(crate) upgrade: UpgradeCheck,
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
@@ -453,6 +455,11 @@ impl Member {
     /// Returns the bound addresses of `listen_peers`, with port 0 replaced by the actual port.
     pub fn peer_addresses(&self) -> Vec<SocketAddr> {
         self.0.listening.clone()
+    }
+
+    /// Returns the channel for messages to the other members that bypass the log.
+    pub fn notices(&self) -> &Notices {
+        &self.0.notices
     }
 
     /// Returns the counters accumulated since the member was opened.

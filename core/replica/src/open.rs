@@ -33,6 +33,7 @@ use crate::membership::publish::MembershipStatus;
 use crate::open::recover::{Recovered, prepare, recover};
 use crate::peer::handshake::Refused;
 use crate::peer::link::Peers;
+use crate::peer::notices::Notices;
 use crate::peer::server::{Listeners, Services};
 use crate::position::Position;
 use crate::proposal::append::Appender;
@@ -313,6 +314,7 @@ impl Parts {
             lease_service,
             space,
             lead,
+            notices: Notices::new(peers.clone(), self.published.clone()),
             peers,
             snapshots: self.snapshots.clone(),
             counters: self.counters.clone(),
@@ -384,6 +386,7 @@ impl Parts {
             listening,
             membership_status: MembershipStatus::default(),
             changes,
+            notices: services.notices.clone(),
             upgrade: UpgradeCheck {
                 peers: services.peers.clone(),
                 published: self.published.clone(),

@@ -16,7 +16,7 @@ use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
 use crate::metrics::{self, Pushing, Registry};
 use crate::net::routes::{Listeners, Serving};
-use crate::service::Hosts;
+use crate::service::{Hosts, share_roster};
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
@@ -48,6 +48,7 @@ pub struct Server {
 
 struct Running {
     ctx: Arc<Context>,
+    roster: JoinHandle<()>,
     mirror: MirrorThread,
     serving: Serving,
     pushing: Pushing,
@@ -125,6 +126,7 @@ impl Server {
                 zookeeper_urls: urls(&ctx.config.zookeeper.listen),
                 registry: ctx.metrics.registry.clone(),
                 running: Some(Running {
+                    roster: share_roster(&ctx, mirror.mirror()),
                     pushing: Pushing::start(&ctx.metrics.registry, &ctx.config.metrics, &ctx.config.otlp),
                     ctx,
                     mirror,
@@ -255,6 +257,7 @@ impl Running {
             ctx,
             mirror,
             mut serving,
+            roster,
             pushing,
             tasks,
             _lock,
@@ -262,6 +265,7 @@ impl Running {
         ctx.stop.stop();
         serving.finish(ctx.config.shutdown_grace).await;
         pushing.finish().await;
+        let _ = roster.await;
         tasks.iter().for_each(JoinHandle::abort);
         mirror.stop().await;
         if let Err(error) = ctx.member.shutdown().await {

@@ -39,7 +39,7 @@ impl Waiter {
         }))
     }
 
-    /// Succeeds only if all members respond and each live host has reported `revision` or a later one. If
+    /// Succeeds only if no host can be missing and each live host has reported `revision` or a later one. If
     /// hosts are known, at least one must have done so.
     pub async fn wait(&self, revision: i64, output: &mut Output) -> Result<(), Failure> {
         let (began, mut pause) = (Instant::now(), MIN_PAUSE);

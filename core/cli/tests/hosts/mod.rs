@@ -51,7 +51,9 @@ fn a_write_waits_for_the_hosts_of_all_members() {
              --initial-advertise-peer-urls {peer} --initial-cluster {cluster}"
         )))
     });
-    let [healthy, frozen] = [1, 2].map(|index| Server::spawn_with(&["--endpoints", &urls[index]]));
+    let [healthy, frozen, cut_off] =
+        [1, 1, 2].map(|index| Server::spawn_with(&["--endpoints", &urls[index]]));
+    wait_for_state(&first, "", &cut_off, "current");
     wait_for_state(&first, "", &healthy, "current");
     wait_for_state(&first, "", &frozen, "current");
 
@@ -63,35 +65,37 @@ fn a_write_waits_for_the_hosts_of_all_members() {
 
     signal("-CONT", &frozen.child);
     // The revision also shows that reports do not write to the store.
-    expect(&healthy, "put k 4 --wait", 0, "2 of 2 live hosts show revision 4");
+    expect(&healthy, "put k 4 --wait", 0, "3 of 3 live hosts show revision 4");
     assert_eq!(mirrored_revision(&frozen), 4);
+
+    // The others know the host of a member that is down, and a write succeeds once that host is lost.
+    third.kill();
+    wait_until("the host of the dead member is named", || {
+        let (code, text) = outcome(&first, "put k 4 --wait --wait-timeout 1");
+        assert_ne!(code, 0, "{text}");
+        code == 8 && text.contains(&directory(&cut_off)) && !text.contains("may be missing")
+    });
+    expect(&first, "put k 4 --wait --lost-after 10", 0, "2 of 2 live hosts");
+    expect(&first, "hosts", 0, "");
 
     signal("-TERM", &healthy.child);
     wait_for_state(&first, "", &healthy, "stopped");
     expect(
         &first,
-        "put k 5 --wait",
+        "put k 5 --wait --lost-after 10",
         0,
         &format!("({}) is stopped", directory(&healthy)),
     );
 
     signal("-TERM", &frozen.child);
     wait_for_state(&first, "", &frozen, "stopped");
-    let put = "put k 6 --wait --wait-timeout 0.1";
+    let put = "put k 6 --wait --lost-after 10 --wait-timeout 0.1";
     expect(&first, put, 8, "all known hosts are lost or stopped");
     let printed = String::from_utf8(first.run(&words(&format!("{put} --json"))).stdout).unwrap();
     let result: Value = serde_json::from_str(printed.lines().last().unwrap()).unwrap();
     assert_eq!(result["confirmed"], false);
-    assert_eq!(result["not_awaited"][1]["state"], "stopped");
-
-    third.kill();
-    for (line, expected) in [(put, 8), ("hosts", 3)] {
-        wait_until("the remaining members have a leader", || {
-            let (code, text) = outcome(&first, &format!("{line} --timeout 1"));
-            assert_ne!(code, 0, "{text}");
-            code == expected && text.contains("hosts of member m2 may be missing")
-        });
-    }
+    let gone = result["not_awaited"].as_array().unwrap();
+    assert_eq!(gone.iter().filter(|host| host["state"] == "stopped").count(), 2);
 }
 
 #[test]
@@ -137,6 +141,18 @@ fn hosts_that_may_read_are_awaited_even_after_a_restart_of_their_member() {
         8,
         &directory(&agent),
     );
+}
+
+#[test]
+fn a_host_that_was_cut_off_before_a_restart_is_named() {
+    let mut server = Server::cfgstored();
+    let agent = Server::spawn_with(&["--endpoints", &server.endpoint]);
+    wait_until("the host is saved", || {
+        server.dir.path().join("store/hosts").exists()
+    });
+    signal("-STOP", &agent.child);
+    server.restart_cfgstored();
+    expect(&server, "put k 1 --wait --wait-timeout 2", 8, &directory(&agent));
 }
 
 #[test]

@@ -12,7 +12,8 @@ const SKEW: Duration = Duration::from_secs(1);
 /// Returns the newest report of each host, sorted by name and data directory.
 pub(super) fn newest(mut hosts: Vec<Host>) -> Vec<Host> {
     hosts.sort_by(|a, b| {
-        let recency = |host: &Host| Reverse((host.uptime, host.is_stopped));
+        // The copies that members share have no pools.
+        let recency = |host: &Host| Reverse((host.uptime, host.is_stopped, host.pools.len()));
         (process(a), recency(a)).cmp(&(process(b), recency(b)))
     });
     hosts.dedup_by(|a, b| process(a) == process(b));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_tls::ServerTls;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 
@@ -74,6 +74,9 @@ pub(crate) struct Peer {
     pub(crate) leader: Link,
     /// Proposals to the leader.
     pub(crate) proposals: Link,
+    /// Notices, each of which needs a permit.
+    pub(crate) notices: Link,
+    pub(crate) notice_permits: Semaphore,
 }
 
 impl Peer {
@@ -169,6 +172,8 @@ impl Peers {
                     snapshots: Link::new(true),
                     leader: Link::new(false),
                     proposals: Link::new(true),
+                    notices: Link::new(true),
+                    notice_permits: Semaphore::new(super::notices::MAX_IN_FLIGHT),
                 })
             })
             .clone();

@@ -7,6 +7,7 @@ pub(crate) mod handshake;
 pub(crate) mod leader;
 pub(crate) mod leader_service;
 pub(crate) mod link;
+pub(crate) mod notices;
 pub(crate) mod ping;
 pub(crate) mod removal;
 pub(crate) mod server;

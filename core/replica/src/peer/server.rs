@@ -8,6 +8,7 @@ use std::time::Duration;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::join_server::{Join, JoinServer};
 use cfgstore_proto::cfgstore::peer::v1::leader_server::LeaderServer;
+use cfgstore_proto::cfgstore::peer::v1::notices_server::NoticesServer;
 use cfgstore_proto::cfgstore::peer::v1::raft_server::{self, RaftServer};
 use cfgstore_proto::cfgstore::peer::v1::snapshots_server::SnapshotsServer;
 use cfgstore_store::FeatureLevel;
@@ -30,6 +31,7 @@ use crate::peer::convert;
 use crate::peer::handshake::{self, Gate};
 use crate::peer::leader_service::LeaderService;
 use crate::peer::link::{MAX_MESSAGE_BYTES, Peers, WINDOW_BYTES};
+use crate::peer::notices::{MAX_NOTICE_BYTES, Notices};
 use crate::peer::removal;
 use crate::peer::traffic::Counting;
 use crate::platform::Listener;
@@ -86,6 +88,7 @@ pub(crate) struct Services {
     pub(crate) space: LogSpace,
     pub(crate) lead: Coordinator,
     pub(crate) peers: Peers,
+    pub(crate) notices: Notices,
     pub(crate) snapshots: SnapshotDir,
     pub(crate) counters: Arc<Counters>,
     /// Keep-alive interval and timeout of incoming connections.
@@ -108,6 +111,7 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
         services.counters.clone(),
     );
     let snapshots = SnapshotsServer::new(snapshots);
+    let notices = NoticesServer::new(services.notices.clone()).max_decoding_message_size(MAX_NOTICE_BYTES);
     let counted = &services.counters;
     let router = Server::builder()
         .http2_keepalive_interval(Some(services.keep_alive))
@@ -120,6 +124,10 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
         ))
         .add_service(InterceptedService::new(
             Counting::new(leader, counted.clone()),
+            check.clone(),
+        ))
+        .add_service(InterceptedService::new(
+            Counting::new(notices, counted.clone()),
             check.clone(),
         ))
         .add_service(InterceptedService::new(

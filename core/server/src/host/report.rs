@@ -21,7 +21,7 @@ pub(crate) fn host_name() -> String {
 
 /// The parts of a report that do not change while the process runs.
 pub(crate) struct HostIdentity {
-    instance: u64,
+    pub instance: u64,
     name: String,
     data_dir: String,
     started_boot_ms: u64,

@@ -58,7 +58,7 @@ use tonic::{Response, Status};
 
 pub(crate) use encoding::LargeMessageSignal;
 pub(crate) use gate::CALL_TIMEOUT;
-pub(crate) use hosts::Hosts;
+pub(crate) use hosts::{Hosts, share_roster};
 pub(crate) use kv::mismatch;
 pub(crate) use maintenance::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use unread::LargeMessage;

@@ -1,7 +1,7 @@
 //! Decides whether agents have had the time to report to this member.
 //!
-//! After a start, the member knows no host. After a long pause or time without a leader, every host appears
-//! to be lost. In both cases, a client would wait for none of them.
+//! After a start, a long pause or a time without a leader, the member lacks new hosts, and the others appear
+//! to be lost. A client would wait for none of them.
 
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,10 @@
 //! The `cfgstore.v1.Hosts` service, which knows the revision that each host shows.
 //!
-//! Reports stay in the memory of the member that received them, so they change neither the store nor the
-//! log. A member that may be missing hosts says so, because a client must not take that for success.
+//! Reports change neither the store nor the log: members keep them in memory and share a [`roster`]. A member
+//! that may be missing hosts says so, because a client must not take that for success.
 
 mod availability;
+mod roster;
 mod table;
 
 use std::collections::HashMap;
@@ -15,7 +16,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::hosts_server;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
 use futures_util::stream::{self, BoxStream, StreamExt};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::auth::{self, Call, Guard};
@@ -25,6 +26,7 @@ use crate::errors;
 use crate::host::mirror::Mirror;
 use crate::host::report::HostIdentity;
 use availability::Availability;
+pub(crate) use roster::share_roster;
 use table::{Entry, Table};
 
 /// Bounds the decoding of a message. It allows for two keys of the maximum length.
@@ -36,6 +38,8 @@ const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Hosts {
     own: HostIdentity,
     table: Mutex<Table>,
+    /// Signals a new stream, whose host the other members may not know.
+    connected: Notify,
     /// The highest revision that a client has waited for.
     awaited: watch::Sender<i64>,
     availability: Mutex<Availability>,
@@ -46,9 +50,16 @@ impl Hosts {
         Hosts {
             own: HostIdentity::new(&config.data_dir),
             table: Mutex::default(),
+            connected: Notify::new(),
             awaited: watch::Sender::new(0),
             availability: Mutex::default(),
         }
+    }
+
+    fn own_entry(&self, mirror: &Mirror, now: Instant) -> Option<Entry> {
+        mirror
+            .is_kept()
+            .then(|| Entry::new(None, self.own.report(mirror), now))
     }
 
     /// Records when the member accepts reports, until it stops.
@@ -91,6 +102,7 @@ impl hosts_server::Hosts for HostsService {
         };
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
         guard.run(session.receive()).await??;
+        self.ctx.hosts.connected.notify_one();
         let prompts = stream::try_unfold((session, None), |(mut session, last)| async move {
             let next = session.next_prompt(last).await;
             next.map(|next| next.map(|revision| (pb::ReportPrompt { revision }, (session, Some(revision)))))
@@ -134,10 +146,7 @@ impl hosts_server::Hosts for HostsService {
             let is_reader = readers
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
-            is_reader.then(|| pb::HostReport {
-                pools: Vec::new(),
-                ..entry.report.clone()
-            })
+            is_reader.then(|| entry.without_pools())
         })
         .await
     }
@@ -154,14 +163,7 @@ impl HostsService {
             let table = ctx.hosts.table.lock().ignore_poison();
             (table.entries(now), table.missing(now))
         };
-        if self.mirror.is_kept() {
-            let report = ctx.hosts.own.report(&self.mirror);
-            entries.push(Arc::new(Entry {
-                user: None,
-                report,
-                received: now,
-            }));
-        }
+        entries.extend(ctx.hosts.own_entry(&self.mirror, now).map(Arc::new));
         // Clients with a password start private agents, even for a store that serves only its own socket.
         let expects_agents = !ctx.config.listen.is_empty() || ctx.member.state().auth().is_enabled();
         let is_settled = !expects_agents || ctx.hosts.availability.lock().ignore_poison().is_settled(now);
@@ -173,13 +175,9 @@ impl HostsService {
                 () if !is_settled => "it has just started, or it has been unavailable",
                 () => "",
             };
-            let hosts = entries.iter().filter_map(|entry| {
-                Some(pb::KnownHost {
-                    report: Some(select(entry)?),
-                    user: entry.user.clone().unwrap_or_default(),
-                    silent_ms: (now - entry.received).as_millis() as u64,
-                })
-            });
+            let hosts = entries
+                .iter()
+                .filter_map(|entry| Some(entry.to_wire(select(entry)?, now)));
             let response = pb::HostsResponse {
                 cluster_id,
                 member_id,
@@ -220,11 +218,7 @@ impl Session {
         };
         let Some(report) = report else { return Ok(false) };
         let is_running = !report.stopped;
-        let entry = Entry {
-            user: self.user.clone(),
-            report,
-            received: Instant::now(),
-        };
+        let entry = Entry::new(self.user.clone(), report, Instant::now());
         self.ctx.hosts.table.lock().ignore_poison().record(entry)?;
         Ok(is_running)
     }

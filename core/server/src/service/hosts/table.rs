@@ -1,19 +1,23 @@
-//! The last report of each agent that has reported to this member.
+//! The last report of each agent that this member knows.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_proto::cfgstore::v1::HostReport;
+use cfgstore_proto::cfgstore::v1::{HostReport, KnownHost};
 use prost::Message;
 use tonic::Status;
 
 use crate::host::report::{MAX_REPORT_BYTES, MAX_REPORTED_POOLS};
 
 const MAX_HOSTS: usize = 10_000;
+/// Longer texts are cut, which bounds the roster.
+const MAX_NAME_BYTES: usize = 64;
+const MAX_PATH_BYTES: usize = 256;
 /// How long a report is kept.
 const RETENTION: Duration = Duration::from_secs(24 * 3600);
-const RETENTION_WHEN_FULL: Duration = Duration::from_secs(3600);
+/// No client waits for a host that has been silent for longer, so a full table drops it.
+pub(super) const MAX_AWAITED_AGE: Duration = Duration::from_secs(3600);
 /// A refused agent tries again within this time.
 const OVERFLOW_PERIOD: Duration = Duration::from_secs(30);
 /// Limits how often new agents cause a pass over the table.
@@ -23,6 +27,45 @@ pub(super) struct Entry {
     pub user: Option<String>,
     pub report: HostReport,
     pub received: Instant,
+}
+
+impl Entry {
+    pub fn new(user: Option<String>, mut report: HostReport, received: Instant) -> Entry {
+        for (text, max) in [
+            (&mut report.name, MAX_NAME_BYTES),
+            (&mut report.version, MAX_NAME_BYTES),
+            (&mut report.data_dir, MAX_PATH_BYTES),
+        ] {
+            while text.len() > max {
+                text.pop();
+            }
+            text.shrink_to_fit();
+        }
+        Entry {
+            user,
+            report,
+            received,
+        }
+    }
+
+    pub fn without_pools(&self) -> HostReport {
+        HostReport {
+            name: self.report.name.clone(),
+            data_dir: self.report.data_dir.clone(),
+            version: self.report.version.clone(),
+            pools: Vec::new(),
+            ..self.report
+        }
+    }
+
+    /// Adds the user and the age to `report`, which is a part of this entry's.
+    pub fn to_wire(&self, report: HostReport, now: Instant) -> KnownHost {
+        KnownHost {
+            report: Some(report),
+            user: self.user.clone().unwrap_or_default(),
+            silent_ms: (now - self.received).as_millis() as u64,
+        }
+    }
 }
 
 /// The reports of one user.
@@ -55,7 +98,7 @@ impl Share {
         {
             self.by_instance.remove(&oldest.report.instance);
             // A frozen host does not report again, and a client may wait for it this long.
-            self.note_missing(oldest, RETENTION_WHEN_FULL);
+            self.note_missing(oldest, MAX_AWAITED_AGE);
         }
     }
 }
@@ -75,18 +118,30 @@ impl Table {
                 "cfgstore: the report of a host has at most {MAX_REPORTED_POOLS} pools and {MAX_REPORT_BYTES} bytes"
             )));
         }
+        // Authentication may have been enabled or disabled since the agent's last report.
+        let drop_older = |share: &mut Share| {
+            if share
+                .by_instance
+                .get(&report.instance)
+                .is_some_and(|known| known.report.uptime_ms < report.uptime_ms)
+            {
+                share.by_instance.remove(&report.instance);
+            }
+        };
+        match entry.user {
+            Some(_) => self.shares.get_mut(&None).into_iter().for_each(drop_older),
+            None => self
+                .shares
+                .iter_mut()
+                .filter_map(|(user, share)| user.is_some().then_some(share))
+                .for_each(drop_older),
+        }
         let own = self.shares.get(&entry.user);
         let has_room = match own.and_then(|share| share.by_instance.get(&report.instance)) {
             // The report was delayed on a stream that the agent has given up.
             Some(known) if known.report.uptime_ms > report.uptime_ms => return Ok(()),
             Some(_) => true,
-            None => {
-                // The agent may have reported before authentication was enabled.
-                if let Some(anonymous) = self.shares.get_mut(&None) {
-                    anonymous.by_instance.remove(&report.instance);
-                }
-                self.make_room(&entry)
-            }
+            None => self.make_room(&entry),
         };
         let share = self.shares.entry(entry.user.clone()).or_default();
         if !has_room {
@@ -97,6 +152,26 @@ impl Table {
         }
         share.by_instance.insert(entry.report.instance, Arc::new(entry));
         Ok(())
+    }
+
+    /// Records a report from a roster, unless it is known. A report that circulates thus never becomes younger.
+    pub fn record_copy(&mut self, entry: Entry) {
+        let order = |entry: &Entry| (entry.report.uptime_ms, entry.report.stopped);
+        let knows = |share: &Share| {
+            let known = share.by_instance.get(&entry.report.instance);
+            known.is_some_and(|known| order(known) >= order(&entry))
+        };
+        let is_known = match entry.user {
+            Some(_) => [&entry.user, &None]
+                .into_iter()
+                .filter_map(|user| self.shares.get(user))
+                .any(knows),
+            None => self.shares.values().any(knows),
+        };
+        if !is_known {
+            // A full table notes the host as missing.
+            let _ = self.record(entry);
+        }
     }
 
     fn is_full(&self) -> bool {
@@ -136,7 +211,7 @@ impl Table {
         }
         self.swept = Some(now);
         let retention = if self.is_full() {
-            RETENTION_WHEN_FULL
+            MAX_AWAITED_AGE
         } else {
             RETENTION
         };
@@ -212,9 +287,44 @@ mod tests {
         let missing = table.missing(now + OVERFLOW_PERIOD);
         assert_eq!((missing.len(), missing[0].user.as_deref()), (1, Some("a")));
 
-        let later = now + RETENTION_WHEN_FULL;
+        let later = now + MAX_AWAITED_AGE;
         table.record(entry("a", u64::MAX, 0, later)).unwrap();
         assert!(table.missing(later).is_empty());
+    }
+
+    #[test]
+    fn a_copy_neither_renews_a_report_nor_revives_one_from_before_a_login() {
+        let (mut table, now) = (Table::default(), Instant::now());
+        let later = now + Duration::from_secs(1);
+        let received =
+            |table: &Table| Vec::from_iter(table.entries(later).iter().map(|entry| entry.received));
+        table.record(entry("a", 1, 5, now)).unwrap();
+        table.record_copy(entry("a", 1, 5, later));
+        table.record_copy(Entry {
+            user: None,
+            ..entry("", 1, 4, later)
+        });
+        assert_eq!(received(&table), [now]);
+        table.record_copy(entry("a", 1, 6, later));
+        assert_eq!(received(&table), [later]);
+    }
+
+    #[test]
+    fn an_agent_keeps_one_report_when_authentication_is_switched() {
+        let (mut table, now) = (Table::default(), Instant::now());
+        for (uptime_ms, user) in [(1, Some("a")), (2, None), (3, Some("a"))] {
+            table
+                .record(Entry {
+                    user: user.map(str::to_owned),
+                    ..entry("", 1, uptime_ms, now)
+                })
+                .unwrap();
+            table.record_copy(entry("a", 1, 1, now));
+            assert_eq!(
+                Vec::from_iter(table.entries(now).iter().map(|entry| entry.report.uptime_ms)),
+                [uptime_ms]
+            );
+        }
     }
 
     #[test]
