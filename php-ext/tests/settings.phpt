@@ -79,7 +79,7 @@ InvalidArgumentException: timeout is -1; expected a number of seconds from 0 to 
 InvalidArgumentException: timeout is NAN; expected a number of seconds from 0 to 86400
 InvalidArgumentException: timeout is 1E300; expected a number of seconds from 0 to 86400
 ok - a space before a number
-Cfgstore\Exception\UnavailableException: %s/agents/%s; start cfgstored --endpoints http://127.0.0.1:1 --data-dir %s/agents/%s, or turn autostart on
+Cfgstore\Exception\UnavailableException: %s/agents/%s; start cfgstored --endpoints http://127.0.0.1:1 --data-dir %s/agents/%s, because this client does not autostart it
 UnavailableException: %s
 ReflectionException: Class Cfgstore\Client is an internal class marked as final that cannot be instantiated without invoking its constructor
 ok - constructed again

@@ -222,7 +222,22 @@ fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
 
 /// Like `connect`, but never starts a server.
 fn connect_running(connection: &Connection) -> Result<Client, Failure> {
-    Ok(Client::new(options(connection, false)?)?)
+    let options = options(connection, false)?;
+    let paths = options.host_paths();
+    // A server leaves its lock file behind, so the client still waits for one that is restarting.
+    let is_unused = || {
+        [paths.lock(), paths.socket()]
+            .iter()
+            .all(|path| matches!(path.try_exists(), Ok(false)))
+    };
+    if matches!(options.address, Address::Embedded | Address::Agent(_)) && is_unused() {
+        return Err(Failure::unreachable(format!(
+            "no server has run in {} yet, and this command does not start one; start cfgstored, read or write \
+             a key, or name another store with --data-dir or --endpoints",
+            paths.data_dir().display()
+        )));
+    }
+    Ok(Client::new(options)?)
 }
 
 fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {

@@ -179,7 +179,9 @@ fn status_and_no_start_start_nothing() {
         assert_eq!(output.status.code(), Some(3), "{output:?}");
         String::from_utf8(output.stderr).unwrap()
     };
-    assert!(run(&["status", "--timeout", "0.3"]).contains("start cfgstored"));
+    for command in ["status", "hosts", "metrics"] {
+        assert!(run(&[command]).contains("this command does not start one; start cfgstored"));
+    }
     run(&["get", "k", "--no-start", "--timeout", "0.3"]);
     assert!(!directory.path().join("starts").exists());
     assert!(run(&["get", "k", "--timeout", "60"]).contains("did not start"));

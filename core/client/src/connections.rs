@@ -305,7 +305,10 @@ impl Connections {
         };
         let next = match self.endpoints[0] {
             Endpoint::Unix(_) if self.autostart.is_none() => {
-                format!("; start {}, or turn autostart on", self.program)
+                format!(
+                    "; start {}, because this client does not autostart it",
+                    self.program
+                )
             }
             Endpoint::Unix(_) => String::new(),
             Endpoint::Tcp(_) => "; are the members running, and is the address right?".to_owned(),

@@ -532,7 +532,7 @@ fn disabled_autostart_starts_nothing() {
         .get("k")
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unavailable);
-    assert!(error.message.contains("turn autostart on"), "{error}");
+    assert!(error.message.contains("does not autostart it"), "{error}");
     assert!(host.starts().is_empty());
 }
 
