@@ -8,7 +8,8 @@ use crate::start_error::StartError;
 
 #[derive(Debug, Args)]
 pub(super) struct MetricsFlags {
-    /// Level of detail of the metrics: basic, or extensive (all gRPC methods, with latency histograms)
+    /// Level of detail of the metrics: basic, or extensive (all gRPC methods with latency histograms, and no
+    /// limit of 1,000 samples)
     #[arg(
         long,
         default_value = "basic",

@@ -114,6 +114,18 @@ pub(crate) enum Value {
     Histogram(Histogram),
 }
 
+impl Family {
+    /// Returns the number of lines with values on a page.
+    pub fn sample_count(&self) -> usize {
+        let count = |series: &Series| match &series.value {
+            Value::Number(_) => 1,
+            // The last bucket, the sum and the count have no bound.
+            Value::Histogram(histogram) => histogram.bounds.len() + 3,
+        };
+        self.series.iter().map(count).sum()
+    }
+}
+
 impl Series {
     pub fn labels(&self) -> Vec<(&str, &str)> {
         self.labels
@@ -157,6 +169,10 @@ impl Samples {
 
     pub(super) fn families(&self) -> &[Family] {
         &self.0
+    }
+
+    pub(super) fn families_mut(&mut self) -> &mut [Family] {
+        &mut self.0
     }
 }
 

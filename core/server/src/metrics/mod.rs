@@ -8,6 +8,7 @@ mod body;
 mod calls;
 pub(crate) mod catalog;
 mod collect;
+mod combine;
 mod config;
 mod etcd;
 mod metric;
@@ -35,6 +36,9 @@ use cfgstore_replica::Bootstrap;
 use crate::config::Config;
 use crate::http::{Check, Kind};
 
+/// The size of a member's page without `--metrics extensive`.
+const MAX_BASIC_SAMPLES: usize = 1_000;
+
 /// The counters of one server. The member keeps its own statistics.
 #[derive(Debug)]
 pub(crate) struct Metrics {
@@ -57,7 +61,8 @@ impl Metrics {
             registry: Registry::new(match config.bootstrap {
                 Bootstrap::Alone => "embedded",
                 _ => "member",
-            }),
+            })
+            .with_sample_limit((!config.metrics.extensive).then_some(MAX_BASIC_SAMPLES)),
         }
     }
 }

@@ -1,13 +1,15 @@
 //! The list of everything in a process that reports metrics.
 
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 
 use cfgstore_common::IgnorePoison;
 use tonic::Status;
 
-use super::metric::Samples;
+use super::metric::{Family, Samples};
 use super::page::Page;
-use super::{catalog, process};
+use super::{catalog, combine, process};
 use crate::workers::Workers;
 
 /// Reports current values. The methods run on a worker thread, one collection at a time, and may block
@@ -27,6 +29,9 @@ pub struct Registry {
     collectors: Arc<Mutex<Vec<Weak<dyn Collector>>>>,
     /// Scrapes need no login, so they share one thread and cannot occupy those of other calls.
     worker: Workers,
+    sample_limit: Option<usize>,
+    /// The most samples that a page has had. It never falls, so that series do not come and go near the limit.
+    peak_samples: Arc<AtomicUsize>,
 }
 
 impl Registry {
@@ -35,7 +40,14 @@ impl Registry {
             role,
             collectors: Arc::default(),
             worker: Workers::new(1),
+            sample_limit: None,
+            peak_samples: Arc::default(),
         }
+    }
+
+    /// Makes the page [`combine`] pools as far as necessary to stay within a number of samples.
+    pub(super) fn with_sample_limit(self, sample_limit: Option<usize>) -> Registry {
+        Registry { sample_limit, ..self }
     }
 
     /// Reports the metrics of `collector` until its last owner drops it.
@@ -75,13 +87,21 @@ impl Registry {
 
     /// Renders all metrics in Prometheus' text format. Call this within [`Registry::run`].
     pub(crate) fn page(&self) -> String {
-        let mut page = Page::default();
-        page.samples(&self.samples());
+        let (mut samples, mut rest) = (self.samples(), Page::default());
         for collector in self.collectors() {
-            collector.collect_etcd(&mut page);
+            collector.collect_etcd(&mut rest);
         }
-        process::write(&mut page);
-        page.into_text()
+        process::write(&mut rest);
+        let rest = rest.into_text();
+        if let Some(limit) = self.sample_limit {
+            let own: usize = samples.families().iter().map(Family::sample_count).sum();
+            let count = own + rest.lines().filter(|line| !line.starts_with('#')).count();
+            let peak = self.peak_samples.fetch_max(count, Relaxed).max(count);
+            combine::pools(&mut samples, peak.saturating_sub(limit));
+        }
+        let mut page = Page::default();
+        page.samples(&samples);
+        page.into_text() + &rest
     }
 
     fn collectors(&self) -> Vec<Arc<dyn Collector>> {

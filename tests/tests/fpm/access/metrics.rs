@@ -54,7 +54,7 @@ fn a_hostile_worker_affects_only_its_own_rule() {
     }
     let page = host.cfgctl(&["metrics"]);
     assert_eq!(
-        page.matches("cfgstore_php_processes{pool=\"daemon/").count(),
+        page.matches("cfgstore_php_requests_total{pool=\"daemon/").count(),
         16 + 1
     );
     assert!(page.contains("daemon/other"));
