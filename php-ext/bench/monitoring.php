@@ -54,6 +54,9 @@ foreach (['on', 'off'] as $stats) {
         $workers[$stats][$found[1]] = "/proc/$found[1]/schedstat";
     }
 }
+// This makes the store create the counters of the workers' user, which it would otherwise do within five seconds.
+$scrape = fn () => exchange("$store/cfgstore.sock", "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+$scrape();
 $cpu_ns = fn (string $stats) => array_sum(array_map(fn ($file) => (int) file_get_contents($file), $workers[$stats]));
 for ($turn = 0; $turn < 20 * $rounds; $turn++) {
     foreach ($turn % 2 ? ['on', 'off'] : ['off', 'on'] as $stats) {
@@ -65,7 +68,6 @@ for ($turn = 0; $turn < 20 * $rounds; $turn++) {
     }
 }
 
-$scrape = fn () => exchange("$store/cfgstore.sock", "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
 str_contains($scrape(), 'pool="stats-on"') && !str_contains($scrape(), 'stats-off') || fail('exactly one pool must have metrics');
 $agent_seconds = fn () => preg_match('/^process_cpu_seconds_total (\S+)/m', $scrape(), $found) ? (float) $found[1] : fail('no CPU time');
 $before = $agent_seconds();

@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::path::Path;
-use std::time::Instant;
+use std::time::Duration;
 
 use cfgstore_client::host::Process;
 use cfgstore_mirror::Snapshot;
@@ -13,6 +13,7 @@ use cfgstore_mirror::workers::{EXCEPTIONS, Slot, counter};
 
 use crate::engine::{sapi_name, sys};
 use crate::module::globals;
+use crate::read::now_ns;
 
 /// The pause after a failure to claim a slot.
 const RETRY_MS: u64 = 10_000;
@@ -20,14 +21,14 @@ const RETRY_MS: u64 = 10_000;
 /// Measures the running request.
 #[derive(Default)]
 pub struct RequestStats {
-    began: Cell<Option<Instant>>,
+    began_ns: Cell<Option<u64>>,
     has_failed: Cell<bool>,
 }
 
 impl RequestStats {
     pub fn begin(&self) {
         sys::cfg_reset_exit_status();
-        self.began.set(globals().settings.stats.get().then(Instant::now));
+        self.began_ns.set(globals().settings.stats.get().then(now_ns));
     }
 
     /// Saves the outcome, because PHP forgets the last error before the request ends.
@@ -37,9 +38,10 @@ impl RequestStats {
 
     /// Counts the request. The stores must end it afterwards, which flushes their slots.
     pub fn end(&self) {
-        if let Some(began) = self.began.take() {
+        if let Some(began_ns) = self.began_ns.take() {
             globals().registry.with_stats_slot(|slot| {
-                slot.count_request(began.elapsed(), sys::cfg_peak_memory(), self.has_failed.get());
+                let duration = Duration::from_nanos(now_ns().saturating_sub(began_ns));
+                slot.count_request(duration, sys::cfg_peak_memory(), self.has_failed.get());
             });
         }
     }
@@ -98,26 +100,27 @@ impl StoreStats {
             slot.add(counter::HITS, hits);
             slot.add(counter::MISSES, misses);
             slot.set_held(is_held);
-            // A request takes its revision in its first read, which must not make a system call.
-            if !is_held {
-                slot.flush();
-            }
+            slot.flush();
         }
     }
 
-    /// Reports a new view of the mirror in `dir`, after claiming a slot there if necessary.
-    pub fn report_view(&self, dir: &Path, snapshot: &Snapshot, now_ms: u64) {
+    /// Reports a new view of the mirror in `dir`, after claiming a slot there if necessary. A worker without a
+    /// snapshot needs a slot too, to report its failures.
+    pub fn report_view(&self, dir: &Path, snapshot: Option<&Snapshot>, now_ms: u64) {
         // This comes first, so that a forked child discards the reads of its parent.
         self.report(false);
-        let is_new_mirror = self.mirror_id.replace(snapshot.mirror_id()) != snapshot.mirror_id();
-        if is_new_mirror || (self.slot().is_none() && now_ms >= self.retry_at_ms.get()) {
+        let mirror_id = snapshot.map_or(0, Snapshot::mirror_id);
+        let is_new_mirror = self.mirror_id.replace(mirror_id) != mirror_id;
+        if is_new_mirror
+            || (self.slot().is_none_or(|slot| slot.is_superseded()) && now_ms >= self.retry_at_ms.get())
+        {
             let slot = claim(dir);
             self.retry_at_ms
                 .set(if slot.is_some() { 0 } else { now_ms + RETRY_MS });
             self.slot.replace(slot);
         }
         if let Some(slot) = self.slot() {
-            slot.set_revision(snapshot.revision());
+            slot.set_revision(snapshot.map_or(0, Snapshot::revision));
             slot.flush();
         }
     }

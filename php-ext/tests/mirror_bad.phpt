@@ -24,7 +24,7 @@ function read(): mixed { global $reader; fwrite($reader->input, "\n"); return js
 @mkdir($directory); chmod($directory, 0750);
 $files = await('a copy', function () use ($good, $directory) {
     array_map('unlink', glob("$directory/*"));
-    foreach (scandir($good) as $name) { if (is_file("$good/$name") && $name !== 'lock' && $name !== 'workers.1' && !str_starts_with($name, 'recent.')) { @copy("$good/$name", "$directory/$name"); @chmod("$directory/$name", 0640); } }
+    foreach (scandir($good) as $name) { if (is_file("$good/$name") && $name !== 'lock' && !str_starts_with($name, 'workers.') && !str_starts_with($name, 'recent.')) { @copy("$good/$name", "$directory/$name"); @chmod("$directory/$name", 0640); } }
     return read() === 'value' ? array_map('file_get_contents', array_combine(glob("$directory/*"), glob("$directory/*"))) : null;
 });
 function restore(): void {

@@ -229,14 +229,8 @@ fn check_contents(path: &Path) -> Result<(), PublishError> {
 }
 
 fn is_our_name(name: &str) -> bool {
-    [
-        CONTROL_NAME,
-        CONTROL_NEW_NAME,
-        LOCK_NAME,
-        NEXT_NAME,
-        workers::PAGE_NAME,
-    ]
-    .contains(&name)
+    [CONTROL_NAME, CONTROL_NEW_NAME, LOCK_NAME, NEXT_NAME].contains(&name)
+        || workers::is_page_name(name)
         || generation_of_name(name).is_some()
         || is_arena_name(name)
 }

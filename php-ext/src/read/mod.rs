@@ -19,11 +19,23 @@ pub use store::Store;
 /// Returns the milliseconds of a cheap monotonic clock with a resolution of a few milliseconds.
 #[inline(always)]
 pub fn now_ms() -> u64 {
-    let mut now = std::mem::MaybeUninit::uninit();
-    // SAFETY: the call cannot fail for this clock, so it initializes `now`.
-    let now = unsafe {
-        libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, now.as_mut_ptr());
-        now.assume_init()
-    };
+    let now = read_clock(libc::CLOCK_MONOTONIC_COARSE);
     now.tv_sec as u64 * 1000 + u64::from(now.tv_nsec as u32 / 1_000_000)
+}
+
+/// Returns the nanoseconds of the precise monotonic clock. Unlike `Instant`, this is inlined.
+#[inline(always)]
+pub fn now_ns() -> u64 {
+    let now = read_clock(libc::CLOCK_MONOTONIC);
+    now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
+}
+
+#[inline(always)]
+fn read_clock(clock: libc::clockid_t) -> libc::timespec {
+    let mut now = std::mem::MaybeUninit::uninit();
+    // SAFETY: the call cannot fail for a monotonic clock, so it initializes `now`.
+    unsafe {
+        libc::clock_gettime(clock, now.as_mut_ptr());
+        now.assume_init()
+    }
 }

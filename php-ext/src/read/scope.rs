@@ -51,10 +51,12 @@ impl Scope {
     /// The scope must not be used otherwise while the result is alive.
     #[inline(always)]
     pub unsafe fn cached(&self, key: &ZendStr) -> Option<&Slot> {
-        let view = self.store.fixed_view()?;
         // SAFETY: no PHP code runs, and so no read starts, while the slots are borrowed mutably.
         let slots = unsafe { &*self.slots.as_ptr() };
-        slots.get_string(key).filter(|slot| slot.view.get() == view)
+        // The view is checked last, so that the lookup has enough registers without a stack frame.
+        slots
+            .get_string(key)
+            .filter(|slot| self.store.is_fixed_at(slot.view.get()))
     }
 
     /// Reads a key or a path. The hash of `name` should be computed already.

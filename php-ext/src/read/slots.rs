@@ -30,6 +30,8 @@ pub struct Slot {
     hash: u64,
     /// The length of the key followed by its bytes, as in a PHP string.
     key: Box<[u8]>,
+    /// The first and the last word of `key`. They identify a short key, and rule out most others.
+    ends: (usize, usize),
     next: Option<Box<Slot>>,
 }
 
@@ -46,27 +48,27 @@ impl Slot {
         let (ours, theirs) = (self.key.as_ptr(), (&raw const key.len).cast::<u8>());
         // SAFETY: both start with their length. If it is equal, both have `WORD + key.len` bytes, and no
         // offset exceeds `key.len`.
-        let same_word = |offset: isize| unsafe {
-            ours.offset(offset).cast::<usize>().read_unaligned()
-                == theirs.offset(offset).cast::<usize>().read_unaligned()
-        };
-        if !same_word(0) {
+        let word =
+            |text: *const u8, offset: usize| unsafe { text.add(offset).cast::<usize>().read_unaligned() };
+        if self.ends.0 != key.len || self.ends.1 != word(theirs, key.len) {
             return false;
         }
-        let mut offset = key.len.cast_signed();
-        while same_word(offset) {
-            offset -= WORD.cast_signed();
-            if offset <= 0 {
-                return true;
+        let mut offset = key.len;
+        while offset > WORD {
+            offset -= WORD;
+            if word(ours, offset) != word(theirs, offset) {
+                return false;
             }
         }
-        false
+        true
     }
 }
 
 pub struct Slots {
     /// The number of buckets is a power of two.
     buckets: Vec<Option<Box<Slot>>>,
+    /// The number of buckets minus one.
+    mask: usize,
     count: usize,
     prune_at: usize,
 }
@@ -75,6 +77,7 @@ impl Slots {
     pub fn new() -> Slots {
         Slots {
             buckets: empty_buckets(MIN_BUCKETS),
+            mask: MIN_BUCKETS - 1,
             count: 0,
             prune_at: MIN_PRUNE_AT,
         }
@@ -82,20 +85,20 @@ impl Slots {
 
     #[inline(always)]
     fn index(&self, hash: u64) -> usize {
-        hash as usize & (self.buckets.len() - 1)
+        hash as usize & self.mask
     }
 
     #[inline(always)]
     fn search(&self, hash: u64, matches: impl Fn(&Slot) -> bool) -> Option<&Slot> {
-        // SAFETY: there is at least one bucket, so `index` is in bounds.
+        // SAFETY: the mask keeps `index` in bounds.
         let mut slot = unsafe { self.buckets.get_unchecked(self.index(hash)) }.as_deref()?;
-        while slot.hash != hash || !matches(slot) {
+        while !matches(slot) {
             slot = slot.next.as_deref()?;
         }
         Some(slot)
     }
 
-    /// Looks up a PHP string. It finds nothing if the string's hash has not been computed yet.
+    /// Looks up a PHP string. It may find nothing if the string's hash has not been computed yet.
     #[inline(always)]
     pub fn get_string(&self, key: &ZendStr) -> Option<&Slot> {
         self.search(key.h, |slot| slot.has_key(key))
@@ -103,7 +106,7 @@ impl Slots {
 
     #[inline(always)]
     pub fn get(&self, key: &[u8], hash: u64) -> Option<&Slot> {
-        self.search(hash, |slot| slot.key[WORD..] == *key)
+        self.search(hash, |slot| slot.hash == hash && slot.key[WORD..] == *key)
     }
 
     /// Stores the value that `key` has in the current `view`.
@@ -129,13 +132,16 @@ impl Slots {
         if 2 * self.count >= self.buckets.len() {
             self.rebuild(2 * self.buckets.len(), |_| true);
         }
+        let stored = [&key.len().to_ne_bytes(), key].concat();
+        let last_word = usize::from_ne_bytes(*stored.last_chunk().expect("the length is a word"));
         self.link(Box::new(Slot {
             view: Cell::new(view),
             version,
             has_dot: key.contains(&b'.'),
             value,
             hash,
-            key: [&key.len().to_ne_bytes(), key].concat().into(),
+            key: stored.into(),
+            ends: (key.len(), last_word),
             next: None,
         }));
     }
@@ -148,8 +154,10 @@ impl Slots {
     }
 
     fn rebuild(&mut self, buckets: usize, keep: impl Fn(&Slot) -> bool) {
+        let chains = std::mem::replace(&mut self.buckets, empty_buckets(buckets));
+        self.mask = buckets - 1;
         self.count = 0;
-        for mut chain in std::mem::replace(&mut self.buckets, empty_buckets(buckets)) {
+        for mut chain in chains {
             while let Some(mut slot) = chain {
                 chain = slot.next.take();
                 if keep(&slot) {

@@ -17,12 +17,16 @@ use crate::module::globals;
 use crate::stats::StoreStats;
 use crate::trace;
 
+const NO_VIEW: u64 = u64::MAX;
+
 /// One store. All clients with the same settings share it, and therefore see the same revision.
 pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
     pub stats: StoreStats,
     source: RefCell<Source>,
     view: Cell<View>,
+    /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
+    fixed_view: Cell<u64>,
     /// The shared word and the generation with which a fixed view notices that it was withdrawn. The source's
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,
@@ -44,8 +48,6 @@ struct View {
 
 #[derive(Default)]
 struct RequestState {
-    /// The number of the view while reads need not check for a newer one, otherwise 0.
-    fixed_view: Cell<u64>,
     pinned: Cell<bool>,
     has_read: Cell<bool>,
     /// The newest revision that the request has written or received from a watch.
@@ -59,6 +61,7 @@ impl Store {
             stats: StoreStats::default(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
+            fixed_view: Cell::new(NO_VIEW),
             validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
         })
@@ -74,14 +77,16 @@ impl Store {
         self.source().snapshot().expect("a view has a snapshot").clone()
     }
 
-    /// Returns the number of the view if reads need not check for a newer one.
+    /// Returns whether reads may use the view with this number without checking for a newer one.
     #[inline(always)]
-    pub fn fixed_view(&self) -> Option<u64> {
+    pub fn is_fixed_at(&self, view: u64) -> bool {
+        if self.fixed_view.get() != view {
+            return false;
+        }
         let (withdrawn_before, generation) = self.validity.get();
         // SAFETY: a view is fixed only after `advance` has set the pointer, and is released before the source
         // replaces its snapshot.
-        let is_valid = || unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation;
-        Some(self.request.fixed_view.get()).filter(|&view| view != 0 && is_valid())
+        unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation
     }
 
     #[inline(always)]
@@ -102,7 +107,7 @@ impl Store {
     /// If the mirror has not changed, this costs one atomic load and one reading of the clock.
     #[inline(always)]
     pub fn ensure_view(&self) -> Result {
-        if self.fixed_view().is_some() {
+        if self.is_fixed_at(self.view()) {
             return Ok(());
         }
         let now_ms = now_ms();
@@ -129,7 +134,7 @@ impl Store {
 
     #[inline(always)]
     fn fix_view(&self) {
-        self.request.fixed_view.set(self.view());
+        self.fixed_view.set(self.view());
         self.stats.report(true);
     }
 
@@ -154,7 +159,7 @@ impl Store {
             word: ptr::null(),
             ..self.view.get()
         });
-        self.request.fixed_view.set(0);
+        self.fixed_view.set(NO_VIEW);
     }
 
     #[cold]
@@ -174,6 +179,11 @@ impl Store {
                 // The mirror does not show the write. This is reported once; later reads use the old state.
                 min_revision.set(None);
             }
+            let source = self.source();
+            if let Some(dir) = source.mirror_dir() {
+                self.stats
+                    .report_view(dir, source.snapshot().map(Arc::as_ref), started_ms);
+            }
             result
         })?;
         if let Some(min) = min_revision.get().filter(|min| min.cluster_id == 0) {
@@ -186,9 +196,6 @@ impl Store {
             globals().registry.retired.count_view();
         }
         let snapshot = self.snapshot();
-        if let Some(dir) = self.source().mirror_dir() {
-            self.stats.report_view(dir, &snapshot, started_ms);
-        }
         self.validity
             .set((ptr::from_ref(snapshot.withdrawn_before()), snapshot.generation()));
         self.view.set(View {
@@ -240,7 +247,7 @@ impl Store {
     }
 
     pub fn refresh(&self) -> Result<i64> {
-        self.request.fixed_view.set(0);
+        self.fixed_view.set(NO_VIEW);
         self.ensure_view()?;
         self.tag_trace()?;
         Ok(self.revision())
@@ -256,7 +263,7 @@ impl Store {
 
     pub fn unpin(&self) {
         self.request.pinned.set(false);
-        self.request.fixed_view.set(0);
+        self.fixed_view.set(NO_VIEW);
         self.stats.report(false);
     }
 

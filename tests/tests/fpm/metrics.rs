@@ -118,6 +118,27 @@ fn busy_workers_show_their_revision_and_killed_workers_keep_their_counts() {
 }
 
 #[test]
+fn the_workers_of_a_group_show_running_requests_and_move_to_their_own_file() {
+    let (host, fpm) = start(1, 0, 0o750);
+    let paused = PausedRequests::start(&host, fpm.port(), 1);
+    await_samples(&host, "app", &["view_age_seconds 0"]);
+    host.cfgctl(&["put", "other", "1"]);
+    wait_until("the view to age", || {
+        !samples(&host, "app").contains(&"view_age_seconds 0".to_owned())
+    });
+    paused.resume();
+    fpm.get("/pair.php");
+    await_samples(&host, "app", &["processes 1", "requests_total 2"]);
+    let code = "<?php readfile('/proc/self/maps');";
+    std::fs::write(host.path("fpm/scripts/maps.php"), code).unwrap();
+    assert!(
+        fpm.get("/maps.php")
+            .body
+            .contains(&format!("workers.1.{WWW_DATA}"))
+    );
+}
+
+#[test]
 fn a_restarted_agent_counts_nothing_twice() {
     let (remote, host) = (Remote::start(), Host::new());
     let fpm = Fpm::start(
@@ -203,4 +224,54 @@ fn scripts_are_counted_unless_that_is_switched_off() {
         "mail_queue",
         &["processes 1", "requests_total 0", reads[0]],
     );
+}
+
+#[test]
+fn a_pool_that_has_never_read_reports_its_failures() {
+    let host = Host::new();
+    let _agent = host.cfgstored(&["--endpoints", "http://127.0.0.1:1"]);
+    let read = ["-d", "cfgstore.timeout=0.1", "-r", "cfgstore_get('a');"];
+    assert!(!host.php().args(read).output().unwrap().status.success());
+    await_samples(
+        &host,
+        "cli",
+        &[
+            "request_errors_total 1",
+            r#"exceptions_total{kind="NotSynced"} 1"#,
+        ],
+    );
+}
+
+#[test]
+fn many_pools_fit_into_a_page_with_all_their_counts() {
+    let host = Host::new();
+    let _server = host.cfgstored(&[]);
+    for pools in 1..=70 {
+        let name = format!("cfgstore.client_name=pool{pools}");
+        succeed(host.php().args([
+            "-d",
+            &name,
+            "-r",
+            "try { cfgstore_get('a'); } catch (Exception) {}",
+        ]));
+        if ![2, 8, 16, 70].contains(&pools) {
+            continue;
+        }
+        let page = host.cfgctl(&["metrics"]);
+        assert!(page.lines().filter(|line| !line.starts_with('#')).count() <= 1_000);
+        for name in [
+            "requests_total",
+            "reads_total",
+            "exceptions_total",
+            "request_duration_seconds_count",
+        ] {
+            let lines = page
+                .lines()
+                .filter(|line| line.starts_with(&format!("cfgstore_php_{name}")));
+            let values = lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap());
+            assert_eq!(values.sum::<u32>(), pools, "{name}");
+        }
+        assert!(page.contains(r#"cfgstore_php_requests_total{pool="pool1"} 1"#));
+        assert_eq!(page.contains("all:pools"), pools > 2);
+    }
 }

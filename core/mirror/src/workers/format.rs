@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// The name includes the version of the format, because any worker could overwrite a header.
-pub(crate) const PAGE_NAME: &str = "workers.1";
+pub(super) const PAGE_NAME: &str = "workers.1";
 
 pub(super) const SLOTS: usize = 1024;
 pub(super) const SLOT_WORDS: usize = 64;
@@ -16,9 +16,10 @@ pub(super) const POOL: Range<usize> = 1..1 + POOL_BYTES / 8;
 pub(super) const REVISION: usize = 5;
 pub(super) const IS_HELD: usize = 6;
 pub(super) const COUNTERS: usize = 7;
+pub(super) const USER: usize = SLOT_WORDS - 1;
 
 /// The counters of a slot, at the positions in [`counter`].
-pub type Counters = [u64; SLOT_WORDS - COUNTERS];
+pub type Counters = [u64; USER - COUNTERS];
 
 /// Inclusive upper bounds of [`counter::DURATIONS`].
 pub const DURATION_BOUNDS_US: [u64; 14] = [
@@ -80,7 +81,7 @@ pub mod counter {
     pub const EXCEPTIONS: Range<usize> = 32..32 + super::EXCEPTIONS.len();
 }
 
-const _: () = assert!(COUNTERS + counter::EXCEPTIONS.end <= SLOT_WORDS);
+const _: () = assert!(COUNTERS + counter::EXCEPTIONS.end <= USER);
 
 /// A copy of a slot. A worker may have written any numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +96,8 @@ pub struct Record {
     pub is_held: bool,
     /// The totals of all workers of this series.
     pub counters: Counters,
+    /// The unix user for which the worker requests a page.
+    pub(super) user: Option<u32>,
 }
 
 impl Record {
@@ -110,6 +113,7 @@ impl Record {
             revision: word(REVISION).cast_signed(),
             is_held: word(IS_HELD) != 0,
             counters: std::array::from_fn(|at| word(COUNTERS + at)),
+            user: word(USER).checked_sub(1).and_then(|user| user.try_into().ok()),
         })
     }
 }
@@ -132,4 +136,16 @@ pub(super) fn pool_name(name: &[u8]) -> String {
 
 pub(super) fn offset_of(slot: usize) -> u64 {
     (slot * SLOT_BYTES) as u64
+}
+
+pub(super) fn page_of_user(user: u32) -> String {
+    format!("{PAGE_NAME}.{user}")
+}
+
+pub(super) fn user_of_page(name: &str) -> Option<u32> {
+    name.strip_prefix(PAGE_NAME)?.strip_prefix('.')?.parse().ok()
+}
+
+pub(crate) fn is_page_name(name: &str) -> bool {
+    name == PAGE_NAME || user_of_page(name).is_some()
 }

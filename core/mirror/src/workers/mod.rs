@@ -11,7 +11,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use format::PAGE_NAME;
+pub(crate) use format::is_page_name;
 pub use format::{Counters, DURATION_BOUNDS_US, EXCEPTIONS, MEMORY_BOUNDS_KIB, Record, counter};
 pub use page::Page;
 pub use slot::Slot;

@@ -1,71 +1,113 @@
 //! The publisher's side of the workers page.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::format::{PAGE_BYTES, PAGE_NAME, Record, SLOT_BYTES, SLOTS, offset_of};
+use super::format::{
+    PAGE_BYTES, PAGE_NAME, Record, SLOT_BYTES, SLOTS, offset_of, page_of_user, user_of_page,
+};
+use crate::acl::Grantee;
 use crate::directory::set_permissions;
 use crate::{PublishError, PublisherOptions, acl, sys};
 
 const SLOTS_PER_READ: usize = 64;
+/// The workers of further unix users stay in the common file.
+pub(super) const MAX_USERS: usize = 16;
 
-/// Reads the slots of all workers. It never maps the file, which a worker may truncate at any time.
+/// Reads the slots of all workers. It never maps a file, which a worker may truncate at any time.
 #[derive(Debug)]
-pub struct Page(File);
+pub struct Page {
+    dir: PathBuf,
+    /// The common file, and then those of single users. Their slots are numbered consecutively.
+    files: Vec<File>,
+    /// The users that have requested a file, even if it could not be created.
+    users: BTreeSet<u32>,
+}
 
 impl Page {
     /// Opens or creates the page in the directory of a publisher with these options, and lets the mirror's
     /// readers write to it. The file is sparse, so this needs no free space.
     pub fn open(dir: &Path, options: &PublisherOptions) -> Result<Page, PublishError> {
-        let path = dir.join(PAGE_NAME);
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-            .open(&path)
-            .map_err(|error| PublishError::io(&path, "open", error))?;
-        match options.reader {
-            Some(reader) => acl::set(&path, 0o600, reader, acl::READ | acl::WRITE)
-                .map_err(|error| PublishError::io(&path, "set the access control list of", error))?,
-            None => set_permissions(&file, &path, 0o660, options.gid)?,
+        let mut page = Page {
+            dir: dir.to_owned(),
+            files: vec![open(&dir.join(PAGE_NAME), options.reader, options.gid)?],
+            users: BTreeSet::new(),
+        };
+        for entry in dir.read_dir().into_iter().flatten().flatten() {
+            if let Some(user) = entry.file_name().to_str().and_then(user_of_page) {
+                page.add_user(user);
+            }
         }
-        let page = Page(file);
-        page.restore_size()
-            .map_err(|error| PublishError::io(&path, "resize", error))?;
         Ok(page)
     }
 
-    fn restore_size(&self) -> io::Result<()> {
-        if self.0.metadata()?.len() != PAGE_BYTES as u64 {
-            self.0.set_len(PAGE_BYTES as u64)?;
+    /// A forged request grants nothing, because only the mirror's readers can enter the directory.
+    fn add_user(&mut self, user: u32) {
+        if self.users.len() < MAX_USERS && self.users.insert(user) {
+            // After a failure, the file is missing or empty, and the user's workers stay in the common one.
+            self.files.extend(open(
+                &self.dir.join(page_of_user(user)),
+                Some(Grantee::User(user)),
+                None,
+            ));
         }
-        Ok(())
     }
 
-    /// Returns the used slots with their numbers, after restoring the size of the file if necessary.
+    /// Returns the used slots with their numbers. It restores the size of a file if necessary, and creates the
+    /// files that workers have requested.
     ///
     /// # Errors
-    /// Fails if the file is truncated during the call.
-    pub fn read(&self) -> io::Result<Vec<(usize, Record)>> {
-        self.restore_size()?;
+    /// Fails if a file is truncated during the call.
+    pub fn read(&mut self) -> io::Result<Vec<(usize, Record)>> {
         let mut records = Vec::new();
         let mut buffer = vec![0; SLOTS_PER_READ * SLOT_BYTES];
-        for first in (0..SLOTS).step_by(SLOTS_PER_READ) {
-            self.0.read_exact_at(&mut buffer, offset_of(first))?;
-            for (number, slot) in (first..).zip(buffer.chunks_exact(SLOT_BYTES)) {
-                records.extend(Record::decode(slot).map(|record| (number, record)));
+        for (index, file) in self.files.iter().enumerate() {
+            restore_size(file)?;
+            for first in (0..SLOTS).step_by(SLOTS_PER_READ) {
+                file.read_exact_at(&mut buffer, offset_of(first))?;
+                for (number, slot) in (index * SLOTS + first..).zip(buffer.chunks_exact(SLOT_BYTES)) {
+                    records.extend(Record::decode(slot).map(|record| (number, record)));
+                }
             }
+        }
+        for user in records.iter().filter_map(|(_, record)| record.user) {
+            self.add_user(user);
         }
         Ok(records)
     }
 
     /// Returns whether a living worker owns the slot. The cost grows with the number of locks on the file.
     pub fn is_owned(&self, slot: usize) -> bool {
-        sys::is_byte_locked(&self.0, offset_of(slot)).unwrap_or(false)
+        sys::is_byte_locked(&self.files[slot / SLOTS], offset_of(slot % SLOTS)).unwrap_or(false)
     }
+}
+
+/// Opens or creates a file for `writer`, or else for the group.
+fn open(path: &Path, writer: Option<Grantee>, gid: Option<u32>) -> Result<File, PublishError> {
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(path)
+        .map_err(|error| PublishError::io(path, "open", error))?;
+    match writer {
+        Some(writer) => acl::set(path, 0o600, writer, acl::READ | acl::WRITE)
+            .map_err(|error| PublishError::io(path, "set the access control list of", error))?,
+        None => set_permissions(&file, path, 0o660, gid)?,
+    }
+    restore_size(&file).map_err(|error| PublishError::io(path, "resize", error))?;
+    Ok(file)
+}
+
+fn restore_size(file: &File) -> io::Result<()> {
+    if file.metadata()?.len() != PAGE_BYTES as u64 {
+        file.set_len(PAGE_BYTES as u64)?;
+    }
+    Ok(())
 }

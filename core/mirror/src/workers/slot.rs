@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::sync::atomic::fence;
 use std::time::Duration;
@@ -11,19 +11,21 @@ use rustix::fs::{FallocateFlags, fallocate, fstatfs};
 
 use super::format::{
     COUNTERS, DURATION_BOUNDS_US, IS_HELD, MEMORY_BOUNDS_KIB, PAGE_BYTES, PAGE_NAME, POOL, POOL_BYTES,
-    REVISION, Record, SERIES, SLOT_BYTES, SLOTS, counter, offset_of, pool_name,
+    REVISION, Record, SERIES, SLOT_BYTES, SLOTS, USER, counter, offset_of, page_of_user, pool_name,
 };
 use super::storage::Storage;
 use crate::sys;
 
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
-/// The slot of one thread. Only [`Slot::claim`] and [`Slot::flush`] make system calls.
+/// The slot of one thread. Counting makes no system call.
 #[derive(Debug)]
 pub struct Slot {
     words: Storage,
     series: u64,
     forks: u32,
+    /// The file that this worker has requested, because it cannot map the common one.
+    requested: Option<PathBuf>,
 }
 
 impl Slot {
@@ -31,7 +33,11 @@ impl Slot {
     /// read-only, full or not on a tmpfs.
     pub fn claim(dir: &Path, pool: &[u8]) -> Option<Slot> {
         sys::count_forks();
-        let (file, pool) = (open(dir)?, pool_name(pool));
+        let own = own_path(dir);
+        let (file, path) = [own.clone(), dir.join(PAGE_NAME)]
+            .into_iter()
+            .find_map(|path| Some((open(&path)?, path)))?;
+        let pool = pool_name(pool);
         let read = |slot| {
             let mut bytes = [0; SLOT_BYTES];
             file.read_exact_at(&mut bytes, offset_of(slot)).ok()?;
@@ -51,12 +57,17 @@ impl Slot {
         )
         .ok()?;
         let previous = read(number);
-        let words = Storage::new(dir, file, number)?;
+        let words = Storage::new(&path, file, number)?;
         let series = match previous {
             Some(record) if record.pool == pool => record.series,
             _ => start_series(&words, &pool)?,
         };
+        let requested = (matches!(words, Storage::Private { .. }) && path != own).then_some(own);
+        if requested.is_some() {
+            words.get()[USER].store(u64::from(sys::effective_uid()) + 1, Relaxed);
+        }
         let slot = Slot {
+            requested,
             words,
             series,
             forks: sys::forks(),
@@ -70,6 +81,12 @@ impl Slot {
     #[inline]
     pub fn is_own(&self) -> bool {
         self.forks == sys::forks() && self.words.get()[SERIES].load(Relaxed) == self.series
+    }
+
+    /// Returns whether a new claim would find a slot that needs no [`Slot::flush`]. This makes system calls only
+    /// if this slot needs one.
+    pub fn is_superseded(&self) -> bool {
+        self.requested.as_deref().and_then(open).is_some()
     }
 
     /// Makes the changes visible to the publisher. This costs a system call only if other unix users can write
@@ -117,15 +134,20 @@ impl Slot {
     }
 }
 
-fn open(dir: &Path) -> Option<File> {
+fn own_path(dir: &Path) -> PathBuf {
+    dir.join(page_of_user(sys::effective_uid()))
+}
+
+fn open(path: &Path) -> Option<File> {
     let file = File::options()
         .read(true)
         .write(true)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-        .open(dir.join(PAGE_NAME))
+        .open(path)
         .ok()?;
     let metadata = file.metadata().ok()?;
-    let is_page = metadata.len() == PAGE_BYTES as u64 && metadata.uid() == dir.metadata().ok()?.uid();
+    let is_page =
+        metadata.len() == PAGE_BYTES as u64 && metadata.uid() == path.parent()?.metadata().ok()?.uid();
     // On a disk, a store into the mapping could wait for writeback or fail for lack of space.
     (is_page && fstatfs(&file).ok()?.f_type == TMPFS_MAGIC).then_some(file)
 }

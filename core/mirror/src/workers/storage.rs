@@ -2,6 +2,7 @@
 //!
 //! Any writer of the page can truncate it, after which an access to a mapping raises `SIGBUS`. A worker
 //! therefore maps the page only if its writers could end the worker anyway: its own user, and the publisher's.
+//! Otherwise it writes with system calls until the publisher has created a file for its user.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -11,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::process::{Resource, getrlimit};
 
-use super::format::{PAGE_BYTES, PAGE_NAME, SLOT_WORDS, offset_of};
+use super::format::{PAGE_BYTES, SLOT_WORDS, offset_of};
 use crate::acl;
 use crate::sys::{self, SharedWords};
 
@@ -27,11 +28,10 @@ pub(super) enum Storage {
 }
 
 impl Storage {
-    /// Maps or copies a slot of `file`, which is the page in `dir`.
-    pub fn new(dir: &Path, file: File, slot: usize) -> Option<Storage> {
+    /// Maps or copies a slot of `file`, which was opened at `path`.
+    pub fn new(path: &Path, file: File, slot: usize) -> Option<Storage> {
         let user = sys::effective_uid();
-        if acl::is_limited_to(dir, user, acl::SEARCH)
-            || acl::is_limited_to(&dir.join(PAGE_NAME), user, acl::WRITE)
+        if acl::is_limited_to(path.parent()?, user, acl::SEARCH) || acl::is_limited_to(path, user, acl::WRITE)
         {
             return SharedWords::new(&file, slot * SLOT_WORDS)
                 .ok()

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::format::{PAGE_BYTES, SLOTS, offset_of};
+use super::format::{PAGE_BYTES, PAGE_NAME, SLOTS, USER, offset_of};
 use super::*;
 use crate::PublisherOptions;
 use crate::acl::Grantee;
@@ -39,19 +39,20 @@ fn the_offsets_are_those_of_the_specification() {
 
 #[test]
 fn a_worker_continues_the_counters_of_its_pool() {
-    let (dir, page) = page();
+    let (dir, mut page) = page();
     for pool in [b"a", b"b", b"a"] {
         Slot::claim(dir.path(), pool).unwrap().add(counter::HITS, 1);
     }
     let _alive = Slot::claim(dir.path(), b"b").unwrap();
+    let records = page.read().unwrap();
     let summary = |(slot, record): (usize, Record)| (record.counters[counter::HITS], page.is_owned(slot));
-    let slots: Vec<_> = page.read().unwrap().into_iter().map(summary).collect();
+    let slots: Vec<_> = records.into_iter().map(summary).collect();
     assert_eq!(slots, [(2, false), (1, true)]);
 }
 
 #[test]
 fn a_full_page_reuses_only_the_slots_of_dead_workers() {
-    let (dir, page) = page();
+    let (dir, mut page) = page();
     let others = std::fs::File::options()
         .write(true)
         .open(dir.path().join(PAGE_NAME))
@@ -70,7 +71,7 @@ fn a_full_page_reuses_only_the_slots_of_dead_workers() {
 
 #[test]
 fn a_damaged_page_recovers() {
-    let (dir, page) = page();
+    let (dir, mut page) = page();
     for size in [0, 100, PAGE_BYTES, 2 * PAGE_BYTES] {
         let slot = Slot::claim(dir.path(), b"a").unwrap();
         assert_eq!((page.read().unwrap().len(), slot.is_own()), (1, true));
@@ -83,9 +84,9 @@ fn a_damaged_page_recovers() {
 fn a_worker_survives_the_truncation_of_a_page_that_other_users_can_write() {
     let stranger = Grantee::User(crate::sys::effective_uid() + 1);
     for reader in [None, Some(Grantee::Group(7)), Some(stranger)] {
-        let (dir, page) = page_with(0o750, reader);
+        let (dir, mut page) = page_with(0o750, reader);
+        let slot = Slot::claim(dir.path(), b"a").unwrap();
         for hits in 1..=2 {
-            let slot = Slot::claim(dir.path(), b"a").unwrap();
             std::fs::write(dir.path().join(PAGE_NAME), "").unwrap();
             slot.add(counter::HITS, 1);
             slot.flush();
@@ -97,7 +98,34 @@ fn a_worker_survives_the_truncation_of_a_page_that_other_users_can_write() {
 
 #[test]
 fn the_page_of_a_single_user_needs_no_flush() {
-    let (dir, page) = page_with(0o750, Some(Grantee::User(crate::sys::effective_uid())));
+    let (dir, mut page) = page_with(0o750, Some(Grantee::User(crate::sys::effective_uid())));
     Slot::claim(dir.path(), b"a").unwrap().add(counter::HITS, 1);
     assert_eq!(page.read().unwrap()[0].1.counters[counter::HITS], 1);
+}
+
+#[test]
+fn a_worker_of_a_group_moves_to_a_file_of_its_user() {
+    let (dir, mut page) = page_with(0o750, None);
+    let common = Slot::claim(dir.path(), b"a").unwrap();
+    assert!(!common.is_superseded());
+    page.read().unwrap();
+    assert!(common.is_superseded());
+    let own = Slot::claim(dir.path(), b"a").unwrap();
+    std::fs::write(dir.path().join(PAGE_NAME), "").unwrap();
+    own.add(counter::HITS, 1);
+    let reopened = Page::open(dir.path(), &PublisherOptions::directory(dir.path())).unwrap();
+    for mut page in [page, reopened] {
+        let (number, record) = page.read().unwrap().remove(0);
+        assert_eq!(record.counters[counter::HITS], 1);
+        assert!(page.is_owned(number) && !own.is_superseded());
+    }
+}
+
+#[test]
+fn forged_requests_create_few_files() {
+    let (dir, mut page) = page();
+    let slots = (1..100_u64).flat_map(|user| [[b'a'; USER * 8].as_slice(), &user.to_le_bytes()].concat());
+    std::fs::write(dir.path().join(PAGE_NAME), Vec::from_iter(slots)).unwrap();
+    page.read().unwrap();
+    assert_eq!(dir.path().read_dir().unwrap().count(), 1 + page::MAX_USERS);
 }

@@ -72,10 +72,11 @@ pub fn with_cached<T>(
 ) -> Option<T> {
     let key = zval::as_string(key)?;
     // SAFETY: nothing that could change the cell or the scope runs before the callback returns.
-    let (stats, slot) = unsafe {
+    let (scope, slot) = unsafe {
         let scope = (*scope.as_ptr()).as_ref()?;
-        (&scope.store.stats, scope.cached(key)?)
+        (scope, scope.cached(key)?)
     };
+    let stats = &scope.store.stats;
     // If a callback declines, the slow path counts the read.
     match slot.value() {
         Some(value) => present(value).inspect(|_| stats.count_read(true)),

@@ -50,7 +50,7 @@ pub(super) struct Usage {
 
 impl Totals {
     /// Switches to `page`. Its present counts are skipped, because an earlier process may have pushed them.
-    pub fn follow(&mut self, page: Page) {
+    pub fn follow(&mut self, mut page: Page) {
         let seen = |(number, record)| {
             (
                 number,
@@ -67,7 +67,7 @@ impl Totals {
 
     /// Adds what the slots have gained since the last scan, and determines the usage of each pool.
     pub fn scan(&mut self, mirror: &MirrorProgress, max_pools: usize) {
-        let Some(page) = &self.page else { return };
+        let Some(page) = &mut self.page else { return };
         let Ok(records) = page.read() else { return };
         let previous = std::mem::take(&mut self.slots);
         self.pools
