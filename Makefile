@@ -23,7 +23,7 @@ help:
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE=short, full or zookeeper)."
-	@echo "make bench-monitoring   Measures the CPU share of metrics and spans on a busy member (needs root)."
+	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 
 setup:
 	@scripts/setup.sh
@@ -76,6 +76,7 @@ bench-cluster: setup-test build
 	@scripts/bench-cluster.sh $(MODE)
 
 bench-monitoring: setup-test build
+	@scripts/setup.sh bench-monitoring
 	@unshare --net --mount tests/foreign/monitoring/bench.py
 
 bench: setup

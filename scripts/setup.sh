@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the missing Debian packages for the build and the demo. An argument adds those of the named make target.
 # The script assumes only apt and a Rust toolchain. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [test | php-debug | bench-languages]
+# usage: setup.sh [test | php-debug | bench-languages | bench-monitoring]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -33,6 +33,7 @@ needed=(
 )
 [ "${1:-}" = php-debug ] && needed+=("php-cgi8.2:php8.2-cgi" "/usr/include/sodium.h:libsodium-dev" "pkg-config:pkg-config" "autoconf:autoconf")
 [ "${1:-}" = bench-languages ] && needed+=("redis-server:redis-server")
+[ "${1:-}" = bench-monitoring ] && needed+=("perf:linux-perf")
 
 missing=()
 for pair in "${needed[@]}"; do
