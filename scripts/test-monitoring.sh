@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs tests/foreign/monitoring against Prometheus and Datadog's tools, which it installs first. It needs root.
 # usage: test-monitoring.sh [--full] [TEST…]
-#   --full  also builds a DogStatsD server and Grafana's schema with Go, and tests the alerts with 150 MB of data
+#   --full  also builds a DogStatsD server, Grafana's schema and an OpenTelemetry collector with Go, and
+#           tests the alerts with 150 MB of data
 #   TEST    a part of the names of the tests to run
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -30,6 +31,9 @@ if [ ! -d "$tools/prometheus" ]; then
 fi
 if [ "${1:-}" = --full ]; then
     (cd go && "$root/scripts/go.sh" build -o "$tools/bin/" ./grafana github.com/prometheus/statsd_exporter)
+    # The flags only shorten the build: they omit optimisation and Prometheus' service discovery.
+    (cd collector && "$root/scripts/go.sh" build -tags remove_all_sd -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' \
+        -o "$tools/bin/" .)
 fi
 
 export PATH=$tools/python/bin:$tools/prometheus/usr/bin:$tools/bin:$PATH:/usr/sbin

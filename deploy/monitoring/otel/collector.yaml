@@ -1,5 +1,6 @@
 # A collector (otelcol-contrib) for one host. It forwards everything to the OTLP/HTTP URL in $OTLP_BACKEND.
 # Start cfgstored with --otlp-endpoint http://127.0.0.1:4318 --listen-metrics-urls http://127.0.0.1:2381.
+# The file is tested with version 0.164. Older versions call two components otlphttp and resourcedetection.
 receivers:
   otlp:
     protocols:
@@ -25,22 +26,22 @@ receivers:
 processors:
   memory_limiter: {check_interval: 1s, limit_mib: 256}
   # Every host scrapes the same loopback address, so only host.name distinguishes their series.
-  resourcedetection:
+  resource_detection:
     detectors: [system]
     system: {hostname_sources: [os]}
   batch: {}
 
 exporters:
-  otlphttp:
+  otlp_http:
     endpoint: ${env:OTLP_BACKEND}
 
 service:
   pipelines:
     metrics:
       receivers: [otlp, prometheus, statsd]
-      processors: [memory_limiter, resourcedetection, batch]
-      exporters: [otlphttp]
+      processors: [memory_limiter, resource_detection, batch]
+      exporters: [otlp_http]
     traces:
       receivers: [otlp]
-      processors: [memory_limiter, resourcedetection, batch]
-      exporters: [otlphttp]
+      processors: [memory_limiter, resource_detection, batch]
+      exporters: [otlp_http]

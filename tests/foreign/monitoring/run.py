@@ -4,6 +4,7 @@ import time
 import traceback
 
 import test_alerts
+import test_collector
 import test_files
 import test_pushing
 import test_scraping
@@ -14,7 +15,7 @@ from system import System
 def selected():
     words = [word for word in sys.argv[1:] if word != "--full"] or [""]
     # The alerts come last, because their tests stop servers.
-    for module in test_scraping, test_pushing, test_files, test_alerts:
+    for module in test_scraping, test_pushing, test_collector, test_files, test_alerts:
         for name, test in vars(module).items():
             title = f"{module.__name__}.{name}"
             if name.startswith(("test_", "full_test_") if FULL else "test_") and any(word in title for word in words):
