@@ -37,8 +37,8 @@ impl FeatureLevel {
             Command::Tree(_) => FeatureLevel::Tree,
             Command::Validated(validated) => FeatureLevel::of(caller, &validated.command),
             // An older member would add the job to its change log.
-            Command::Put(put) if put.is_of_job() => FeatureLevel::Tree,
-            Command::Txn(txn) if txn.puts_job() => FeatureLevel::Tree,
+            Command::Put(put) if put.has_transient_key() => FeatureLevel::Tree,
+            Command::Txn(txn) if txn.puts_transient_key() => FeatureLevel::Tree,
             _ if needs_users => FeatureLevel::Users,
             _ => FeatureLevel::Keys,
         }

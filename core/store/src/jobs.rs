@@ -6,6 +6,7 @@
 use crate::auth::LOCK_PREFIX;
 use crate::command::{Put, Txn, TxnOp};
 use crate::record::Record;
+use crate::tree::REVISION_KEY;
 
 /// Follows the name of a queue.
 const JOBS: &[u8] = b"##queue/jobs/";
@@ -17,24 +18,29 @@ pub fn jobs_prefix(key: &[u8]) -> Option<&[u8]> {
     Some(&key[..LOCK_PREFIX.len() + name_length + JOBS.len()])
 }
 
+fn is_transient_key(key: &[u8]) -> bool {
+    jobs_prefix(key).is_some() || key == REVISION_KEY
+}
+
 impl Record {
-    /// Returns whether the key has a lease or belongs to a job. Such keys have no history.
+    /// Returns whether the key has a lease, belongs to a job, or only gives a change of the tree its
+    /// revision. Such keys have no history.
     pub fn is_transient(&self) -> bool {
-        self.lease() != 0 || jobs_prefix(self.key()).is_some()
+        self.lease() != 0 || is_transient_key(self.key())
     }
 }
 
 impl Put {
-    pub(crate) fn is_of_job(&self) -> bool {
-        jobs_prefix(&self.key).is_some()
+    pub(crate) fn has_transient_key(&self) -> bool {
+        is_transient_key(&self.key)
     }
 }
 
 impl Txn {
-    pub(crate) fn puts_job(&self) -> bool {
+    pub(crate) fn puts_transient_key(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match op {
-            TxnOp::Put(put) => put.is_of_job(),
-            TxnOp::Txn(nested) => nested.puts_job(),
+            TxnOp::Put(put) => put.has_transient_key(),
+            TxnOp::Txn(nested) => nested.puts_transient_key(),
             TxnOp::Range(_) | TxnOp::DeleteRange(_) => false,
         })
     }

@@ -91,8 +91,8 @@ fn page(tree: TreeView<'_>, request: &pb::ListNodesRequest) -> pb::ListNodesResp
     let mut page = pb::ListNodesResponse::default();
     let mut size_bytes = 0;
     for node in tree.subtree(&request.path, Some(&request.after)) {
-        // An imported root without data is not a key.
-        if node.is_key() || node.is_imported() {
+        // An imported root without data is merely built in.
+        if node.is_explicit() || node.is_imported() {
             page.nodes.push(listed_node(&node));
         }
         size_bytes += node.path().len() + size_of::<pb::NodeStat>();

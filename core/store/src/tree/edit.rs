@@ -64,8 +64,8 @@ impl Edit<'_> {
         self.state.rules.has_schema_for(&key, tail_bytes)
     }
 
-    /// Notes the first data of a node. A directory below a schema is pinned, because no schema allows an empty
-    /// value, but clients must create the ancestors of their nodes.
+    /// Notes the first data of a node. A directory below a schema is pinned, because no schema allows an
+    /// empty value, but clients must create the ancestors of their nodes.
     pub fn set_first_data(&self, path: &[u8], node: &mut Node, data: Option<&[u8]>) {
         node.set_data(data);
         if node.kind.is_directory(data) && self.has_schema(path, usize::MAX) {

@@ -6,8 +6,8 @@
 //!
 //! These invariants hold between commands:
 //! - Every live key that forms a valid path has a node, and every node except the root has a parent.
-//! - A node without a key is *built in*, *pinned*, or *implied* by its children and removed with the last one.
-//!   A node is pinned if a client needs it to stay, but its empty key would bypass a schema or a role.
+//! - A node without a key is *built in*, *pinned*, or *implied* by its children and removed with the last
+//!   one. A node is pinned if a client needs it to stay, but its empty key would bypass a schema or a role.
 //! - Every event belongs to a revision. Its zxid is that revision plus an offset, which only an import
 //!   raises.
 //! - No command reads the events, so they need not be in snapshots.
@@ -47,4 +47,5 @@ pub use session::{MAX_SESSIONS, SESSION_GRACE_SECS, Session};
 pub use view::{NodeView, TreeView};
 
 pub(crate) use node::Node;
+pub(crate) use path::REVISION_KEY;
 pub(crate) use table::{Source, Tree};

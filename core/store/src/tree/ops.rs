@@ -189,8 +189,8 @@ impl Request<'_, '_> {
         Ok(OpOutcome::SetAcl(stat))
     }
 
-    /// Keeps an implied or presumed parent, because ZooKeeper's clients expect it and its counter of sequential
-    /// names to outlive its children.
+    /// Keeps an implied or presumed parent, because ZooKeeper's clients expect it and its counter of
+    /// sequential names to outlive its children.
     fn keep_parent(&mut self, path: &[u8]) {
         if !BUILT_IN.contains(&path) {
             self.edit.tree.imply(path, &self.edit.at);

@@ -15,7 +15,7 @@ pub const MAX_PATH_DEPTH: usize = 64;
 /// The keys that belong to cfgstore itself. They have no nodes.
 const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
 /// The key that is put to create a revision for a change that writes no other key.
-pub(super) const REVISION_KEY: &[u8] = b"/_cfgstore/tree";
+pub(crate) const REVISION_KEY: &[u8] = b"/_cfgstore/tree";
 
 pub(super) const ROOT: &[u8] = b"/";
 pub(super) const CONFIG: &[u8] = b"/zookeeper/config";

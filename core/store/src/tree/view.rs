@@ -152,9 +152,9 @@ impl<'a> NodeView<'a> {
         self.node.kind
     }
 
-    /// Returns whether the node has a key. Otherwise it is implied, pinned or built in.
-    pub fn is_key(&self) -> bool {
-        self.node.is_key
+    /// Returns whether the node has a key or is pinned. Otherwise it is implied or built in.
+    pub fn is_explicit(&self) -> bool {
+        self.node.is_explicit()
     }
 
     /// Returns whether an import wrote the node, and no client has changed it or its list of children since.

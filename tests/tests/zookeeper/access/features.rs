@@ -31,6 +31,8 @@ fn a_schema_refuses_only_the_invalid_writes() {
             (create("/n/a", "x"), Err(BadArguments)),
             (create("/n/a", "2"), Ok(())),
             (create("/n/implied/b", "2"), Ok(())),
+            (create("/n/directory", ""), Ok(())),
+            (create("/n/directory/a", "1"), Ok(())),
             (sequential("/n/", b"x"), Err(BadArguments)),
             (sequential("/n/", b"3"), Ok(())),
             (create("/q", ""), Ok(())),
@@ -51,7 +53,7 @@ fn a_schema_refuses_only_the_invalid_writes() {
         acl: vec![Acl::OPEN],
         version: -1,
     };
-    assert_eq!(client.fail(set_acl), BadArguments);
+    run(&mut client, set_acl.into()).unwrap();
     assert_eq!(store.host.etcdctl(&["get", "zk/n/implied"]), "");
 }
 

@@ -186,6 +186,7 @@ fn a_directory_below_a_schema_has_no_key_until_it_has_data() {
     zk.ok(create_as("/a/b", NodeKind::Container));
     zk.store = crate::reload(&zk.store.state());
     assert!(!zk.has_key("/a") && !zk.has_key("/a/b"));
+    assert_eq!(zk.store.state().all_logged_changes().count(), 0);
     zk.multi([create("/a/b/c"), delete("/a/b/c")]).unwrap();
     zk.admin(TreeCommand::Reap {
         paths: vec!["/a/b".into()],

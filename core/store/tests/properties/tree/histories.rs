@@ -181,7 +181,7 @@ fn nodes_of(tree: TreeView<'_>) -> Nodes {
         data: view.data().map(Bytes::copy_from_slice),
         acl: view.acl().clone(),
         kind: view.kind(),
-        is_key: view.is_key(),
+        is_key: view.is_explicit(),
     };
     tree.subtree("/", None)
         .map(|view| (view.path().into(), node(view)))
