@@ -152,6 +152,11 @@ impl Lessor {
         Some(deadline.ttl_secs)
     }
 
+    /// Returns the TTL with which a lease was granted.
+    pub(crate) fn ttl_secs(&self, id: i64) -> Option<i64> {
+        self.lock().by_id.get(&id).map(|deadline| deadline.ttl_secs)
+    }
+
     /// Returns the remaining seconds, rounded up. An expired lease has 0.
     pub(crate) fn remaining_secs(&self, id: i64) -> Option<i64> {
         let deadline = *self.lock().by_id.get(&id)?;

@@ -84,8 +84,9 @@ impl LeaseService {
             for (id, lease) in ids.iter().zip(&mut leases) {
                 if lease.is_none() {
                     has_new |= self.look_up(operation, *id).is_some();
-                } else if self.lessor.remaining_secs(*id).is_none() {
-                    *lease = None;
+                } else {
+                    // The lease may be gone, or its id may have been granted again with a shorter TTL.
+                    *lease = (*lease).min(self.lessor.ttl_secs(*id));
                 }
             }
             if !has_new && leader.is_some() && self.lessor.leader() == leader {
@@ -370,6 +371,19 @@ mod tests {
         let renewing = lease_service.respond(LeaseOperation::Renew, &[7, 8, 9]);
         let (response, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(1), renewing), revoking);
         assert_eq!(response, Ok(Ok(vec![0, 20, 0])));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_does_not_promise_the_ttl_of_an_earlier_lease_with_the_same_id() {
+        let lease_service = lease_service();
+        let replacing = async {
+            tokio::task::yield_now().await;
+            lease_service.lessor.revoked(7);
+            lease_service.lessor.granted(7, 2);
+            confirm(&lease_service).await;
+        };
+        let (response, ()) = tokio::join!(lease_service.respond(LeaseOperation::Renew, &[7]), replacing);
+        assert_eq!(response, Ok(vec![2]));
     }
 
     /// While the process was paused, another leader revoked the lease. Then this member was elected again.
