@@ -114,7 +114,8 @@ impl Shared {
     /// Returns whether to update the checkpoint to `position`. For a large state, sled needs much time and
     /// memory, which are wasted if the next start prefers the snapshot.
     fn is_checkpoint_useful(&self, position: &Position) -> bool {
-        let bytes = position.state.size_bytes() + position.state.change_log_bytes();
+        let state = &position.state;
+        let bytes = state.size_bytes() + state.history_key_bytes() + state.change_log_bytes();
         if bytes <= self.checkpoint_always_bytes {
             return true;
         }
@@ -429,7 +430,7 @@ impl Worker {
                     done,
                 } => {
                     if is_tight {
-                        self.remove_checkpoint();
+                        self.remove_checkpoint("disk space is low");
                     } else if checkpoint {
                         // The error is already logged. No data is at risk, and the next job retries.
                         let _ = self.checkpoint(&position);
@@ -462,7 +463,10 @@ impl Worker {
             return Ok(());
         }
         if !self.shared.is_checkpoint_useful(position) {
-            if matches!(self.start.checkpoint, Attached::Open(_)) {
+            if self.is_checkpoint_obsolete() {
+                // It would otherwise keep its disk space, and values that were deleted long ago, forever.
+                self.remove_checkpoint("all snapshots are newer");
+            } else if matches!(self.start.checkpoint, Attached::Open(_)) {
                 // Dropping the checkpoint closes sled, which frees its cache and buffers.
                 self.start.checkpoint = Attached::Later;
             }
@@ -504,13 +508,23 @@ impl Worker {
         })
     }
 
+    /// Returns whether the checkpoint is older than the point up to which the log may be purged.
+    fn is_checkpoint_obsolete(&self) -> bool {
+        let snapshots = self.shared.snapshots.list();
+        let is_older = |index| snapshots.len() >= KEPT && index < snapshots[0].log_id.index;
+        self.start
+            .progress
+            .checkpoint
+            .is_some_and(|log_id| is_older(log_id.index))
+    }
+
     /// Removes the checkpoint to free space. Startup does not depend on it.
-    fn remove_checkpoint(&mut self) {
+    fn remove_checkpoint(&mut self, reason: &str) {
         if let Attached::Open(checkpoint) = std::mem::take(&mut self.start.checkpoint) {
             checkpoint.close();
         }
         if self.shared.checkpoint_bytes.load(Relaxed) > 0 {
-            tracing::info!("disk space is low: removing the checkpoint until more space is free");
+            tracing::info!("{reason}: removing the checkpoint");
             self.start.progress.checkpoint = None;
             if let Err(error) = checkpoint::remove(&self.start.dir) {
                 tracing::warn!(%error, "cannot remove the checkpoint to free space");

@@ -342,3 +342,27 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_checkpoint_that_is_no_longer_updated_is_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = config(&dir);
+    config.checkpoint_always_bytes = 10_000;
+    config.checkpoint_log_entries = 1;
+    config.snapshot_log_bytes = 1;
+    let checkpoint = config.data_dir.join("checkpoint");
+    Member::open(config.clone())
+        .await
+        .unwrap()
+        .shutdown()
+        .await
+        .unwrap();
+    assert!(checkpoint.exists());
+    let member = Member::open(config).await.unwrap();
+    while checkpoint.exists() {
+        assert!(member.stats().snapshot_save.count() < 6);
+        let command = put("key".to_owned(), vec![1; 20_000]);
+        member.propose(Caller::default(), command).await.unwrap();
+    }
+    member.shutdown().await.unwrap();
+}

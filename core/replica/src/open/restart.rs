@@ -152,6 +152,8 @@ impl StateSearch<'_> {
             log_bytes: index.bytes_from(index_after),
         };
         let snapshot = match self.snapshots.newest() {
+            // Such a checkpoint would be loaded only to be rejected.
+            Some(info) if info.log_id.index > checkpoint.index => return true,
             Some(info) => from(info.file.size_bytes, info.log_id.index + 1),
             None => from(0, 0),
         };
