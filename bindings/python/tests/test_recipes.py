@@ -76,3 +76,14 @@ class Recipes(StoreTest):
                 self.assertEqual(config.count_jobs("q"), 1)
                 job.complete()
             self.assertIsNone(config.take_job("q"))
+
+    def test_a_backlog_leaves_room_for_workers_and_configuration(self):
+        config = self.open(ServerProcess(self, "--quota-backend-bytes=200000").url)
+        with self.assertRaisesRegex(cfgstore.Exhausted, "half of the quota"):
+            for _ in range(11):
+                config.put_job("q", "x" * 20_000)
+        config.put("setting", "x" * 30_000)
+        for _ in range(4):
+            config.take_job("q").complete()
+        self.assertEqual(config.count_jobs("q"), 0)
+        config.put_job("q", "x" * 20_000)

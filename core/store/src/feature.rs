@@ -27,6 +27,8 @@ impl FeatureLevel {
     pub const SUPPORTED: FeatureLevel = FeatureLevel::ALL[FeatureLevel::ALL.len() - 1];
 
     /// Returns the level that a member needs to decode and apply a command.
+    ///
+    /// A command that an older member can propose must keep its level, because that member checks nothing.
     pub fn of(caller: &Caller, command: &Command) -> FeatureLevel {
         let needs_users = matches!(command, Command::Auth(_))
             || caller.internal
@@ -36,9 +38,6 @@ impl FeatureLevel {
         match command {
             Command::Tree(_) => FeatureLevel::Tree,
             Command::Validated(validated) => FeatureLevel::of(caller, &validated.command),
-            // An older member would add the job to its change log.
-            Command::Put(put) if put.has_transient_key() => FeatureLevel::Tree,
-            Command::Txn(txn) if txn.puts_transient_key() => FeatureLevel::Tree,
             _ if needs_users => FeatureLevel::Users,
             _ => FeatureLevel::Keys,
         }

@@ -4,12 +4,15 @@
 //! not fill the change log, cause notifications, or return with a rollback.
 
 use crate::auth::LOCK_PREFIX;
-use crate::command::{Put, Txn, TxnOp};
+use crate::command::{Txn, TxnOp};
+use crate::feature::FeatureLevel;
 use crate::record::Record;
 use crate::tree::REVISION_KEY;
 
 /// Follows the name of a queue.
 const JOBS: &[u8] = b"##queue/jobs/";
+/// Follows [`JOBS`] in the key that only a producer writes.
+const PAYLOADS: &[u8] = b"payloads/";
 
 /// If `key` belongs to a job, returns the prefix that it shares with all jobs of its queue.
 pub fn jobs_prefix(key: &[u8]) -> Option<&[u8]> {
@@ -25,22 +28,21 @@ fn is_transient_key(key: &[u8]) -> bool {
 impl Record {
     /// Returns whether the key has a lease, belongs to a job, or only gives a change of the tree its
     /// revision. Such keys have no history.
-    pub fn is_transient(&self) -> bool {
-        self.lease() != 0 || is_transient_key(self.key())
-    }
-}
-
-impl Put {
-    pub(crate) fn has_transient_key(&self) -> bool {
-        is_transient_key(&self.key)
+    ///
+    /// `level` is that of the store. While older members may share it, only a lease counts, as it does there.
+    pub fn is_transient(&self, level: FeatureLevel) -> bool {
+        self.lease() != 0 || (level >= FeatureLevel::Tree && is_transient_key(self.key()))
     }
 }
 
 impl Txn {
-    pub(crate) fn puts_transient_key(&self) -> bool {
+    /// Returns whether any branch adds a job to a queue. Taking and completing a job do not count.
+    pub fn adds_job(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match op {
-            TxnOp::Put(put) => put.has_transient_key(),
-            TxnOp::Txn(nested) => nested.puts_transient_key(),
+            TxnOp::Put(put) => {
+                jobs_prefix(&put.key).is_some_and(|jobs| put.key[jobs.len()..].starts_with(PAYLOADS))
+            }
+            TxnOp::Txn(nested) => nested.adds_job(),
             TxnOp::Range(_) | TxnOp::DeleteRange(_) => false,
         })
     }
@@ -48,21 +50,45 @@ impl Txn {
 
 #[cfg(test)]
 mod tests {
+    use crate::tree::TreeCommand;
     use crate::{Caller, Command, DeleteRange, FeatureLevel, KeyRange, Put, Store};
+
+    fn put(key: &'static str) -> Command {
+        Command::Put(Put {
+            key: key.into(),
+            ..Put::default()
+        })
+    }
+
+    #[test]
+    fn a_job_that_an_older_member_proposed_is_an_ordinary_key() {
+        let (mut store, key) = (Store::new(), "/_cfgstore/lock/q##queue/jobs/payloads/1");
+        store.apply(0, &Caller::default(), &put(key)).unwrap();
+        let state = store.state();
+        assert_eq!(state.feature_level(), FeatureLevel::Keys);
+        assert!(state.last_change(key.as_bytes()).is_some());
+        assert_eq!(
+            state
+                .rollback_plan(KeyRange::From(b"/"), 1)
+                .unwrap()
+                .deletes
+                .len(),
+            1
+        );
+    }
 
     #[test]
     fn jobs_have_no_history_and_are_not_rolled_back() {
         let mut store = Store::new();
+        let _ = store.apply(
+            0,
+            &Caller::default(),
+            &TreeCommand::Reap { paths: Vec::new() }.into(),
+        );
         let [done, open] = [
             "/_cfgstore/lock/q##queue/jobs/1",
             "/_cfgstore/lock/q##queue/jobs/2",
         ];
-        let put = |key: &'static str| {
-            Command::Put(Put {
-                key: key.into(),
-                ..Put::default()
-            })
-        };
         let delete = Command::DeleteRange(DeleteRange {
             key: done.into(),
             ..DeleteRange::default()

@@ -37,7 +37,7 @@ impl State {
             }
             match then.next_if(|old| old.key() == live.key()) {
                 Some(old) if live.lease() != 0 || live.value() != old.value() => puts.push(old),
-                None if !live.is_transient() => deletes.push(live.clone()),
+                None if !live.is_transient(self.feature_level) => deletes.push(live.clone()),
                 _ => {}
             }
             ControlFlow::Continue(())

@@ -216,7 +216,7 @@ impl<'a> Writer<'a> {
         let commit = self
             .commit
             .get_or_insert_with(|| change_log.commit(time_unix_ms, caller));
-        change_log.push(&self.state.live, next, commit);
+        change_log.push(&self.state.live, next, commit, self.state.feature_level);
         for NextRecord { record, .. } in next {
             self.state.written.count(record);
         }

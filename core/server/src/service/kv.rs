@@ -9,7 +9,7 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::range_stream::{self, RangeStream};
-use super::{INLINE_KEYS, bounded, build_write_response};
+use super::{INLINE_KEYS, bounded, build_write_response, jobs};
 use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
@@ -90,6 +90,10 @@ impl Kv {
         let Command::Txn(txn) = command else {
             unreachable!("the command was built as a transaction above")
         };
+        if txn.adds_job() {
+            // Boxing keeps this step out of the future of every transaction.
+            Box::pin(jobs::admit(&self.ctx, cost_of_txn(&txn))).await?;
+        }
         if txn.has_puts() {
             self.ctx.check_quota(cost_of_txn(&txn)).await?;
         }

@@ -20,6 +20,7 @@ mod health;
 mod history;
 mod hosts;
 mod import;
+mod jobs;
 mod kv;
 mod lease;
 mod lock;

@@ -20,6 +20,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::caller::Caller;
+use crate::feature::FeatureLevel;
 use crate::key::Key;
 use crate::map::Map;
 use crate::record::Record;
@@ -167,11 +168,11 @@ impl ChangeLog {
     }
 
     /// Logs new records, which must have distinct, sorted keys. The puts must already be in `live`.
-    pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Arc<Commit>) {
+    pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Arc<Commit>, level: FeatureLevel) {
         let newest = self.newest_before(next);
         let changes = next.iter().zip(newest);
         let changes: Vec<LoggedChange> = changes
-            .filter_map(|(next, newest)| self.next_change(next, newest, commit))
+            .filter_map(|(next, newest)| self.next_change(next, newest, commit, level))
             .collect();
         if changes.is_empty() {
             return;
@@ -204,11 +205,12 @@ impl ChangeLog {
         next: &NextRecord,
         newest: Option<(Position, u32)>,
         commit: &Arc<Commit>,
+        level: FeatureLevel,
     ) -> Option<LoggedChange> {
         let NextRecord { record, before } = next;
         let before = before.as_ref();
         let key = record.shared_key();
-        if newest.is_none() && is_ephemeral(record, before) {
+        if newest.is_none() && is_ephemeral(record, before, level) {
             return None;
         }
         let count = self.retention.of(key.as_bytes()).count;
@@ -216,7 +218,11 @@ impl ChangeLog {
             self.retention.raise_floor(key.as_bytes(), record.mod_revision());
             return None;
         }
-        let missing = || before.filter(|before| is_unleased_put(before)).map(position_of);
+        let missing = || {
+            before
+                .filter(|before| is_unleased_put(before, level))
+                .map(position_of)
+        };
         let ordinal = newest.map_or(0, |(_, ordinal)| ordinal.wrapping_add(1));
         self.surplus += u64::from(ordinal >= count);
         Some(LoggedChange {
@@ -384,14 +390,14 @@ impl ChangeLog {
 
 /// Returns whether a replaced record that is not in the log counts as missing history. Leased keys have no
 /// history, and the floor covers deleted keys.
-fn is_unleased_put(replaced: &Record) -> bool {
-    !replaced.is_tombstone() && !replaced.is_transient()
+fn is_unleased_put(replaced: &Record, level: FeatureLevel) -> bool {
+    !replaced.is_tombstone() && !replaced.is_transient(level)
 }
 
 /// Returns whether the change belongs to a key that was created with a lease.
-fn is_ephemeral(record: &Record, replaced: Option<&Record>) -> bool {
+fn is_ephemeral(record: &Record, replaced: Option<&Record>, level: FeatureLevel) -> bool {
     if record.is_tombstone() {
-        return replaced.is_some_and(Record::is_transient);
+        return replaced.is_some_and(|replaced| replaced.is_transient(level));
     }
-    record.is_transient() && !replaced.is_some_and(is_unleased_put)
+    record.is_transient(level) && !replaced.is_some_and(|replaced| is_unleased_put(replaced, level))
 }

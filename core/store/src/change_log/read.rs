@@ -181,7 +181,7 @@ impl State {
     pub fn unlogged_revisions(&self, keys: KeyRange<'_>, after: i64) -> Vec<i64> {
         let mut unlogged = Vec::new();
         self.for_each_live(keys, 0, false, |record| {
-            let is_new = record.mod_revision() > after && !record.is_transient();
+            let is_new = record.mod_revision() > after && !record.is_transient(self.feature_level);
             if is_new && self.last_change(record.key()).is_none() {
                 unlogged.push(record.mod_revision());
             }
@@ -205,7 +205,7 @@ impl State {
         if revision >= self.compact_revision {
             let mut then = Vec::new();
             self.for_each_live(keys, revision, false, |record| {
-                then.extend((!record.is_transient()).then(|| record.clone()));
+                then.extend((!record.is_transient(self.feature_level)).then(|| record.clone()));
                 ControlFlow::Continue(())
             });
             return Ok(then);
@@ -236,7 +236,9 @@ impl State {
                     Found::Change(change) if change.record.is_tombstone() => continue,
                     Found::Change(change) => change.record.clone(),
                     Found::NotYet => continue,
-                    Found::Unknown { kept_from: None } if live.is_some_and(Record::is_transient) => {
+                    Found::Unknown { kept_from: None }
+                        if live.is_some_and(|live| live.is_transient(self.feature_level)) =>
+                    {
                         continue;
                     }
                     Found::Unknown { kept_from } => {
@@ -245,7 +247,7 @@ impl State {
                     }
                 },
             };
-            if !record.is_transient() {
+            if !record.is_transient(self.feature_level) {
                 found.insert(key.clone(), record);
             }
         }

@@ -200,7 +200,9 @@ fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) 
         while wanted.next_if(|key| key.as_ref() < record.key()).is_some() {
             extends_run = false;
         }
-        if record.is_transient() || wanted.peek().is_some_and(|key| key.as_ref() == record.key()) {
+        if record.is_transient(state.feature_level())
+            || wanted.peek().is_some_and(|key| key.as_ref() == record.key())
+        {
             extends_run = false;
             return ControlFlow::Continue(());
         }
