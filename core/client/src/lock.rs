@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
+use crate::recipes::check_outside_recipes;
 use agent::AgentHold;
 use lease::LeaseHold;
 
@@ -56,6 +57,7 @@ type Taken = (Hold, Bytes, i64);
 impl Lock {
     pub(crate) async fn acquire(client: &Client, name: &[u8], options: &LockOptions) -> Result<Lock> {
         let key = client.keyspace().lock(name)?;
+        check_outside_recipes(&key)?;
         let name = printable(name);
         let taken = Lock::take(client, name.clone(), key, options).await?;
         taken.ok_or_else(|| wait_timed_out(&name, options.wait))

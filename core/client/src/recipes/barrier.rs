@@ -104,10 +104,11 @@ async fn enter(client: &Client, me: &Participant, parties: i64, wait: Duration) 
             single(entry.clone()),
             keys.count(WAITING),
             keys.oldest(UNFINISHED),
+            single(me.entry(UNFINISHED)),
         ];
-        let [own, waiting, unfinished] = waiter.read(reads).await?;
+        let [own, waiting, unfinished, party] = waiter.read(reads).await?;
         if own.kvs.is_empty() {
-            return Ok(Some(()));
+            return Ok((!party.kvs.is_empty()).then_some(()));
         }
         if waiting.count >= parties || unfinished.count > waiting.count {
             // If a round is in progress, the oldest party is at work. The round lasts while its entry exists.
@@ -121,7 +122,18 @@ async fn enter(client: &Client, me: &Participant, parties: i64, wait: Duration) 
             };
             me.send(client, open).await?;
         } else if !waiter.changed(single(entry.clone())).await? {
-            return Ok(None);
+            // A caller that arrived after the last read may have counted this one, which must then enter too.
+            let withdraw = Step {
+                conditions: vec![
+                    written_at(entry.clone(), me.ticket),
+                    none_written_after(keys.all(WAITING), waiter.revision),
+                ],
+                writes: [WAITING, UNFINISHED]
+                    .map(|set| delete(single(me.entry(set))))
+                    .into(),
+                reads: Vec::new(),
+            };
+            me.send(client, withdraw).await?;
         }
     }
 }

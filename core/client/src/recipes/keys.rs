@@ -17,6 +17,7 @@ pub(super) const WAITING: &str = "waiting/";
 
 /// No name may contain this, so the keys of one recipe never lie among those of another.
 const SEPARATOR: &[u8] = b"##";
+const KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "queue"];
 /// Each request repeats the name several times.
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -31,6 +32,7 @@ pub(super) struct Keys {
 
 impl Keys {
     pub fn new(client: &Client, kind: &'static str, name: &[u8]) -> Result<Keys> {
+        debug_assert!(KINDS.contains(&kind));
         let length = client.options().prefix.len() + name.len();
         if length > MAX_NAME_BYTES {
             let message =
@@ -94,6 +96,21 @@ impl Keys {
             ..self.all(set)
         }
     }
+}
+
+/// Refuses the full name of an exclusive lock whose keys would lie among those of a recipe. The recipe would
+/// take them for its own, and could delete them.
+pub(crate) fn check_outside_recipes(lock: &[u8]) -> Result<()> {
+    let after_separators = (0..lock.len()).filter_map(|start| lock[start..].strip_prefix(SEPARATOR));
+    for rest in after_separators {
+        let segment = rest.split(|&byte| byte == b'/').next();
+        if let Some(kind) = KINDS.iter().find(|kind| segment == Some(kind.as_bytes())) {
+            return Err(Error::invalid(format!(
+                "the lock's name or its prefix contains \"##{kind}\", which is reserved; choose another name"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns 16 random hexadecimal digits. They come from the kernel, so forked processes get different ones.

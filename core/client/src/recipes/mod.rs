@@ -19,5 +19,6 @@ mod semaphore;
 mod waiter;
 
 pub use barrier::DoubleBarrier;
+pub(crate) use keys::check_outside_recipes;
 pub use latch::LeaderLatch;
 pub use queue::Job;

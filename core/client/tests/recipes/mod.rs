@@ -9,7 +9,8 @@ use std::time::Duration;
 use cfgstore_client::blocking::{self, Client, Lock, Mode};
 use cfgstore_client::{ErrorKind, LockOptions, Range, Result, Txn};
 
-use crate::support::{Etcd, TIMEOUT, wait_until};
+use crate::support::proxy::Proxy;
+use crate::support::{Etcd, TIMEOUT, options_for, wait_until};
 
 const NOW: &LockOptions = &LockOptions {
     ttl: Duration::from_secs(600),
@@ -94,6 +95,10 @@ fn readers_share_and_nobody_overtakes_a_writer() {
             Some(ErrorKind::InvalidArgument)
         );
     }
+    for name in ["l##rwlock/writers", "q###queue/jobs/state/ready"] {
+        assert_eq!(kind(client.lock(name, NOW)), Some(ErrorKind::InvalidArgument));
+    }
+    client.lock("l##queues/1", NOW).unwrap();
     assert_eq!(
         kind(client.read_lock(&[b'l'; 1025], NOW)),
         Some(ErrorKind::TooLarge)
@@ -185,4 +190,26 @@ fn a_barrier_keeps_its_parties_in_the_same_round() {
     );
     drop(latecomer);
     client.leave_barrier(&barrier, TIMEOUT).unwrap();
+}
+
+#[test]
+fn a_barrier_does_not_open_for_a_caller_that_times_out() {
+    const LATENCY: Duration = Duration::from_millis(80);
+    let (etcd, direct) = start();
+    let proxy = Proxy::start(etcd.port());
+    let slow = Client::new(options_for(&[proxy.port()]), Mode::BackgroundThread).unwrap();
+    proxy.delay_requests(b"\0", LATENCY);
+    // The second caller arrives at various stages of the first call. The assertion holds for any timing.
+    for stage in 1..=5 {
+        let name = format!("b{stage}");
+        thread::scope(|scope| {
+            let first = scope.spawn(|| slow.double_barrier(name.as_bytes(), 2, NOW));
+            wait_until("the first caller has arrived", || {
+                first.is_finished() || count_keys(&direct, &format!("{name}##")) > 0
+            });
+            thread::sleep(LATENCY * stage / 2);
+            let second = direct.double_barrier(name.as_bytes(), 2, NOW);
+            assert_eq!(kind(first.join().unwrap()), kind(second));
+        });
+    }
 }

@@ -6,8 +6,6 @@ use cfgstore_client::seal::{Keyring, LiveKeyring, Pattern, is_envelope};
 use cfgstore_client::{Job, Options, PutOptions};
 
 use super::*;
-use crate::support::options_for;
-use crate::support::proxy::Proxy;
 
 fn put_jobs(client: &Client, count: usize) -> Vec<String> {
     (0..count)
