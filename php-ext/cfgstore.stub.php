@@ -546,7 +546,7 @@ namespace Cfgstore {
          * Acquires an exclusive lock.
          *
          * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
-         * the request, or when the process exits for any reason.
+         * the request, or when the process exits for any reason. Later reads include everything that earlier holders wrote.
          *
          * @param string $name Name, relative to the client's prefix. Locks do not appear among the configuration keys.
          * @param float  $ttl  Seconds until the lock expires if its host fails. Rounded up; the minimum is 2.
@@ -620,7 +620,7 @@ namespace Cfgstore {
 
         /**
          * Pins reads to the current revision, and returns it. The pin lasts until unpin() or the end of the request.
-         * refresh() and the request's own writes move the pinned revision forward.
+         * refresh(), acquiring a lock and the request's own writes move the pinned revision forward.
          *
          * @throws Exception\ExceptionInterface  See revision().
          */

@@ -50,6 +50,12 @@ echo failure(fn () => $client->lock('x', ttl: -1.0)), "\n";
 echo failure(fn () => $client->lock('x', wait: NAN)), "\n";
 echo failure(fn () => $lock->token = 1), "\n";
 check('waiting for ever', $client->lock('free', wait: INF)->isHeld());
+
+$client->put('counter', 1);
+$client->pin();
+echo php('$c = new Cfgstore\Client; $l = $c->lock("counter"); $c->put("counter", 2);', $settings);
+$lock = $client->lock('counter', wait: 20.0);
+check('reads include the writes of the previous holder', $client->get('counter') === 2);
 ?>
 --EXPECTF--
 ok - held
@@ -73,3 +79,4 @@ InvalidArgumentException: ttl is -1; expected seconds, not negative
 InvalidArgumentException: wait is NaN; expected seconds, not negative
 Error: Cannot modify readonly property Cfgstore\Lock::$token
 ok - waiting for ever
+ok - reads include the writes of the previous holder

@@ -11,7 +11,6 @@ for ($process = 0; $process < 2; $process++) {
         for ($i = 0; $i < 10; $i++) {
             $lock = $config->lock('counter', wait: 20.0);
             mkdir($inside) || exit(1);
-            $config->refresh();                         // see what the other one wrote
             $config->transaction()->ifHeld($lock)->put('counter', $config['counter'] + 1)->commit();
             rmdir($inside);
             $lock->release();

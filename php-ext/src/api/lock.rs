@@ -76,6 +76,7 @@ pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Ob
     }
     let options = options(ttl, wait)?;
     let lock = session.call(|client| client.lock(session.scope.prefixed(name), &options))?;
+    session.catch_up()?;
     LockState::new(session, lock, &options).to_object()
 }
 
