@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, wait_until};
+use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -117,22 +117,7 @@ fn outgrow_log(cluster: &Cluster, load: &Load, others: &[String]) {
         load.wait_for_writes(7_000);
         return;
     }
-    let leader = cluster.leader_of(others);
-    let client = cluster.client(leader);
-    let directory = cluster.member(leader).data_dir().join("wal");
-    let oldest = || {
-        let files = std::fs::read_dir(&directory).expect("log").flatten();
-        let names = files
-            .map(|file| file.file_name())
-            .filter(|name| name.to_string_lossy().ends_with(".wal"));
-        names.min().expect("a segment")
-    };
-    let first = oldest();
-    let value = vec![b'v'; 1 << 20];
-    wait_until("the leader to purge its log", || {
-        let _ = client.put(b"bulk", &value);
-        oldest() != first
-    });
+    cluster.outgrow_log(cluster.leader_of(others));
 }
 
 #[test]

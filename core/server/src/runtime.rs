@@ -9,7 +9,7 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Maximum number of threads for blocking work, which never exit. [`workers`](crate::workers) limits how many
 /// of them client requests can occupy.
-const MAX_BLOCKING_THREADS: usize = 64;
+const MAX_BLOCKING_THREADS: usize = 80;
 
 /// Creates a single-threaded runtime. With two threads, each call would cost a third more CPU time.
 ///

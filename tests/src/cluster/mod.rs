@@ -416,6 +416,25 @@ impl Cluster {
         (agree * 2 > self.present().len()).then_some(found.1)
     }
 
+    /// Writes until the leader has purged the start of its log, so that an absent member needs a snapshot.
+    pub fn outgrow_log(&self, leader: usize) {
+        let client = self.client(leader);
+        let directory = self.member(leader).data_dir().join("wal");
+        let oldest = || {
+            let files = std::fs::read_dir(&directory).expect("log").flatten();
+            let names = files
+                .map(|file| file.file_name())
+                .filter(|name| name.to_string_lossy().ends_with(".wal"));
+            names.min().expect("a segment")
+        };
+        let first = oldest();
+        let value = vec![b'v'; 1 << 20];
+        wait_until("the leader to purge its log", || {
+            let _ = client.put(b"bulk", &value);
+            oldest() != first
+        });
+    }
+
     /// Returns the sum of all samples of a member's metric, or 0 if the metric does not exist.
     ///
     /// # Panics

@@ -1,5 +1,6 @@
 //! A blocking session, and short forms of the usual requests.
 
+use std::io::Write as _;
 use std::sync::LazyLock;
 
 use cfgstore_tests::{TIMEOUT, wait_for};
@@ -116,6 +117,34 @@ impl Session {
                 .map(|path| Write::Create(Create::new(path, b"", mode)));
             self.succeed(Request::Multi(writes.collect()));
         }
+    }
+}
+
+/// A client that sends requests but reads no responses.
+pub struct Stalled {
+    pub session: Session,
+    socket: std::net::TcpStream,
+}
+
+impl Stalled {
+    pub fn open(address: &str, timeout_ms: i32) -> Stalled {
+        let socket = std::net::TcpStream::connect(address).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let session = block_on(async {
+            let socket = TcpStream::from_std(socket.try_clone().unwrap()).unwrap();
+            Session(
+                Client::connect(socket, &ConnectRequest::new(timeout_ms))
+                    .await
+                    .unwrap(),
+            )
+        });
+        Stalled { session, socket }
+    }
+
+    pub fn send(&mut self, request: &Request<'_>) {
+        let mut frame = Vec::new();
+        request.encode(1, &mut frame);
+        self.socket.write_all(&frame).expect("an open connection");
     }
 }
 

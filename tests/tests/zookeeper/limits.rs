@@ -1,9 +1,9 @@
 //! The limits on responses and events.
 
-use cfgstore_tests::Cluster;
+use cfgstore_tests::{Cluster, wait_until};
 use cfgstore_zookeeper::{ErrorCode, Request, Response};
 
-use crate::blocking::{Session, create, get, set, watch_below};
+use crate::blocking::{Session, Stalled, create, get, set, watch_below};
 
 #[test]
 fn a_huge_response_is_refused_and_the_connection_stays_usable() {
@@ -37,4 +37,28 @@ fn a_client_that_does_not_read_its_events_loses_its_connection_but_not_its_sessi
     assert!(is_dropped);
     stalled.assert_closed();
     assert!(stalled.resume_at(address).is_some());
+}
+
+#[test]
+fn unread_responses_exhaust_only_the_memory_for_large_zookeeper_responses() {
+    let cluster = Cluster::with_zookeeper(1, &["--zookeeper-max-session-timeout=10m"]);
+    let address = cluster.member(0).zookeeper_address();
+    let mut session = Session::open(address);
+    let data = vec![0; 1_000_000];
+    session.succeed(Request::Multi(vec![create("/a"), set("/a", &data, -1)]));
+    // Eight of these responses leave less of the budget than the node needs.
+    let reads = Request::MultiRead(vec![get("/a", false); 67]);
+    let mut stalled = [(); 9].map(|()| Stalled::open(address, i32::MAX));
+    stalled.iter_mut().for_each(|client| client.send(&reads));
+    wait_until("the budget to be exhausted", || {
+        cluster.member(0).log().contains("responses is exhausted")
+    });
+    assert_eq!(cluster.client(0).value(b"/a").unwrap().unwrap().len(), data.len());
+    session.succeed(create("/b"));
+
+    drop(stalled);
+    wait_until("the connections to end", || {
+        cluster.metric(0, "cfgstore_zookeeper_connections") == 1.0
+    });
+    session.succeed(reads);
 }

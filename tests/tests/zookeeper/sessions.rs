@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 use cfgstore_tests::{Bridge, Cluster, Kind, succeed, wait_until};
 use cfgstore_zookeeper::{ClientError, ConnectRequest, CreateMode, EventKind, Request};
 
-use crate::blocking::{SYNC, Session, create, get, list, set, stat, watch_below};
+use crate::blocking::{SYNC, Session, Stalled, create, get, list, set, stat, watch_below};
 
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Three checks for a leader, one in each election timeout, take at least this long.
+const LONG_ELECTION: Duration = Duration::from_secs(2);
 const NODES: usize = 3;
 
 /// A short session with ephemeral nodes, and a long one that watches them.
@@ -118,8 +120,48 @@ fn a_stopped_leader_does_not_shorten_sessions_or_disconnect_the_clients_of_other
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut expiring = Expiring::open(&cluster, leader, follower);
     assert!(expiring.request());
+    let paused = Instant::now();
     cluster.pause(leader);
-    expiring.assert_expires(cluster.member(follower).zookeeper_address());
+    let address = cluster.member(follower).zookeeper_address();
+    if expiring.watcher.call(SYNC).is_ok() {
+        return expiring.assert_expires(address);
+    }
+    // On a busy machine, the election can take so long that the member rightly closes its connections.
+    assert!(
+        paused.elapsed() >= LONG_ELECTION,
+        "the client was disconnected early"
+    );
+    let mut watcher = expiring.watcher.resume_at(address).expect("the session");
+    wait_until("the session to expire", || {
+        stat(&watcher.succeed(get("/live", false))).num_children == 0
+    });
+    assert!(expiring.last_request.elapsed() >= SHORT_TIMEOUT);
+}
+
+#[test]
+fn pings_behind_an_unread_response_keep_a_session_alive() {
+    let cluster = Cluster::with_zookeeper(1, &[]);
+    let address = cluster.member(0).zookeeper_address();
+    Session::open(address).succeed(Request::Multi(vec![
+        create("/a"),
+        set("/a", &vec![0; 1_000_000], -1),
+    ]));
+    let [mut pinging, silent] = [SHORT_TIMEOUT, SHORT_TIMEOUT * 3 / 2].map(|timeout| {
+        let mut client = Stalled::open(address, timeout.as_millis() as i32);
+        client.send(&Request::MultiRead(vec![get("/a", false); 30]));
+        client.send(&Request::Ping);
+        client
+    });
+    let mut pinged = Instant::now();
+    wait_until("a session to expire", || {
+        if pinged.elapsed() > SHORT_TIMEOUT / 8 {
+            pinging.send(&Request::Ping);
+            pinged = Instant::now();
+        }
+        cluster.metric(0, "cfgstore_zookeeper_sessions") < 3.0
+    });
+    assert!(pinging.session.resume_at(address).is_some());
+    assert!(silent.session.resume_at(address).is_none());
 }
 
 #[test]

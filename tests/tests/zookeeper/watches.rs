@@ -4,7 +4,7 @@ use cfgstore_tests::Cluster;
 use cfgstore_zookeeper::EventKind::{ChildrenChanged, Created, DataChanged, Deleted};
 use cfgstore_zookeeper::{ErrorCode, Read, Request, SetWatches, WatcherType};
 
-use crate::blocking::{Session, create, delete, get, list, set, watch_below};
+use crate::blocking::{SYNC, Session, create, delete, get, list, set, watch_below};
 
 #[test]
 fn watches_start_and_end_as_in_zookeeper() {
@@ -85,4 +85,35 @@ fn restored_watches_report_what_happened_across_a_restart() {
         (ChildrenChanged, "/p"),
         (Created, "/r/a"),
     ]);
+}
+
+#[test]
+fn a_snapshot_disconnects_a_watcher_before_it_can_skip_an_event() {
+    let flags = ["--snapshot-count=10", "--zookeeper-max-session-timeout=10m"];
+    let mut cluster = Cluster::with_zookeeper(3, &flags);
+    let (leader, lagging) = (cluster.leader(), cluster.follower());
+    let address = cluster.member(lagging).zookeeper_address().to_owned();
+    let mut session = Session::open(&address);
+    session.succeed(create("/a"));
+    session.succeed(get("/a", true));
+    // An isolated member would notice that it has no leader, and close the connection for that reason.
+    cluster.pause(lagging);
+    cluster.outgrow_log(leader);
+    cluster.client(leader).put(b"/a", b"new").unwrap();
+    cluster.resume(lagging);
+    session.send(SYNC);
+    session.assert_closed();
+    session.assert_events(&[]);
+
+    let relative_zxid = session.0.session().last_zxid_seen;
+    let mut session = session.resume_at(&address).expect("the session");
+    assert!(cluster.metric(lagging, "etcd_network_snapshot_receive_success") >= 1.0);
+    session.succeed(Request::SetWatches(Box::new(SetWatches {
+        relative_zxid,
+        data: vec!["/a"],
+        child: vec!["/a"],
+        ..SetWatches::default()
+    })));
+    session.succeed(create("/a/b"));
+    session.assert_events(&[(DataChanged, "/a"), (ChildrenChanged, "/a")]);
 }

@@ -84,6 +84,13 @@ impl Passwords {
         };
         self.workers.run(verify).await
     }
+
+    /// Applies the login limits to a secret that the caller has compared. After an error, the client must not
+    /// learn whether it matched.
+    pub async fn count_guess(&self, user: &str, address: &str, matches: bool) -> Result<(), Status> {
+        self.limits.attempt(user, address).await?.finish(matches);
+        Ok(())
+    }
 }
 
 /// Returns the hash as text if it is well-formed and has a permitted cost.

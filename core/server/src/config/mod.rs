@@ -117,7 +117,8 @@ pub struct Config {
     /// effective limit always fits eight requests of the maximum size. One connection may use half of it.
     pub max_pending_request_bytes: usize,
     /// Maximum total size of the large responses being sent; further large reads are rejected. Default 512
-    /// MiB. One connection may use half of it, and no response counts as more than half.
+    /// MiB. One connection may use half of it, and no response counts as more than half. ZooKeeper's clients
+    /// have a separate budget of this size.
     pub max_pending_response_bytes: usize,
     /// Maximum number of comparisons in a transaction, and of operations in each branch. Default 128.
     pub max_txn_ops: usize,

@@ -22,9 +22,6 @@ use crate::context::Context;
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::Connection as Socket;
 
-/// The limit for a client that must still log in.
-const MAX_ANONYMOUS_PACKET_BYTES: usize = 8 << 10;
-
 /// Serves a connection whose first bytes were `first`, until it ends or the server stops.
 pub(crate) async fn serve(
     ctx: &Context,
@@ -42,14 +39,13 @@ pub(crate) async fn serve(
         let mut transport = Transport::new(ctx, &link, socket, requests);
         transport.count_request();
         transport.response().extend(response);
-        ctx.zookeeper.renewals.note_request(&link, false);
+        ctx.zookeeper.renewals.note_activity(&link, true);
         ctx.zookeeper.add(link.clone());
         registered = Some(link.id);
         let mut connection = Connection {
             ctx,
             link: &link,
             transport,
-            is_known: identity.is_known(&ctx.member.state()),
             identity,
             zxid,
             group: Group::default(),
@@ -73,8 +69,6 @@ pub(super) struct Connection<'a> {
     pub link: &'a Arc<Link>,
     pub transport: Transport<'a>,
     pub identity: Identity,
-    /// The result of [`Identity::is_known`] at the last request.
-    pub is_known: bool,
     /// The zxid of the last response. It never decreases.
     pub zxid: i64,
     /// The writes that are not proposed yet.
@@ -84,12 +78,7 @@ pub(super) struct Connection<'a> {
 impl<'a> Connection<'a> {
     async fn run(&mut self) -> Result<Infallible, End> {
         loop {
-            let max_bytes = if self.is_known {
-                self.ctx.config.zookeeper.max_packet_bytes
-            } else {
-                MAX_ANONYMOUS_PACKET_BYTES
-            };
-            let Some(frame) = self.transport.next_frame(max_bytes)? else {
+            let Some(frame) = self.transport.next_frame()? else {
                 self.commit().await?;
                 self.transport.receive().await?;
                 continue;
@@ -98,7 +87,7 @@ impl<'a> Connection<'a> {
             self.ctx
                 .zookeeper
                 .renewals
-                .note_request(self.link, header.opcode == opcode::PING);
+                .note_activity(self.link, header.opcode != opcode::PING);
             if self.transport.is_full() {
                 self.transport.flush().await?;
             }
@@ -116,7 +105,7 @@ impl<'a> Connection<'a> {
         if !self.identity.is_current(self.ctx, &state) {
             return Err(End::Credentials);
         }
-        self.is_known = self.identity.is_known(&state);
+        self.transport.is_known = self.identity.is_known(&state);
         Ok(())
     }
 
@@ -140,7 +129,12 @@ impl<'a> Connection<'a> {
         match request {
             Request::Write(write) => self.queue_write(xid, &[write], false, body.len()),
             Request::Multi(writes) => self.queue_write(xid, &writes, true, body.len()),
-            Request::Read(_) | Request::MultiRead(_) => self.read(header, body, &request).await?,
+            Request::Read(_) => self.read(header, body, &request).await?,
+            Request::MultiRead(_) => {
+                self.read(header, body, &request).await?;
+                // One of these can cost as much as a whole turn of other requests.
+                tokio::task::yield_now().await;
+            }
             Request::Ping => {
                 // A ping does not wait for a long dispatch.
                 if let Some(view) = self.ctx.zookeeper.try_view(&self.ctx.member, self.zxid) {

@@ -16,7 +16,7 @@ pub(super) enum End {
     Malformed(#[from] DecodeError),
     #[error("a request was refused: {0}")]
     Refused(ErrorCode),
-    #[error("no request could be served for a whole timeout")]
+    #[error("the client was silent for a whole timeout")]
     Silent,
     #[error("the session has ended or has moved to another connection")]
     SessionLost,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_replica::ReadError;
 use cfgstore_store::Caller;
 use cfgstore_store::tree::{Session, TreeCommand};
 use cfgstore_zookeeper::{ConnectRequest, ConnectResponse, LENGTH_BYTES, frame_length};
@@ -17,6 +18,7 @@ use crate::context::Context;
 use crate::net::connection::Connection as Socket;
 
 const MAX_CONNECT_BYTES: usize = 1_024;
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Clients interpret the highest byte of an ephemeral node's owner as the kind of the node.
 const SESSION_IDS: std::ops::Range<i64> = 1..1 << 55;
 
@@ -46,7 +48,7 @@ pub(super) async fn accept(
     }
     // Only a current state proves that a session has ended or that a zxid does not exist.
     if newest_zxid(ctx)? < request.last_zxid_seen || request.session_id != 0 {
-        ctx.member.read_barrier().await.map_err(End::cluster)?;
+        ask_leader(ctx, ctx.member.read_barrier()).await?;
     }
     let mut response = Vec::new();
     let session = find_session(ctx, &request);
@@ -83,6 +85,17 @@ pub(super) async fn accept(
         zxid: newest_zxid(ctx)?,
         response,
     })
+}
+
+/// Abandons `call` when this member loses its leader, so that the client can try another member in time.
+async fn ask_leader<T>(ctx: &Context, call: impl Future<Output = Result<T, ReadError>>) -> Result<T, End> {
+    let mut call = std::pin::pin!(call);
+    while ctx.member.has_leader() {
+        if let Ok(result) = tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut call).await {
+            return result.map_err(End::cluster);
+        }
+    }
+    Err(End::NotServing)
 }
 
 /// Returns the zxid that this member has applied. Its events may not be dispatched yet.
@@ -132,7 +145,7 @@ async fn open(ctx: &Context, asked_ms: i32, password: &[u8], identity: &Identity
 /// connection may still be in flight, and must not be applied after a request of the new one.
 async fn resume(ctx: &Context, id: i64, session: Session, identity: &Identity) -> Result<Link, End> {
     let link = Link::new(ctx, id, session.timeout_ms, identity.clone());
-    if ctx.member.lease_keep_alive(id).await.map_err(End::cluster)? == 0 {
+    if ask_leader(ctx, ctx.member.lease_keep_alive(id)).await? == 0 {
         // The expiry is not certain until it is committed. The client learns of it at its next attempt.
         return Err(End::SessionLost);
     }

@@ -22,6 +22,8 @@ use super::sessions::Renewals;
 use super::watches::Watches;
 use super::{SLICE, convert};
 use crate::config::Config;
+use crate::net::budget::MemoryBudget;
+use crate::workers::Workers;
 
 /// A state that exceeds its successor by this much is freed on another thread.
 const LARGE_RELEASE_BYTES: u64 = 1 << 20;
@@ -34,6 +36,10 @@ pub(crate) struct Hub {
     dispatched: Notify,
     last_warning: Mutex<Option<Instant>>,
     pub(super) renewals: Renewals,
+    /// The memory for unsent output and the threads for large reads. The other protocols have their own, because
+    /// one event can cause a read by every client.
+    pub(super) response_budget: MemoryBudget,
+    pub(super) workers: Workers,
 }
 
 struct Table {
@@ -82,6 +88,8 @@ impl Hub {
             dispatched: Notify::new(),
             last_warning: Mutex::new(None),
             renewals: Renewals::default(),
+            response_budget: MemoryBudget::new(config.max_pending_response_bytes),
+            workers: Workers::for_short_work(),
         }
     }
 

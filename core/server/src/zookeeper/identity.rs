@@ -175,12 +175,37 @@ impl Identity {
             self.log_in(ctx, name, password).await?;
             self.add(ctx, Id::new("digest", &format!("{name}:{ANY_HASH}")))?;
         } else {
+            self.limit_super_guesses(ctx, name, &id).await?;
             self.add(ctx, Id::new("digest", &id))?;
         }
         if is_super(ctx, &id) {
             self.add(ctx, Id::new("super", ""))?;
             ctx.audit
                 .record(Event::Login, &self.caller, LOGIN_CALL, "super", None);
+        }
+        Ok(())
+    }
+
+    /// Counts a wrong digest with the name of the super digest as a failed login. It remains an ordinary id.
+    async fn limit_super_guesses(&self, ctx: &Context, name: &str, id: &str) -> Result<(), AuthFailure> {
+        let configured = ctx.config.zookeeper.super_digest.as_ref();
+        if !configured.is_some_and(|own| own.expose().starts_with(format!("{name}:").as_bytes())) {
+            return Ok(());
+        }
+        let (address, matches) = (
+            self.caller.address.as_deref().unwrap_or_default(),
+            is_super(ctx, id),
+        );
+        let audit = |event, error| {
+            ctx.audit
+                .record(event, &self.caller, LOGIN_CALL, "super", Some(&error))
+        };
+        if let Err(refusal) = ctx.auth.passwords.count_guess(name, address, matches).await {
+            audit(Event::Refusal, refusal);
+            return Err(AuthFailure::Undecided);
+        }
+        if !matches {
+            audit(Event::Login, errors::login_failed());
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The part of a connection that the background tasks reach: its events, its renewals and its end.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
@@ -32,6 +32,8 @@ pub(super) struct Link {
     /// The numbers of packets.
     pub received: AtomicU64,
     pub sent: AtomicU64,
+    /// Asks the next inspection to wake the connection, which is cheaper than a timer for each wait.
+    pub wants_wake: AtomicBool,
     shared: Mutex<Shared>,
 }
 
@@ -57,13 +59,14 @@ impl Link {
             timeout: Duration::from_millis(timeout_ms.into()),
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
+            wants_wake: AtomicBool::new(false),
             shared: Mutex::new(Shared {
                 identity,
                 liveness: Liveness::new(),
                 is_closing: false,
                 events: Vec::new(),
                 event_count: 0,
-                event_share: ctx.response_budget.share(Arc::default()),
+                event_share: ctx.zookeeper.response_budget.share(Arc::default()),
                 end: None,
                 waker: Waker::noop().clone(),
             }),

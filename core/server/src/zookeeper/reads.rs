@@ -72,7 +72,7 @@ impl Connection<'_> {
             state
         };
         let (body, identity, zxid) = (body.to_vec(), self.identity.clone(), self.zxid);
-        let work = Box::pin(self.ctx.short_work.run_when_free(move || {
+        let work = Box::pin(self.ctx.zookeeper.workers.run_when_free(move || {
             let request = Request::decode(header.opcode, &body).expect("the request was decoded before");
             let (mut owned, mut output) = (Owned::default(), Vec::new());
             let response = reader(&state, &identity)

@@ -8,6 +8,7 @@
 //! A busy session is renewed ahead of time and never waits. The first request after a pause waits for one
 //! call to the leader.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,7 @@ const INSPECTION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The times that decide when a session is renewed.
 pub(super) struct Liveness {
-    last_request: Instant,
+    last_activity: Instant,
     /// The start of the newest renewal, or `None` while the next one is queued.
     attempted: Option<Instant>,
     /// The start of the newest renewal that succeeded.
@@ -43,7 +44,7 @@ impl Liveness {
     pub fn new() -> Liveness {
         let now = Instant::now();
         Liveness {
-            last_request: now,
+            last_activity: now,
             attempted: Some(now),
             confirmed: now,
         }
@@ -63,19 +64,19 @@ pub(super) struct Renewals {
 }
 
 impl Renewals {
-    /// Records a request, and ensures that a renewal covers it.
-    pub fn note_request(&self, link: &Arc<Link>, is_ping: bool) {
+    /// Records a request or another sign that the client is alive, and ensures that a renewal covers it.
+    pub fn note_activity(&self, link: &Arc<Link>, is_urgent: bool) {
         let now = Instant::now();
         let (is_due, is_covered) = {
             let liveness = &mut link.lock().liveness;
-            liveness.last_request = now;
+            liveness.last_activity = now;
             let outdated = liveness.attempted.take_if(|start| *start + RENEW_AFTER < now);
             (outdated.is_some(), liveness.covers(now))
         };
         if is_due {
             self.queued.lock().ignore_poison().push(link.clone());
         }
-        if !is_covered && !is_ping {
+        if !is_covered && is_urgent {
             self.urgent.notify_one();
         }
     }
@@ -132,10 +133,12 @@ pub(super) async fn inspect(ctx: &Context) {
                 let mut shared = link.lock();
                 if is_cut_off {
                     shared.close(End::NotServing);
-                } else if shared.liveness.last_request + link.timeout < now {
+                } else if shared.liveness.last_activity + link.timeout < now {
                     shared.close(End::Silent);
                 } else if !link.owns_session(&state) {
                     shared.close(End::SessionLost);
+                } else if link.wants_wake.swap(false, Relaxed) {
+                    shared.wake();
                 }
             }
             drop(state);

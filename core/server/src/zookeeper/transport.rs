@@ -2,6 +2,7 @@
 //!
 //! Responses accumulate until the connection has to wait, and then leave with one system call. Requests are
 //! read only when the earlier ones are served, so the socket's own buffer slows down a client that is too fast.
+//! The exception is a request that takes long: the pings behind it must still keep the session alive.
 
 use std::future::poll_fn;
 use std::io;
@@ -10,7 +11,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{self, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 use cfgstore_zookeeper::{LENGTH_BYTES, frame_length};
@@ -22,9 +23,14 @@ use crate::context::Context;
 use crate::net::budget::{MemoryBudget, Share};
 use crate::net::connection::Connection as Socket;
 
-const READ_BYTES: usize = 64 << 10;
-/// No further request is served while the output has this size.
-const FULL_OUTPUT_BYTES: usize = 64 << 10;
+/// The size of one read. No further request is served while the output has this size.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The limits for a client that must still log in. They keep it from using up the budgets.
+const ANONYMOUS_CHUNK_BYTES: usize = 1 << 10;
+const MAX_ANONYMOUS_PACKET_BYTES: usize = 8 << 10;
+/// A connection that has not read for this long reads up to [`AHEAD_BYTES`] while it waits.
+const READ_AHEAD_AFTER: Duration = Duration::from_millis(300);
+const AHEAD_BYTES: usize = ANONYMOUS_CHUNK_BYTES;
 /// An empty buffer keeps at most this capacity.
 const IDLE_BYTES: usize = 512;
 /// Buffers up to this size need no budget, so small requests work while other clients exhaust it.
@@ -49,9 +55,13 @@ pub(super) enum Events {
 /// A socket with its buffers.
 pub(super) struct Transport<'a> {
     ctx: &'a Context,
-    link: &'a Link,
+    link: &'a Arc<Link>,
     socket: Socket,
+    /// Whether the client had a user or needed none at its last request.
+    pub is_known: bool,
     input: BytesMut,
+    /// Bytes that were read during a wait. They are the result of the next read.
+    ahead: Vec<u8>,
     /// Whether the allocation of `input` has outgrown [`IDLE_BYTES`].
     is_input_large: bool,
     input_share: Arc<Share>,
@@ -67,17 +77,24 @@ pub(super) struct Transport<'a> {
 }
 
 impl<'a> Transport<'a> {
-    pub fn new(ctx: &'a Context, link: &'a Link, socket: Socket, requests: &MemoryBudget) -> Transport<'a> {
+    pub fn new(
+        ctx: &'a Context,
+        link: &'a Arc<Link>,
+        socket: Socket,
+        requests: &MemoryBudget,
+    ) -> Transport<'a> {
         Transport {
             ctx,
             link,
             socket,
+            is_known: link.lock().identity.is_known(&ctx.member.state()),
             input: BytesMut::new(),
+            ahead: Vec::new(),
             is_input_large: false,
             input_share: requests.share(Arc::default()),
             output: Vec::new(),
             written_bytes: 0,
-            output_share: ctx.response_budget.share(Arc::default()),
+            output_share: ctx.zookeeper.response_budget.share(Arc::default()),
             last_read: Instant::now(),
             uncovered: None,
             outstanding: 0,
@@ -86,7 +103,12 @@ impl<'a> Transport<'a> {
     }
 
     /// Removes the next request from the input, if it is complete.
-    pub fn next_frame(&mut self, max_bytes: usize) -> Result<Option<BytesMut>, End> {
+    pub fn next_frame(&mut self) -> Result<Option<BytesMut>, End> {
+        let max_bytes = if self.is_known {
+            self.ctx.config.zookeeper.max_packet_bytes
+        } else {
+            MAX_ANONYMOUS_PACKET_BYTES
+        };
         let length = frame_length(&self.input, max_bytes)?;
         let Some(length) = length.filter(|length| LENGTH_BYTES + length <= self.input.len()) else {
             return Ok(None);
@@ -121,7 +143,15 @@ impl<'a> Transport<'a> {
     }
 
     pub fn is_full(&self) -> bool {
-        self.output.len() >= FULL_OUTPUT_BYTES
+        self.output.len() >= self.chunk_bytes()
+    }
+
+    fn chunk_bytes(&self) -> usize {
+        if self.is_known {
+            CHUNK_BYTES
+        } else {
+            ANONYMOUS_CHUNK_BYTES
+        }
     }
 
     /// Sends output and events until more input has arrived.
@@ -147,7 +177,19 @@ impl<'a> Transport<'a> {
 
     /// Sends the whole output.
     pub async fn flush(&mut self) -> Result<(), End> {
-        poll_fn(|cx| self.poll_send(cx, Events::Hold)).await
+        poll_fn(|cx| {
+            let written_bytes = self.written_bytes;
+            let sent = self.poll_send(cx, Events::Hold);
+            if sent.is_pending() {
+                // A client whose pings are behind a long pipeline can only show that it reads.
+                if self.written_bytes > written_bytes {
+                    self.ctx.zookeeper.renewals.note_activity(self.link, false);
+                }
+                self.read_ahead(cx);
+            }
+            sent
+        })
+        .await
     }
 
     /// Sends output until `work` completes.
@@ -157,18 +199,42 @@ impl<'a> Transport<'a> {
             if let Poll::Ready(result) = work.as_mut().poll(cx) {
                 return Poll::Ready(Ok(result));
             }
+            self.read_ahead(cx);
             ready!(self.poll_send(cx, events))?;
             Poll::Pending
         })
         .await
     }
 
+    /// Renews the session if the client sends something during a long wait.
+    fn read_ahead(&mut self, cx: &mut task::Context<'_>) {
+        if self.last_read.elapsed() < READ_AHEAD_AFTER {
+            self.link.wants_wake.store(true, Relaxed);
+            return;
+        }
+        let mut bytes = [0; AHEAD_BYTES];
+        while self.ahead.len() < AHEAD_BYTES {
+            let mut read = ReadBuf::new(&mut bytes[self.ahead.len()..]);
+            // The requests before the end of the stream must still be served. A later read finds the end again.
+            let _ = Pin::new(&mut self.socket).poll_read(cx, &mut read);
+            if read.filled().is_empty() {
+                return;
+            }
+            self.ahead.extend_from_slice(read.filled());
+            self.ctx.zookeeper.renewals.note_activity(self.link, false);
+        }
+    }
+
     // Inlining would give the large stack frame to callers that do not read.
     #[inline(never)]
     fn poll_read(&mut self, cx: &mut task::Context<'_>) -> Poll<Result<(), End>> {
-        let mut bytes = [const { MaybeUninit::uninit() }; READ_BYTES];
-        let mut read = ReadBuf::uninit(&mut bytes);
-        ready!(Pin::new(&mut self.socket).poll_read(cx, &mut read))?;
+        let mut bytes = [const { MaybeUninit::uninit() }; CHUNK_BYTES];
+        let mut read = ReadBuf::uninit(&mut bytes[..self.chunk_bytes()]);
+        if self.ahead.is_empty() {
+            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut read))?;
+        } else {
+            read.put_slice(&std::mem::take(&mut self.ahead));
+        }
         if read.filled().is_empty() {
             return Poll::Ready(Err(End::Left));
         }

@@ -43,7 +43,7 @@ impl Connection<'_> {
         };
         let mut view = self.view().await?;
         // Permissions are checked for each event.
-        let added = if self.is_known {
+        let added = if self.transport.is_known {
             view.watches().add(self.link.id, kind, path)
         } else {
             self.identity.audit_refusal(self.ctx, "addWatch", path);

@@ -9,6 +9,10 @@ use super::link::LinkId;
 
 /// A watch counts once more towards the limit for each this many bytes of its path.
 const PATH_BYTES_PER_WATCH: usize = 256;
+/// When the limit is reached, a connection may still have this fraction of it, from a reserve of another fraction.
+/// A few greedy clients therefore cannot keep the others from waiting for a lock.
+const MODEST_DIVISOR: usize = 1_000;
+const RESERVE_DIVISOR: usize = 4;
 
 /// The kinds of watches. `Data` and `Children` end with their first event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +83,15 @@ impl Watches {
         };
         let added = weight(&path);
         let own = self.by_link.get(&link).map_or(0, |own| own.weight);
-        if self.weight + added > self.max_weight || own + added > self.max_weight.div_ceil(2) {
+        let is_modest = own + added <= self.max_weight / MODEST_DIVISOR;
+        let reserve = if is_modest {
+            self.max_weight / RESERVE_DIVISOR
+        } else {
+            0
+        };
+        if self.weight + added > self.max_weight.saturating_add(reserve)
+            || own + added > self.max_weight.div_ceil(2)
+        {
             return Err(ErrorCode::QuotaExceeded);
         }
         paths.entry(path.clone()).or_default().insert(link);
@@ -202,5 +214,17 @@ mod tests {
         assert!(!add(1, "/c"));
         assert!(add(2, &"x".repeat(PATH_BYTES_PER_WATCH)));
         assert!(!add(3, "/a"));
+    }
+
+    #[test]
+    fn greedy_connections_leave_a_bounded_reserve_to_the_others() {
+        let mut watches = Watches::new(2_000);
+        let mut fill = |link| {
+            (0..2_000)
+                .take_while(|name| watches.add(link, Kind::Data, &format!("/{name}")).is_ok())
+                .count()
+        };
+        assert_eq!([0, 1, 2].map(&mut fill), [1_000, 1_000, 2]);
+        assert_eq!((3..1_000).map(fill).sum::<usize>(), 498);
     }
 }
