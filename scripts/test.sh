@@ -101,16 +101,19 @@ step "demo against an etcd"        scripts/test-demo-endpoints.sh
 
 join "build of the tests"
 step "clippy"                      no_warnings "$logs/build-of-the-tests.log"
-step "unit and property tests"     env CFGSTORE_SIMULATION_HOURS=1 scripts/test-package.py --except cfgstore-tests
+# Most tests wait for elections, leases and processes, so several programs run at a time.
+step "unit and property tests"     env CFGSTORE_SIMULATION_HOURS=1 scripts/test-package.py --jobs 3 --except cfgstore-tests
 step "client against three members" env CFGSTORE_TEST_CFGSTORED="$PWD/build/cfgstored" CFGSTORE_TEST_MEMBERS=3 \
-    scripts/test-package.py cfgstore-client failover kv lock watch
+    scripts/test-package.py --jobs 4 cfgstore-client failover kv lock watch
 join "build of foreign clients"
-step "whole-system tests"          scripts/test-package.py cfgstore-tests --without $loaded -- --test-threads=1
+step "whole-system tests"          scripts/test-package.py --jobs 3 cfgstore-tests --without $loaded -- --test-threads=1
 join "extension tests with assertions"
 join "extension tests under valgrind"
 join "documentation and its examples"
 join "monitoring"
-step "tests under load"            scripts/test-package.py cfgstore-tests $loaded -- --test-threads=1
+step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
+# These tests compare the times of writes and reads, so they run alone.
+step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=1 fresh::
 
 echo
 grep '^NOT CHECKED' "$logs/dependency-policy.log"
