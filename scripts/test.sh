@@ -106,11 +106,13 @@ step "unit and property tests"     env CFGSTORE_SIMULATION_HOURS=1 scripts/test-
 step "client against three members" env CFGSTORE_TEST_CFGSTORED="$PWD/build/cfgstored" CFGSTORE_TEST_MEMBERS=3 \
     scripts/test-package.py --jobs 4 cfgstore-client failover kv lock watch
 join "build of foreign clients"
+beside - "ZooKeeper clients and Kafka" scripts/test-zookeeper.sh
 step "whole-system tests"          scripts/test-package.py --jobs 3 cfgstore-tests --without $loaded -- --test-threads=1
 join "extension tests with assertions"
 join "extension tests under valgrind"
 join "documentation and its examples"
 join "monitoring"
+join "ZooKeeper clients and Kafka"
 step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
 # These tests compare the times of writes and reads, so they run alone.
 step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=1 fresh::
