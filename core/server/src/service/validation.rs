@@ -355,7 +355,7 @@ mod tests {
             failure: vec![TxnOp::Put(put("d", "1"))],
             ..Txn::default()
         };
-        let puts = Puts::of(cfgstore_store::Store::new().state(), &Command::Txn(txn));
+        let puts = Puts::of(&cfgstore_store::Store::new().state(), &Command::Txn(txn));
         let numbered: Vec<(u32, &[u8])> = puts.0.iter().map(|(put, key, _)| (*put, &key[..])).collect();
         assert_eq!(numbered, [(0, &b"a"[..]), (1, b"b"), (3, b"c"), (4, b"d")]);
     }
