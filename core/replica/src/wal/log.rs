@@ -130,7 +130,9 @@ pub(crate) fn prepare_spare(
     let fill = || -> io::Result<()> {
         file.allocate(size_bytes)?;
         if zeroed {
-            let zeros = vec![0; 256 << 10];
+            // Linux may cache each write in one folio, and a sync writes whole folios. Larger pieces would
+            // therefore enlarge every later sync of this segment.
+            let zeros = [0; 4 << 10];
             let mut offset = 0;
             while offset < size_bytes {
                 let n = (size_bytes - offset).min(zeros.len() as u64);
