@@ -151,6 +151,7 @@ impl Barrier {
                 return;
             };
             let started = Instant::now();
+            let leader = confirm.leadership.newest();
             let confirmed = confirm.index(index_replies).await;
             if started.elapsed() > SLOW {
                 confirm.counters.read_indexes_slow.fetch_add(1, Relaxed);
@@ -161,7 +162,7 @@ impl Barrier {
                     tracing::debug!(%error, "confirming reads failed; retrying");
                     confirm.counters.read_indexes_failed.fetch_add(1, Relaxed);
                     self.requeue(waiters);
-                    confirm.leadership.changed(confirm.backoff).await;
+                    confirm.leadership.changed(leader, confirm.backoff).await;
                     continue;
                 }
             };

@@ -118,7 +118,7 @@ impl Leadership {
     ) -> Result<T, Status> {
         tokio::select! {
             response = response => response,
-            () = self.changed(limit) => Err(Status::unavailable("the leader did not respond in time")),
+            () = self.changed(self.newest(), limit) => Err(Status::unavailable("the leader did not respond in time")),
         }
     }
 
@@ -151,9 +151,8 @@ impl Leadership {
         (self.present() == Some(self.own_id)).then_some(Mandate(leader))
     }
 
-    /// Waits until the leader changes or `limit` has passed.
-    pub(crate) async fn changed(&self, limit: Duration) {
-        let before = self.newest();
+    /// Waits until the leader differs from `before` or `limit` has passed.
+    pub(crate) async fn changed(&self, before: Option<Leader>, limit: Duration) {
         let mut receiver = self.raft.server_metrics();
         let change = async {
             while self.newest() == before {

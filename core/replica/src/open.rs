@@ -421,7 +421,12 @@ impl Parts {
         };
         vec![
             tokio::spawn(forward.run()),
-            tokio::spawn(services.appender.clone().run(services.raft.clone())),
+            tokio::spawn(
+                services
+                    .appender
+                    .clone()
+                    .run(services.raft.clone(), self.timing.call),
+            ),
         ]
     }
 

@@ -212,6 +212,7 @@ impl LeaseRequests {
                     .iter()
                     .flat_map(|queued| queued.ids.iter().copied())
                     .collect();
+                let leader = task.leadership.newest();
                 match task.request(operation, &ids).await {
                     Ok(responses) if responses.len() == ids.len() => {
                         task.deliver.run(move || distribute(queued, responses))
@@ -219,7 +220,7 @@ impl LeaseRequests {
                     outcome => {
                         tracing::debug!(?outcome, "a lease request failed; retrying");
                         self.requeue(queued);
-                        task.leadership.changed(task.backoff).await;
+                        task.leadership.changed(leader, task.backoff).await;
                     }
                 }
             }

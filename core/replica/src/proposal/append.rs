@@ -6,8 +6,10 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::Notify;
@@ -116,10 +118,15 @@ impl Appender {
         Some((leader, batches, on_result, InFlight(self.clone())))
     }
 
-    /// Appends entries until Raft stops.
-    pub(crate) async fn run(self, raft: Raft) {
+    /// Appends entries until Raft stops. An entry waits up to `limit` for a new leader to become writable.
+    pub(crate) async fn run(self, raft: Raft, limit: Duration) {
+        let mut last_leader = None;
         loop {
             while let Some((leader, batches, on_result, slot)) = self.take() {
+                if last_leader.replace(leader) != Some(leader) {
+                    // After a timeout, Raft refuses the entry.
+                    let _ = tokio::time::timeout(limit, acknowledged(&raft, leader)).await;
+                }
                 let respond = move |result: ClientWriteResult<TypeConfig>| {
                     let appended = outcome(&result);
                     on_result.into_iter().for_each(|on_result| on_result(appended));
@@ -137,6 +144,22 @@ impl Appender {
                 }
             }
             self.wake.notified().await;
+        }
+    }
+}
+
+/// Waits until a majority has responded to this member as `leader`, or until it no longer leads that term. Raft
+/// refuses earlier writes, and their senders would back off.
+async fn acknowledged(raft: &Raft, leader: Leader) {
+    let mut receiver = raft.metrics();
+    loop {
+        let is_waiting = {
+            let metrics = receiver.borrow_watched();
+            let leads = metrics.current_leader == Some(metrics.id) && metrics.current_term == leader.term;
+            leads && metrics.last_quorum_acked.is_none()
+        };
+        if !is_waiting || receiver.changed().await.is_err() {
+            return;
         }
     }
 }
