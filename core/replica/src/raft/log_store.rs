@@ -27,6 +27,8 @@ use crate::wal::writer::Writer;
 pub(crate) struct LogStore {
     writer: Writer,
     memory: Arc<Mutex<Memory>>,
+    /// The index after the last entry that this clone read for replication. Each follower has its own clone.
+    replicated_next: Option<u64>,
 }
 
 /// The current log state, including changes that are not yet durable, and the entry cache.
@@ -66,6 +68,10 @@ const APPLIED_SHARE: usize = 4;
 const CACHED_ENTRY_BYTES: usize = 128;
 /// A read for replication, or for applying, stops after this many bytes; the rest follows with the next read.
 const LIMITED_READ_BYTES: usize = 2 << 20;
+/// The limit of a read for replication that does not continue the previous one. A new leader finds the end of
+/// each follower's log by bisection, and every step sends entries that the follower usually has. Nothing is
+/// committed until that search ends.
+const PROBE_READ_BYTES: usize = 32 << 10;
 
 impl Memory {
     fn next(&self) -> u64 {
@@ -122,6 +128,7 @@ impl LogStore {
         Self {
             writer,
             memory: Arc::new(Mutex::new(memory)),
+            replicated_next: None,
         }
     }
 
@@ -201,7 +208,7 @@ impl LogStore {
         let limited = limit_bytes != usize::MAX;
         let from_disk = platform::blocking(move || {
             let raw = if limited {
-                index.read_some(start, disk_end)
+                index.read_some(start, disk_end, limit_bytes as u64)
             } else {
                 index.read(start, disk_end)
             };
@@ -303,7 +310,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end, LIMITED_READ_BYTES).await
+        let continues = self.replicated_next == Some(start);
+        let limit_bytes = if continues {
+            LIMITED_READ_BYTES
+        } else {
+            PROBE_READ_BYTES
+        };
+        let entries = self.read(start, end, limit_bytes).await?;
+        self.replicated_next = entries.last().map(|last| last.index() + 1);
+        Ok(entries)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -515,6 +530,20 @@ mod tests {
         assert_eq!(log.cached_entries(), 10);
         assert_eq!(log.limited_get_log_entries(95, 100).await.unwrap().len(), 5);
         assert!(!log.limited_get_log_entries(0, 100).await.unwrap().is_empty());
+        log.writer().close();
+    }
+
+    #[tokio::test]
+    async fn only_a_read_that_continues_the_previous_one_is_large() {
+        let mut log = open();
+        log.blocking_append((0..1000).map(|index| blank(index, 1)))
+            .await
+            .unwrap();
+        let probe = (PROBE_READ_BYTES / CACHED_ENTRY_BYTES) as u64;
+        for (start, expected) in [(500, probe), (0, probe), (probe, 1000 - probe)] {
+            let entries = log.limited_get_log_entries(start, 1000).await.unwrap();
+            assert_eq!(entries.len() as u64, expected);
+        }
         log.writer().close();
     }
 

@@ -176,12 +176,14 @@ impl PeerNetwork {
         convert::to_vote_response(&response).map_err(|status| rpc_error(&status))
     }
 
-    async fn open_append(&self) -> Result<Call, Status> {
+    /// Opens a stream. Its first request does not wait for the response headers, which saves a round trip.
+    async fn open_append(&self, first: pb::AppendRequest) -> Result<Call, Status> {
         let PeerNetwork { peers, peer, .. } = self;
         let (channel, generation) = peers.channel(peer, &peer.log)?;
         let (requests, receiver) = mpsc::channel(IN_FLIGHT_REQUESTS);
         let mut client = client(channel);
-        let call = client.append(peers.request(peer, ReceiverStream::new(receiver)));
+        let messages = stream::iter([first]).chain(ReceiverStream::new(receiver));
+        let call = client.append(peers.request(peer, messages));
         match call.await {
             Ok(response) => Ok(Call {
                 requests,
@@ -464,15 +466,14 @@ where
 
     async fn send(&mut self, request: AppendEntriesRequest<TypeConfig>, bytes: usize) -> Result<(), Status> {
         let (previous, last) = range(&request);
-        if self.call.is_none() {
-            self.call = Some(self.network.open_append().await?);
+        let message = convert::from_append(&request);
+        if let Some(call) = &self.call {
+            // This does not block, because the channel's capacity equals the in-flight limit.
+            let sent = call.requests.send(message).await;
+            sent.map_err(|_| Status::unavailable("the peer ended the stream of appends"))?;
+        } else {
+            self.call = Some(self.network.open_append(message).await?);
         }
-        let Some(call) = &self.call else {
-            unreachable!("the stream was opened above")
-        };
-        // This does not block, because the channel's capacity equals the in-flight limit.
-        let sent = call.requests.send(convert::from_append(&request)).await;
-        sent.map_err(|_| Status::unavailable("the peer ended the stream of appends"))?;
         self.in_flight.push_back(PendingAppend {
             previous,
             last,

@@ -121,14 +121,15 @@ impl SharedIndex {
         let mut entries =
             Vec::with_capacity(usize::try_from(end.saturating_sub(start)).unwrap_or(0).min(4096));
         while start + (entries.len() as u64) < end {
-            entries.append(&mut self.read_some(start + entries.len() as u64, end)?);
+            entries.append(&mut self.read_some(start + entries.len() as u64, end, READ_SPAN_BYTES)?);
         }
         Ok(entries)
     }
 
-    /// Reads a non-empty prefix of the entries `start..end` with one file read.
-    pub(crate) fn read_some(&self, start: u64, end: u64) -> io::Result<Vec<RawEntry>> {
-        let (file, span) = self.span(start, end)?;
+    /// Reads a non-empty prefix of the entries `start..end` with one file read. Only its last entry extends
+    /// beyond `limit_bytes`.
+    pub(crate) fn read_some(&self, start: u64, end: u64, limit_bytes: u64) -> io::Result<Vec<RawEntry>> {
+        let (file, span) = self.span(start, end, limit_bytes.clamp(1, READ_SPAN_BYTES))?;
         let offset = u64::from(span[0].offset);
         let last = span[span.len() - 1];
         let len = u64::from(last.offset) + u64::from(last.len) - offset;
@@ -152,7 +153,7 @@ impl SharedIndex {
     }
 
     /// Returns the longest run of entries from `start` that lies in one segment and within the span limit.
-    fn span(&self, start: u64, end: u64) -> io::Result<(SegmentFile, Vec<Location>)> {
+    fn span(&self, start: u64, end: u64, limit_bytes: u64) -> io::Result<(SegmentFile, Vec<Location>)> {
         let index = self.lock();
         let missing = || {
             io::Error::new(
@@ -168,7 +169,7 @@ impl SharedIndex {
             .range(skip..)
             .take(usize::try_from(end - start).unwrap_or(usize::MAX))
             .take_while(|l| {
-                l.segment == first.segment && u64::from(l.offset) < u64::from(first.offset) + READ_SPAN_BYTES
+                l.segment == first.segment && u64::from(l.offset) < u64::from(first.offset) + limit_bytes
             })
             .copied()
             .collect();
