@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tonic::Status;
 
@@ -66,6 +67,7 @@ pub(crate) struct Leadership {
     contact: Contact,
     /// A leader that is silent for this long is considered lost.
     contact_timeout: Duration,
+    suspicion: Arc<Notify>,
 }
 
 impl Leadership {
@@ -75,6 +77,7 @@ impl Leadership {
             own_id,
             contact,
             contact_timeout,
+            suspicion: Arc::default(),
         }
     }
 
@@ -108,6 +111,16 @@ impl Leadership {
             self.contact.within(self.contact_timeout)
         };
         present.then_some(leader)
+    }
+
+    /// Reports a sign that the leader may have died, which [`crate::failover`] then checks.
+    pub(crate) fn suspect(&self) {
+        self.suspicion.notify_one();
+    }
+
+    /// Waits for a call of [`Leadership::suspect`].
+    pub(crate) async fn suspected(&self) {
+        self.suspicion.notified().await;
     }
 
     /// Waits for the leader's response. Fails after `limit` or when the leader changes.

@@ -5,7 +5,7 @@
 //! - `proposal`: the path of a write, from the queue to the response.
 //! - `barrier`: linearizable reads.
 //! - `lease`: lease deadlines, renewal and expiry.
-//! - `leadership`: this member's view of the leader.
+//! - `leadership`, `failover`: this member's view of the leader, and the early election after its death.
 //! - `open`, `bootstrap`, `identity`, `restore`: startup, and creating or joining a cluster.
 //! - `membership`: adding, removing and promoting members.
 //! - `peer`: the protocol between members.
@@ -35,6 +35,7 @@ mod compaction;
 mod config;
 mod disk;
 mod error;
+mod failover;
 mod fatal;
 mod identity;
 pub mod initial_cluster;

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use crate::barrier::{Barrier, BarrierTask};
 use crate::disk::Disk;
 use crate::error::OpenError;
+use crate::failover::Failover;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
 use crate::lease::expiry;
@@ -297,6 +298,11 @@ impl Parts {
             contact.clone(),
             self.timing.contact_timeout,
         );
+        let failover = Failover {
+            leadership: leadership.clone(),
+            peers: peers.clone(),
+            limit: Duration::from_millis(config.heartbeat_interval_ms),
+        };
         let lease_service = LeaseService {
             barrier: Barrier::default(),
             lessor: self.lessor.clone(),
@@ -309,6 +315,7 @@ impl Parts {
             published: self.published.clone(),
             contact,
             leadership,
+            failover,
             proposer: self.proposer.clone(),
             appender,
             lease_service,
@@ -466,6 +473,7 @@ impl Parts {
                     .clone()
                     .send_heartbeats(heartbeat, self.counters.clone()),
             ),
+            tokio::spawn(services.failover.clone().run()),
             tokio::spawn(services.lead.clone().run(heartbeat)),
             tokio::spawn(peer::removal::probe_while_leaderless(
                 peers.clone(),

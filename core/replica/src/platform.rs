@@ -4,6 +4,7 @@
 //! block. No other module of this crate starts a thread, calls `spawn_blocking` or opens a socket. Tests can
 //! therefore run a whole cluster deterministically on one thread, in virtual time (`simulation`).
 
+use std::error::Error;
 use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener};
@@ -155,6 +156,16 @@ pub(crate) async fn connect(
     endpoint.connect().await
 }
 
+/// Returns whether a connection fails because no process listens, as opposed to any other failure.
+pub(crate) async fn is_refused(endpoint: &Endpoint, tls: Option<&ServerTls>) -> bool {
+    let Err(error) = connect(endpoint, tls).await else {
+        return false;
+    };
+    std::iter::successors(error.source(), |&cause| cause.source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == ErrorKind::ConnectionRefused)
+}
+
 fn uses_tls(endpoint: &Endpoint) -> bool {
     endpoint.uri().scheme_str() == Some("https")
 }
@@ -258,5 +269,25 @@ impl Listener {
                 Ok(tokio::spawn(async move { report(serving.await) }))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_port_without_a_listener_counts_as_refusing() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        let endpoint = |scheme| Endpoint::from_shared(format!("{scheme}://{address}")).unwrap();
+        assert!(is_refused(&endpoint("http"), None).await);
+        let _listener = socket.listen(8).unwrap();
+        assert!(!is_refused(&endpoint("http"), None).await);
+        assert!(
+            !is_refused(&endpoint("https"), None).await,
+            "a certificate is missing"
+        );
     }
 }

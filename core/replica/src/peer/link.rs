@@ -202,9 +202,7 @@ impl Peers {
             )));
         }
         let url = &urls[state.generation as usize % urls.len()];
-        #[cfg(test)]
-        let url = self.0.reach.get(url).unwrap_or(url);
-        let endpoint = Endpoint::from_shared(url.clone()).map_err(|error| {
+        let endpoint = self.endpoint(url).map_err(|error| {
             Status::unavailable(format!("peer URL {url} of member {:016x}: {error}", peer.id))
         })?;
         let ping_timeout = if link.is_bulk {
@@ -225,6 +223,26 @@ impl Peers {
         );
         state.channel = Some(channel.clone());
         Ok((channel, state.generation))
+    }
+
+    fn endpoint(&self, url: &str) -> Result<Endpoint, tonic::transport::Error> {
+        #[cfg(test)]
+        let url = self.0.reach.get(url).map_or(url, String::as_str);
+        Endpoint::from_shared(url.to_owned())
+    }
+
+    /// Returns whether all URLs of a member refuse a new connection.
+    pub(crate) async fn refuses_connections(&self, id: u64) -> bool {
+        let urls = self.urls(&self.peer(id, None));
+        for url in &urls {
+            let Ok(endpoint) = self.endpoint(url) else {
+                return false;
+            };
+            if !platform::is_refused(&endpoint, self.0.tls.as_ref()).await {
+                return false;
+            }
+        }
+        !urls.is_empty()
     }
 
     /// Returns one channel for each connected member. It prefers the Raft connection, which carries no bulk

@@ -14,6 +14,7 @@ use cfgstore_proto::cfgstore::peer::v1::snapshots_server::SnapshotsServer;
 use cfgstore_store::FeatureLevel;
 use cfgstore_tls::ServerTls;
 use futures_util::{Stream, StreamExt};
+use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use tokio::task::JoinHandle;
 use tonic::service::interceptor::InterceptedService;
@@ -22,6 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::MemberConfig;
 use crate::error::OpenError;
+use crate::failover::Failover;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
 use crate::lease::requests::LeaseService;
@@ -82,6 +84,7 @@ pub(crate) struct Services {
     pub(crate) published: Published,
     pub(crate) contact: Contact,
     pub(crate) leadership: Leadership,
+    pub(crate) failover: Failover,
     pub(crate) proposer: Proposer,
     pub(crate) appender: Appender,
     pub(crate) lease_service: LeaseService,
@@ -157,9 +160,12 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
+        let leadership = self.0.leadership.clone();
         // An invalid message closes the stream, which the sender detects by the missing responses.
-        let requests = tokio_stream::StreamExt::map_while(request.into_inner(), |message| {
-            let request = message.and_then(convert::to_append);
+        let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |message| {
+            let request = message
+                .inspect_err(|_| leadership.suspect())
+                .and_then(convert::to_append);
             request
                 .inspect_err(|status| tracing::debug!(error = %status, "a stream of appends ended"))
                 .ok()
@@ -197,7 +203,9 @@ impl raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let request = request.into_inner();
         let vote = convert::to_vote_request(&request)?;
-        let response = if request.pre {
+        let response = if request.pre && request.leader_transfer {
+            self.0.failover.respond(vote).await.map_err(RaftError::Fatal)
+        } else if request.pre {
             self.0.raft.pre_vote(vote).await
         } else {
             self.0.raft.vote(vote).await

@@ -210,6 +210,7 @@ impl Forward {
                 }
             }
             StreamEvent::Closed => {
+                self.leadership.suspect();
                 state.stream = None;
                 state.backoff_until = Some((leader, Instant::now() + self.backoff));
             }

@@ -34,6 +34,7 @@ pub(super) enum Fault {
     Split,
     OneWayCut,
     ResetConnections,
+    LeaderSeemsDead,
     HighLatency,
     LowBandwidth,
     LossyLinks,
@@ -52,7 +53,7 @@ pub(super) enum Fault {
     RestoreWithoutOne,
 }
 
-pub(super) const ALL: [Fault; 31] = [
+pub(super) const ALL: [Fault; 32] = [
     Fault::Kill,
     Fault::KillLeader,
     Fault::ShutDown,
@@ -68,6 +69,7 @@ pub(super) const ALL: [Fault; 31] = [
     Fault::Split,
     Fault::OneWayCut,
     Fault::ResetConnections,
+    Fault::LeaderSeemsDead,
     Fault::HighLatency,
     Fault::LowBandwidth,
     Fault::LossyLinks,
@@ -143,6 +145,10 @@ pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
             });
         }
         Fault::ResetConnections => members.iter().for_each(|other| network::reset(any, *other)),
+        Fault::LeaderSeemsDead => {
+            links(world, lasts_ms, refuse, move |_, to| to == leader);
+            members.iter().for_each(|other| network::reset(leader, *other));
+        }
         Fault::HighLatency => {
             let latency_ms = random(20, 125);
             let longer =
@@ -245,6 +251,10 @@ pub(super) fn cut_power(world: &mut World, host: usize) {
 
 pub(super) fn cut(link: &mut Link) {
     link.is_cut = true;
+}
+
+pub(super) fn refuse(link: &mut Link) {
+    link.refuses = true;
 }
 
 /// Changes the selected links for `lasts_ms`.

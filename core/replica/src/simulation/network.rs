@@ -35,6 +35,8 @@ pub(super) struct Link {
     /// Percentage of packets that are lost and retransmitted.
     pub(super) lost_percent: u32,
     pub(super) is_cut: bool,
+    /// New connections are refused, as by a firewall.
+    pub(super) refuses: bool,
 }
 
 impl Default for Link {
@@ -45,6 +47,7 @@ impl Default for Link {
             bytes_per_ms: u64::MAX,
             lost_percent: 0,
             is_cut: false,
+            refuses: false,
         }
     }
 }
@@ -250,7 +253,13 @@ fn respond(mut call: Call, now_ms: u64) {
     }
     let (ours, theirs) = with(|network| network.new_connection(from, to));
     let listener = with(|network| network.listeners.get(&call.address).cloned());
-    if listener.is_some_and(|listener| listener.send(Ok(theirs)).is_ok()) {
+    let refuses = with(|network| {
+        network
+            .links
+            .get(&(from, to))
+            .is_some_and(|state| state.link.refuses)
+    });
+    if !refuses && listener.is_some_and(|listener| listener.send(Ok(theirs)).is_ok()) {
         call.due_ms = with(|network| network.arrival(to, from, 0));
         call.accepted = Some(ours);
         with(|network| network.calls.push(call));

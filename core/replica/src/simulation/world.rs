@@ -12,7 +12,7 @@ use super::{checks, clock, faults, network, workload};
 use crate::disk::sim::{POWER_IS_OFF, SimDisk};
 use crate::{Bootstrap, InitialMember, Member, MemberConfig};
 
-/// Length of a turn, which is also the minimum network latency.
+/// Default length of a turn.
 const TURN_MS: u64 = 5;
 /// Number of initial members, and total number of machines.
 pub(super) const FIRST: usize = 3;
@@ -39,6 +39,8 @@ type Action = Box<dyn FnOnce(&mut World)>;
 
 pub(super) struct World {
     pub(super) now_ms: u64,
+    /// Length of a turn, which is also the minimum network latency.
+    pub(super) turn_ms: u64,
     pub(super) hosts: Vec<Host>,
     pub(super) roles: Vec<Role>,
     /// Scheduled actions, by time.
@@ -70,6 +72,7 @@ impl World {
     pub(super) fn new() -> World {
         let mut world = World {
             now_ms: 0,
+            turn_ms: TURN_MS,
             hosts: (0..HOSTS).map(Host::new).collect(),
             roles: vec![Role::Spare; HOSTS],
             agenda: BTreeMap::new(),
@@ -189,10 +192,10 @@ impl World {
         let mut order: Vec<usize> = (0..HOSTS).collect();
         order.shuffle(&mut rand::rng());
         for host in order {
-            self.hosts[host].run(self.now_ms, TURN_MS);
+            self.hosts[host].run(self.now_ms, self.turn_ms);
             self.handle_exit(host);
         }
-        self.now_ms += TURN_MS;
+        self.now_ms += self.turn_ms;
         if self.now_ms.is_multiple_of(50) {
             let statuses = self.hosts.iter().filter_map(|host| host.status(self.now_ms));
             for status in statuses.filter(|status| status.is_leader) {
