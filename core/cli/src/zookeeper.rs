@@ -15,7 +15,7 @@ mod source;
 mod target;
 mod version;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tokio::sync::watch;
@@ -34,6 +34,9 @@ use target::Target;
 
 /// The number of scans that may find changes before the import gives up on a source that does not rest.
 const FINAL_SCANS: u32 = 3;
+/// The source must not change for this long. The scan of a small tree fits between two writes of a client that
+/// the operator has overlooked.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// The number of connections that one scan may use. While it follows, the import reconnects without a limit.
 const CONNECTIONS_PER_SCAN: u32 = 5;
@@ -67,7 +70,7 @@ pub async fn import(connection: &Connection, import: &Import, output: &mut Outpu
 }
 
 async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> Result<(), Failure> {
-    let is_current = scan(copier).await?;
+    scan(copier).await?;
     if import.dry_run {
         return report("dry run", copier, output);
     }
@@ -81,7 +84,7 @@ async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> R
         tokio::select! {
             result = async {
                 follow(copier, seconds(import.rescan_interval), stopped).await?;
-                finish(copier, false).await
+                finish(copier).await
             } => result?,
             _ = async {
                 signals.next().await;
@@ -90,7 +93,7 @@ async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> R
             } => return Err(Failure::new("interrupted before the copy was in sync; run the import again")),
         }
     } else {
-        finish(copier, is_current).await?;
+        finish(copier).await?;
     }
     report("in sync", copier, output)
 }
@@ -143,18 +146,30 @@ async fn follow(
     }
 }
 
-async fn finish(copier: &mut Copier<'_>, mut is_current: bool) -> Result<(), Failure> {
+async fn finish(copier: &mut Copier<'_>) -> Result<(), Failure> {
     for _ in 0..FINAL_SCANS {
-        is_current = is_current || scan(copier).await?;
+        if is_quiet(copier).await? {
+            return copier.verify_target().await;
+        }
     }
-    if !is_current {
-        return Err(Failure::unconfirmed(&format!(
-            "not in sync: the tree was copied, but the source still changes, most recently at {}; stop its \
-             clients and run the import again with --prune",
-            copier.last_change()
-        )));
+    Err(Failure::unconfirmed(&format!(
+        "not in sync: the tree was copied, but the source still changes, most recently at {}; stop its \
+         clients and run the import again with --prune",
+        copier.last_change()
+    )))
+}
+
+/// Returns whether the copy is current and stays so for [`QUIET_PERIOD`].
+async fn is_quiet(copier: &mut Copier<'_>) -> Result<bool, Failure> {
+    let started = Instant::now();
+    let is_current = scan(copier).await?;
+    match QUIET_PERIOD.checked_sub(started.elapsed()) {
+        Some(rest) if is_current => {
+            sleep(rest).await;
+            scan(copier).await
+        }
+        _ => Ok(is_current),
     }
-    copier.verify_target().await
 }
 
 async fn pause(why: &str) {

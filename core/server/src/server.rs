@@ -174,6 +174,10 @@ impl Server {
         if ctx.config.zookeeper.is_enabled() {
             tasks.push(tokio::spawn(enable_tree::run(ctx.clone())));
             tasks.push(tokio::spawn(zookeeper::run(ctx.clone())));
+        } else if ctx.member.state().tree_prefix().is_some() {
+            tracing::warn!(
+                "this store has served ZooKeeper's clients, but this member runs without --listen-zookeeper-urls"
+            );
         }
         Ok((mirror, serving, tasks))
     }
