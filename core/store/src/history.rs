@@ -25,8 +25,9 @@ impl State {
         let Some(prev) = prev else { return Skip::default() };
         let depth = prev.skip().depth.wrapping_add(1);
         // A longer skip spans two earlier ones, so it needs at least three earlier records.
-        let seq = (depth >= 3)
-            .then(|| self.superseded(prev.skip().seq))
+        // The nearer one must be in the log, because a survivor is the oldest record of its key.
+        let seq = (depth >= 3 && prev.skip().seq >= self.log.first_seq())
+            .then(|| self.log.get(prev.skip().seq))
             .flatten()
             .and_then(|second| {
                 let third = self.superseded(second.skip().seq)?;

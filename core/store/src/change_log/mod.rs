@@ -12,6 +12,7 @@
 //! Keys created with a lease (locks, registrations) are not logged, because they are not configuration and
 //! can change very often. A key that gets a lease later is still logged. [Jobs](crate::jobs) count as leased.
 
+mod callers;
 mod read;
 mod retention;
 mod time;
@@ -26,6 +27,7 @@ use crate::map::Map;
 use crate::record::Record;
 use crate::write::NextRecord;
 
+use callers::RecentCallers;
 pub use read::ChangeFilter;
 pub(crate) use retention::RetentionRules;
 pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention};
@@ -119,8 +121,7 @@ pub(crate) struct ChangeLog {
     surplus: u64,
     /// No change after this revision has been pruned. This is local to a member and not in snapshots.
     pub pruned_through: i64,
-    /// The most recent caller, cached because consecutive commits usually have the same one.
-    caller: Arc<Caller>,
+    callers: RecentCallers,
 }
 
 /// The state's live keys, which are used to find the newest change of a key.
@@ -138,7 +139,7 @@ impl ChangeLog {
             swept: (0, 0),
             surplus: 0,
             pruned_through: 0,
-            caller: Arc::default(),
+            callers: RecentCallers::default(),
         }
     }
 
@@ -158,12 +159,9 @@ impl ChangeLog {
 
     /// Creates a commit with the given time, without advancing the store's time.
     pub fn past_commit(&mut self, time_unix_ms: i64, caller: &Caller) -> Arc<Commit> {
-        if !caller.is_logged_as(&self.caller) {
-            self.caller = Arc::new(caller.logged());
-        }
         Arc::new(Commit {
             time_unix_ms,
-            caller: self.caller.clone(),
+            caller: self.callers.logged(caller),
         })
     }
 

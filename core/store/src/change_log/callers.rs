@@ -1,0 +1,57 @@
+//! Lets the commits of one connection share their caller, which is about as large as a typical change.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+use crate::caller::Caller;
+use crate::map::Map;
+
+/// Maximum number of cached callers.
+const SLOTS: u64 = 4_096;
+
+/// The most recent caller of each address. Addresses with the same slot displace each other, which only costs
+/// memory. The cache is not part of the replicated state.
+#[derive(Clone, Default)]
+pub(super) struct RecentCallers(Map<u64, Arc<Caller>>);
+
+impl RecentCallers {
+    /// Returns [`Caller::logged`] in a shared allocation.
+    pub fn logged(&mut self, caller: &Caller) -> Arc<Caller> {
+        let slot = BuildHasherDefault::<DefaultHasher>::default().hash_one(&caller.address) % SLOTS;
+        if let Some(recent) = self.0.get(&slot).filter(|recent| caller.is_logged_as(recent)) {
+            return recent.clone();
+        }
+        let logged = Arc::new(caller.logged());
+        self.0.insert(slot, logged.clone());
+        logged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(port: u64) -> Caller {
+        Caller {
+            address: Some(format!("10.0.0.1:{port}")),
+            ..Caller::default()
+        }
+    }
+
+    #[test]
+    fn alternating_connections_keep_their_allocations() {
+        let mut callers = RecentCallers::default();
+        let first = callers.logged(&at(1));
+        callers.logged(&at(2));
+        assert!(Arc::ptr_eq(&first, &callers.logged(&at(1))));
+    }
+
+    #[test]
+    fn callers_with_the_same_slot_stay_distinct() {
+        let mut callers = RecentCallers::default();
+        for port in 0..2 * SLOTS {
+            assert_eq!(*callers.logged(&at(port)), at(port));
+        }
+        assert!(callers.0.len() as u64 <= SLOTS);
+    }
+}
