@@ -1,5 +1,7 @@
 //! Imports without `--follow`.
 
+use std::time::{Duration, Instant};
+
 use cfgstore_tests::{Authority, free_port};
 
 use super::relay::Relay;
@@ -133,7 +135,14 @@ fn a_changing_source_is_not_in_sync(m: &mut Migration) {
     let address = &m.ensemble.addresses()[0];
     let mut writer = Session::open(address);
     writer.succeed(create("/busy"));
-    let relay = Relay::start(address, move |_| drop(writer.succeed(set("/busy", b"", -1))));
+    // A whole scan fits between two of these writes.
+    let mut written = Instant::now();
+    let relay = Relay::start(address, move |_| {
+        if written.elapsed() > Duration::from_millis(100) {
+            written = Instant::now();
+            writer.succeed(set("/busy", b"", -1));
+        }
+    });
     m.assert_fails(&format!("{}/busy", relay.address), NOT_IN_SYNC, &["/busy"]);
 }
 
