@@ -19,7 +19,7 @@ ZOOKEEPER_CLASSES = {
     """,
     "org.apache.zookeeper.test": """
         ACLRootTest ACLTest AsyncOpsTest AuthTest CheckTest ChrootAsyncTest ChrootClientTest ChrootTest ClientTest
-        CreateModeTest CreateTest DisconnectedWatcherTest FourLetterWordsTest GetChildren2Test
+        CreateTest DisconnectedWatcherTest FourLetterWordsTest GetChildren2Test
         MultiAsyncTransactionTest MultiOperationTest NullDataTest PersistentRecursiveWatcherTest
         PersistentWatcherACLTest PersistentWatcherTest SessionInvalidationTest SessionTest SessionTimeoutTest
         StatTest SyncCallTest WatcherFuncTest WatcherTest

@@ -122,6 +122,10 @@
           <groupId>org.mockito</groupId><artifactId>mockito-core</artifactId><version>4.9.0</version>
         </dependency>
         <dependency>
+          <groupId>org.apache.commons</groupId><artifactId>commons-collections4</artifactId>
+          <version>4.4</version>
+        </dependency>
+        <dependency>
           <groupId>org.hamcrest</groupId><artifactId>hamcrest</artifactId><version>2.2</version>
         </dependency>
         <dependency>

@@ -27,7 +27,10 @@ def cluster_flags(settings):
     if not peers:
         return []
     name = Path(settings["dataDir"], "myid").read_text().strip()
+    # Curator's sessions last two seconds, so it asks for faster failure detection than our default provides.
+    election_ms = min(1000, int(settings["tickTime"]) * int(settings["syncLimit"]))
     return [
+        f"--election-timeout={election_ms}", f"--heartbeat-interval={election_ms // 10}",
         f"--name={name}", f"--listen-peer-urls={peers[name]}", f"--initial-advertise-peer-urls={peers[name]}",
         "--initial-cluster=" + ",".join(map("=".join, sorted(peers.items()))),
         f"--listen-client-urls=http://127.0.0.2:{settings['clientPort']}",

@@ -48,7 +48,7 @@ def compile_adapters():
 def junit(test_class, tests):
     subprocess.check_call(java(
         f"{ADAPTERS}:{class_path('zookeeper', 'junit')}", "-ea", f"-Dserver.command={HERE / 'server.py'}",
-        "-Dzookeeper.serverCnxnFactory=external.Factory", "-Djunit.jupiter.execution.timeout.default=5m",
+        "-Djunit.jupiter.execution.timeout.default=5m",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
         # ZooKeeper's build sets these two properties for its tests.
         f"-Dbuild.test.dir={os.getcwd()}",

@@ -40,6 +40,13 @@ public class Runner implements TestExecutionListener {
     }
 
     @Override
+    public void executionStarted(TestIdentifier test) {
+        // Some tests change or clear this property, and later ones would then run against ZooKeeper.
+        System.setProperty("zookeeper.serverCnxnFactory", Factory.class.getName());
+        Server.used = false;
+    }
+
+    @Override
     public void executionSkipped(TestIdentifier test, String reason) {
         report(test, "skipped");
     }
@@ -53,7 +60,9 @@ public class Runner implements TestExecutionListener {
         if (result.getStatus() == TestExecutionResult.Status.FAILED) {
             report(test, "failed");
         } else if (test.isTest()) {
-            report(test, result.getStatus() == TestExecutionResult.Status.ABORTED ? "skipped" : "passed");
+            // A test that passes without the server under test proves nothing about it.
+            boolean counts = Server.used && result.getStatus() == TestExecutionResult.Status.SUCCESSFUL;
+            report(test, counts ? "passed" : "skipped");
         }
     }
 }

@@ -17,6 +17,9 @@ public final class Server {
             "zookeeper.DigestAuthenticationProvider.superDigest",
             "zookeeper.extendedTypesEnabled");
 
+    /** Whether the current test has started a server. */
+    static volatile boolean used;
+
     private final Process process;
 
     /** Starts a server with the settings of a zoo.cfg, and waits until it serves unless it needs a quorum. */
@@ -31,6 +34,7 @@ public final class Server {
         }
         command.add(Files.write(directory.resolve("zoo.cfg"), lines).toString());
         process = new ProcessBuilder(command).inheritIO().start();
+        used = true;
 
         boolean alone = lines.stream().noneMatch(line -> line.startsWith("server."));
         while (alone && !serves(Integer.parseInt(settings.get("clientPort").toString()))) {

@@ -36,6 +36,7 @@ public class HBaseJob {
         settings.setBoolean("hbase.unsafe.stream.capability.enforce", false);
         settings.setInt("hbase.master.info.port", -1);
         settings.setInt("hbase.regionserver.info.port", -1);
+        settings.setInt("hbase.master.start.timeout.localHBaseCluster", 180_000);
         var cluster = new LocalHBaseCluster(settings, 1, 1);
         cluster.startup();
 
