@@ -140,12 +140,22 @@ impl Leadership {
     ///
     /// A heartbeat that is sent more than one interval late, for example under CPU overload, is counted as a
     /// failure. Whether it arrives does not affect the count.
-    pub(crate) async fn send_heartbeats(self, interval: Duration, counters: Arc<Counters>) {
+    ///
+    /// With each heartbeat, `note_quorum` receives whether a majority has responded recently.
+    pub(crate) async fn send_heartbeats(
+        self,
+        interval: Duration,
+        counters: Arc<Counters>,
+        note_quorum: impl Fn(bool),
+    ) {
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let due = ticks.tick().await;
             let leads = self.newest().is_some_and(|leader| leader.id == self.own_id);
+            if leads {
+                note_quorum(self.present() == Some(self.own_id));
+            }
             if leads && due.elapsed() > interval {
                 counters.heartbeat_send_failures.fetch_add(1, Relaxed);
             }

@@ -466,12 +466,14 @@ impl Parts {
     fn spawn_cluster_tasks(&self, services: &Services, member: &Inner) -> Vec<JoinHandle<()>> {
         let (leadership, peers, timing) = (&services.leadership, &services.peers, &self.timing);
         let heartbeat = Duration::from_millis(self.config.heartbeat_interval_ms);
+        let lessor = self.lessor.clone();
+        let note_quorum = move |has_quorum| lessor.note_quorum(has_quorum);
         vec![
             tokio::spawn(monitor::count_leaders(leadership.clone(), self.counters.clone())),
             tokio::spawn(
                 leadership
                     .clone()
-                    .send_heartbeats(heartbeat, self.counters.clone()),
+                    .send_heartbeats(heartbeat, self.counters.clone(), note_quorum),
             ),
             tokio::spawn(services.failover.clone().run()),
             tokio::spawn(services.lead.clone().run(heartbeat)),

@@ -1,6 +1,6 @@
 //! Lease deadlines. They exist only on the leader and are not replicated, so every lease gets its full TTL
-//! again after a restart or leader change. The revocation of an expired lease is bound to the term in which
-//! its deadline passed.
+//! again after a restart or leader change. It also does after a loss of the quorum. The revocation of an
+//! expired lease is bound to the term in which its deadline passed.
 //!
 //! The lessor follows the log. It starts the deadlines when the first entry of this member's term is applied,
 //! because the state then contains all grants and revocations of earlier leaders. It discards them at the
@@ -34,6 +34,8 @@ struct Deadline {
 struct Deadlines {
     /// The term to which the deadlines belong, or `None` while another member leads.
     leader: Option<Leader>,
+    /// Whether the leader lacks a quorum.
+    suspended: bool,
     by_id: HashMap<i64, Deadline>,
     /// Deadlines, earliest first. An element that differs from `by_id` is stale.
     heap: BinaryHeap<Reverse<(Instant, i64)>>,
@@ -52,12 +54,16 @@ impl Deadlines {
         self.heap.push(Reverse((at, id)));
         // Renewals leave stale elements behind. Rebuild the heap when they dominate.
         if self.heap.len() > 64 + 4 * self.by_id.len() {
-            self.heap = self
-                .by_id
-                .iter()
-                .map(|(id, deadline)| Reverse((deadline.at, *id)))
-                .collect();
+            self.rebuild_heap();
         }
+    }
+
+    fn rebuild_heap(&mut self) {
+        self.heap = self
+            .by_id
+            .iter()
+            .map(|(id, deadline)| Reverse((deadline.at, *id)))
+            .collect();
     }
 }
 
@@ -127,6 +133,22 @@ impl Lessor {
     /// next.
     pub(crate) fn leader(&self) -> Option<Leader> {
         self.lock().leader
+    }
+
+    /// Records whether a majority responds to this leader. Nobody can renew a lease without one, so no lease
+    /// expires until it returns. Every lease then gets its full TTL, as if a new leader had been elected.
+    pub(crate) fn note_quorum(&self, has_quorum: bool) {
+        let mut deadlines = self.lock();
+        let was_suspended = std::mem::replace(&mut deadlines.suspended, !has_quorum);
+        if was_suspended && has_quorum {
+            // A revocation that was proposed earlier may still be committed.
+            for deadline in deadlines.by_id.values_mut().filter(|deadline| !deadline.revoking) {
+                deadline.at = after(deadline.ttl_secs);
+            }
+            deadlines.rebuild_heap();
+            drop(deadlines);
+            self.changed.notify_one();
+        }
     }
 
     /// Starts the deadline of a granted lease.
@@ -205,7 +227,7 @@ impl Lessor {
     /// Returns the expired leases and the next deadline.
     fn take_due(&self, now: Instant) -> (Option<(Leader, Vec<i64>)>, Option<Instant>) {
         let mut deadlines = self.lock();
-        let Some(leader) = deadlines.leader else {
+        let Some(leader) = deadlines.leader.filter(|_| !deadlines.suspended) else {
             return (None, None);
         };
         let (mut due, mut next) = (Vec::new(), None);
@@ -308,6 +330,25 @@ mod tests {
         let started = Instant::now();
         assert_eq!(lessor.expired().await, (again, vec![1]));
         assert!(started.elapsed() >= Duration::from_secs(10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leases_outlast_a_loss_of_the_quorum() {
+        let lessor = leading();
+        lessor.granted(1, 10);
+        lessor.note_quorum(false);
+        let outage = Duration::from_secs(60);
+        let started = Instant::now();
+        let (ids, ()) = tokio::join!(expired(&lessor), async {
+            tokio::time::sleep(outage).await;
+            lessor.note_quorum(true);
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            lessor.note_quorum(true);
+        });
+        assert_eq!(
+            (ids, started.elapsed().as_secs()),
+            (vec![1], outage.as_secs() + 10)
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -25,7 +25,7 @@ fn put_with_lease(key: &str, lease: i64) -> Command {
     })
 }
 
-/// A partitioned leader considers a lease expired, while the new leader has renewed it.
+/// A lease's deadline passes on a partitioned leader, while the new leader has renewed it.
 #[tokio::test]
 async fn a_deposed_leader_cannot_revoke_leases_or_compact() {
     const TTL: Duration = Duration::from_secs(3);
@@ -47,7 +47,7 @@ async fn a_deposed_leader_cannot_revoke_leases_or_compact() {
         assert_eq!(cluster.member(new).lease_keep_alive(7).await.unwrap(), ttl_secs);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    // Like the revocation, this compaction is decided during the partition.
+    // This compaction is decided during the partition.
     let stale = cluster.member(old).clone();
     let compact = Command::Compact(Compact { revision: 2 });
     let stale = tokio::spawn(async move { stale.propose_as_leader(mandate, compact).await });
