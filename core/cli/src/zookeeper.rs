@@ -166,7 +166,7 @@ async fn is_quiet(copier: &mut Copier<'_>) -> Result<bool, Failure> {
     match QUIET_PERIOD.checked_sub(started.elapsed()) {
         Some(rest) if is_current => {
             sleep(rest).await;
-            scan(copier).await
+            Ok(scan(copier).await? && !copier.found_changes())
         }
         _ => Ok(is_current),
     }

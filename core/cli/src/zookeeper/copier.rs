@@ -116,6 +116,11 @@ impl<'a> Copier<'a> {
         Ok(first_zxid == last_zxid || (has_all_events && self.last_change.is_none()))
     }
 
+    /// Returns whether the last scan found a difference.
+    pub fn found_changes(&self) -> bool {
+        self.last_change.is_some()
+    }
+
     /// Compares only these nodes and copies the differences.
     pub async fn refresh(&mut self, paths: Vec<String>) -> Result<(), Interruption> {
         for paths in paths.chunks(BATCH_NODES) {
