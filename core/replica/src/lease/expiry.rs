@@ -74,7 +74,7 @@ mod tests {
     use crate::proposal::queue::QueueLimits;
 
     #[tokio::test(start_paused = true)]
-    async fn leases_that_expire_together_do_not_fill_the_queue() {
+    async fn revocations_do_not_fill_the_queue_and_end_with_their_term() {
         let state = Store::new().state();
         let lessor = Lessor::new(1);
         lessor.follow(Leader { term: 1, id: 1 }, || state.clone());
@@ -95,5 +95,6 @@ mod tests {
         let (proposal, _in_flight) = proposer.take().expect("some revocations are proposed");
         assert!(proposal.len() < 1000, "{} are queued", proposal.len());
         assert!(proposer.take().is_none());
+        assert!(!proposal.is_valid_under(Leader { term: 2, id: 1 }));
     }
 }
