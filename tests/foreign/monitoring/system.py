@@ -67,7 +67,7 @@ class System:
         self.members = [start_member(number, *push) for number in (1, 2, 3)]
         endpoints = ",".join(member.ready().client_url for member in self.members)
         self.agent = Server(11, f"--endpoints={endpoints}", "--on-change=app/=/bin/true", *push).ready()
-        self.embedded = Server(12).ready()
+        self.embedded = Server(12, "--listen-zookeeper-urls=http://127.0.0.12:2181").ready()
         self.servers = [*self.members, self.agent, self.embedded]
         eventually(lambda: self.agent.ctl("notify", "set", "graphs", "--prefix=app/", "--dogstatsd"))
         fpm.start(self.agent)

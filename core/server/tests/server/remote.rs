@@ -170,7 +170,7 @@ async fn locks_are_bound_to_their_connection(member: Member) {
     let host = Host::start(&[&Proxy::to(member.address()).await]).await;
     let (client, other) = (host.client(), host.client());
     let mut first = client.lock("l", &waiting(Duration::ZERO)).await.unwrap();
-    assert_eq!(first.lease(), 0, "the agent keeps it, not this client");
+    assert_ne!(first.lease(), 0, "the agent reports the lease");
     let error = other.lock("l", &waiting(Duration::ZERO)).await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Timeout);
     assert!(error.message.contains("held by another"), "{error}");
