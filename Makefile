@@ -13,7 +13,7 @@ help:
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
-	@echo "make test               Builds and runs every test (needs root; under 35 minutes on 2 cores)."
+	@echo "make test               Builds and runs every test (needs root; about 35 minutes on 2 cores)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."

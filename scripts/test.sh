@@ -113,9 +113,9 @@ join "extension tests under valgrind"
 join "documentation and its examples"
 join "monitoring"
 join "ZooKeeper clients and Kafka"
-step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=2 --skip fresh::
+step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
 # These tests compare the times of writes and reads, so nothing else runs beside them.
-step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=2 fresh::
+step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=1 fresh::
 
 echo
 grep '^NOT CHECKED' "$logs/dependency-policy.log"
