@@ -242,20 +242,25 @@ fn generation_of_name(name: &str) -> Option<u64> {
     (format!("{generation}") == digits).then_some(generation)
 }
 
-fn lock_dir(path: &Path) -> Result<LockedFile, PublishError> {
-    let lock_path = path.join(LOCK_NAME);
-    let fail = |error| PublishError::io(&lock_path, "lock", error);
-    // Mode 0600: a flock needs only a descriptor, so a reader that could open the file could keep publishers
-    // out.
-    let file = OpenOptions::new()
+/// Opens a file for reading and writing, or creates it with mode 0600. A symbolic link is refused, and a FIFO
+/// does not block.
+pub(crate) fn open_or_create(path: &Path) -> std::io::Result<File> {
+    OpenOptions::new()
         .read(true)
         .write(true)
         .create(true)
         .truncate(false)
         .mode(0o600)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-        .open(&lock_path)
-        .map_err(fail)?;
+        .open(path)
+}
+
+fn lock_dir(path: &Path) -> Result<LockedFile, PublishError> {
+    let lock_path = path.join(LOCK_NAME);
+    let fail = |error| PublishError::io(&lock_path, "lock", error);
+    // Mode 0600: a flock needs only a descriptor, so a reader that could open the file could keep publishers
+    // out.
+    let file = open_or_create(&lock_path).map_err(fail)?;
     let mut lock = match LockedFile::try_lock(file).map_err(fail)? {
         Ok(lock) => lock,
         Err(held) => {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::format::{
     PAGE_BYTES, PAGE_NAME, Record, SLOT_BYTES, SLOTS, offset_of, page_of_user, user_of_page,
 };
 use crate::acl::Grantee;
-use crate::directory::set_permissions;
+use crate::directory::{open_or_create, set_permissions};
 use crate::{PublishError, PublisherOptions, acl, sys};
 
 const SLOTS_PER_READ: usize = 64;
@@ -87,15 +87,7 @@ impl Page {
 
 /// Opens or creates a file for `writer`, or else for the group.
 fn open(path: &Path, writer: Option<Grantee>, gid: Option<u32>) -> Result<File, PublishError> {
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-        .open(path)
-        .map_err(|error| PublishError::io(path, "open", error))?;
+    let file = open_or_create(path).map_err(|error| PublishError::io(path, "open", error))?;
     match writer {
         Some(writer) => acl::set(path, 0o600, writer, acl::READ | acl::WRITE)
             .map_err(|error| PublishError::io(path, "set the access control list of", error))?,
