@@ -16,6 +16,11 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
+/// Much of a write's memory is allocated by one thread and freed by another, which is slow in glibc. The
+/// libraries keep the allocator of the process that loads them.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let flags = match Flags::from_process() {
         Ok(flags) => flags,
