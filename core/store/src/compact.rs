@@ -5,13 +5,13 @@ use std::sync::Arc;
 use crate::error::CommandError;
 use crate::record::Record;
 use crate::state::State;
-use crate::write::{key_cost_bytes, record_cost_bytes};
+use crate::write::key_cost_bytes;
 
 impl State {
     /// Makes `revision` the oldest readable one.
     ///
     /// Keeps all records from `revision` onwards, including tombstones, and each older put that is still live
-    /// at `revision`.
+    /// at `revision`. The other records are freed by the thread that drops the last earlier state.
     pub(crate) fn compact(&mut self, revision: i64) -> Result<(), CommandError> {
         if revision <= self.compact_revision {
             return Err(CommandError::Compacted {
@@ -25,84 +25,38 @@ impl State {
                 revision: self.revision,
             });
         }
-        let before = self.record_count;
-        let first_seq = self.log.first_seq();
-        let keep_from = self.log.seq_at_revision(revision);
-        let replaced = self.drop_survivors_and_mark_replaced(revision);
-        let (live, tombstones) = (self.live.clone(), self.tombstones.clone());
-        let (mut live, mut newest_tombstones) = (live.finder(), tombstones.finder());
-        let (mut deleted, mut survivors) = (Vec::new(), Vec::new());
-        let compacted = self.log.iter_from(first_seq);
-        for record in compacted.take((keep_from - first_seq) as usize) {
-            let key = record.shared_key();
-            let is_newest =
-                |newest: Option<&Record>| newest.is_some_and(|newest| newest.seq() == record.seq());
-            if replaced.contains(record.seq() - first_seq) {
-                self.account_for_discarded(&record);
-            } else if record.is_tombstone() {
-                // The key was not written again up to `revision`, so this may still be its newest record.
-                if is_newest(newest_tombstones.get(key)) {
-                    deleted.push((key.clone(), None));
-                    self.size_bytes -= key_cost_bytes(&record);
-                }
-                self.account_for_discarded(&record);
-            } else if !is_newest(live.get(key)) {
-                survivors.push((record.seq(), Some(record)));
-            }
-        }
-        // Range deletions produce sorted runs, for which the stable sort is fast.
-        deleted.sort_by(|(a, _), (b, _)| a.cmp(b));
-        self.tombstones.update(deleted);
-        self.survivors.update(survivors);
-        self.log.cut_before(keep_from);
+        self.forget_keys_deleted_before(revision);
+        let discarded = self.log.compact(revision);
+        self.record_count -= discarded.count;
+        self.size_bytes -= discarded.cost_bytes;
+        self.history_key_bytes -= discarded.key_bytes;
         if let Some(tree) = &mut self.tree {
             // The previous compact revision is used, because the newest events may not be delivered yet.
             Arc::make_mut(tree).events.drop_oversized(self.compact_revision);
         }
         self.compact_revision = revision;
-        self.written.compacted_records += before - self.record_count;
+        self.written.compacted_records += discarded.count;
         Ok(())
     }
 
-    /// Finds the records that were replaced at or before `revision`. Drops those that are survivors, and
-    /// returns the log offsets of the others.
-    fn drop_survivors_and_mark_replaced(&mut self, revision: i64) -> SeqSet {
-        let first_seq = self.log.first_seq();
-        let end = self.log.seq_at_revision(revision + 1);
-        let mut replaced = SeqSet::with_capacity(end - first_seq);
-        for record in self.log.iter_from(first_seq).take((end - first_seq) as usize) {
-            if record.prev_seq() >= first_seq {
-                replaced.insert(record.prev_seq() - first_seq);
-            } else if record.prev_seq() != 0
-                && let Some(survivor) = self.survivors.remove(&record.prev_seq())
-            {
-                self.account_for_discarded(&survivor);
-            }
-        }
-        replaced
-    }
-
-    /// Subtracts a discarded record, which must not be live, from the counters.
-    fn account_for_discarded(&mut self, record: &Record) {
-        self.record_count -= 1;
-        self.history_key_bytes -= record.key().len() as u64;
-        self.size_bytes -= record_cost_bytes(record);
-    }
-}
-
-/// A bit set of log offsets.
-struct SeqSet(Vec<u64>);
-
-impl SeqSet {
-    fn with_capacity(count: u64) -> SeqSet {
-        SeqSet(vec![0; count.div_ceil(64) as usize])
-    }
-
-    fn insert(&mut self, number: u64) {
-        self.0[(number / 64) as usize] |= 1 << (number % 64);
-    }
-
-    fn contains(&self, number: u64) -> bool {
-        self.0[(number / 64) as usize] & 1 << (number % 64) != 0
+    /// Removes the keys whose newest record is a tombstone from before `revision`.
+    fn forget_keys_deleted_before(&mut self, revision: i64) {
+        let tombstones = self.tombstones.clone();
+        let compacted = (self.log.seq_at_revision(revision) - self.log.first_seq()) as usize;
+        // Both the index and the start of the log contain these tombstones, so the shorter one is scanned.
+        let gone: Vec<&Record> = if tombstones.len() <= compacted {
+            tombstones
+                .iter()
+                .filter(|record| record.mod_revision() < revision)
+                .collect()
+        } else {
+            let mut newest = tombstones.finder();
+            let is_gone = |record: &&Record| {
+                record.is_tombstone() && newest.get(record.key()).map(Record::seq) == Some(record.seq())
+            };
+            self.log.iter().take(compacted).filter(is_gone).collect()
+        };
+        self.size_bytes -= gone.iter().copied().map(key_cost_bytes).sum::<u64>();
+        self.tombstones.remove_all(gone);
     }
 }

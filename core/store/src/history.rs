@@ -10,32 +10,26 @@
 use crate::record::{Record, Skip};
 use crate::state::State;
 
-impl State {
-    /// Looks up a superseded record or tombstone. Live records outside the log can only be found by key.
-    pub(crate) fn superseded(&self, seq: u64) -> Option<&Record> {
-        if seq >= self.log.first_seq() {
-            self.log.get(seq)
-        } else {
-            self.survivors.get(&seq)
-        }
+/// Returns whether the record at `depth` skips further than to its predecessor.
+///
+/// Skips have the lengths 2^k - 1, and the path from a record to the first one uses the longest that fit. The
+/// record's own skip is the one that remains. Computing it avoids reading older records, which are not cached.
+fn skips_far(depth: u32) -> bool {
+    let (mut rest, mut length) = (u64::from(depth), 0);
+    while rest > 0 {
+        length = (1 << (rest + 1).ilog2()) - 1;
+        rest -= length;
     }
+    length > 1
+}
 
+impl State {
     /// Returns the skip for a record whose predecessor is `prev`.
     pub(crate) fn skip_after(&self, prev: Option<&Record>) -> Skip {
         let Some(prev) = prev else { return Skip::default() };
         let depth = prev.skip().depth.wrapping_add(1);
-        // A longer skip spans two earlier ones, so it needs at least three earlier records.
-        // The nearer one must be in the log, because a survivor is the oldest record of its key.
-        let seq = (depth >= 3 && prev.skip().seq >= self.log.first_seq())
-            .then(|| self.log.get(prev.skip().seq))
-            .flatten()
-            .and_then(|second| {
-                let third = self.superseded(second.skip().seq)?;
-                let first_length = prev.skip().depth.wrapping_sub(second.skip().depth);
-                let second_length = second.skip().depth.wrapping_sub(third.skip().depth);
-                (first_length == second_length).then(|| third.seq())
-            })
-            .unwrap_or(prev.seq());
+        let second = skips_far(depth).then(|| self.log.get(prev.skip().seq)).flatten();
+        let seq = second.map_or(prev.seq(), |second| second.skip().seq);
         Skip { depth, seq }
     }
 
@@ -46,10 +40,11 @@ impl State {
         while record.mod_revision() > revision {
             // About half of all skips lead to the predecessor, which then needs no second lookup.
             let further = Some(record.skip().seq).filter(|seq| *seq != record.prev_seq());
-            record = match further.and_then(|seq| self.superseded(seq)) {
+            record = match further.and_then(|seq| self.log.get(seq)) {
                 Some(skipped_to) if skipped_to.mod_revision() > revision => skipped_to,
                 // A missing predecessor is a compacted tombstone, so the key did not exist.
-                _ => self.superseded(record.prev_seq())?,
+                _ if record.is_creation() => self.log.get(record.prev_seq())?,
+                _ => self.previous(record)?,
             };
         }
         (!record.is_tombstone()).then_some(record)
@@ -58,9 +53,17 @@ impl State {
     /// Returns the record that `record` replaced, or `None` for a creation or if the previous revision is
     /// compacted. `record` must belong to this state.
     pub fn previous(&self, record: &Record) -> Option<&Record> {
-        // Records replaced at or before the compact revision are already discarded, so no check is needed.
-        self.superseded(record.prev_seq())
-            .filter(|prev| !prev.is_tombstone())
+        self.log.replaced_by(record.seq())
+    }
+
+    /// Returns record `seq` of `key`, if it is retained.
+    pub(crate) fn retained(&self, key: &[u8], seq: u64) -> Option<&Record> {
+        // A record that is older than the log is retained only if it was live at the compact revision.
+        let record = self
+            .log
+            .get(seq)
+            .or_else(|| self.as_of(self.newest(key)?, self.compact_revision));
+        record.filter(|record| record.seq() == seq && record.key() == key)
     }
 }
 
@@ -85,9 +88,10 @@ mod tests {
         let mut steps = 0;
         while record.mod_revision() > revision {
             let skipped_to = state
-                .superseded(record.skip().seq)
+                .log
+                .get(record.skip().seq)
                 .filter(|r| r.mod_revision() > revision);
-            record = skipped_to.unwrap_or_else(|| state.superseded(record.prev_seq()).unwrap());
+            record = skipped_to.unwrap_or_else(|| state.previous(record).unwrap());
             steps += 1;
         }
         assert_eq!(state.as_of(state.get(b"k").unwrap(), revision), Some(record));

@@ -12,7 +12,7 @@ use triomphe::ThinArc;
 /// Maximum key length in bytes. etcd has no such limit; ours keeps index entries small.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
 
-/// A reference-counted key, one pointer wide. All records, indexes and leases share one allocation per key.
+/// A reference-counted key, one pointer wide.
 ///
 /// Ordered, compared and hashed as its bytes, so that a map of keys is searched with a `&[u8]`.
 #[derive(Clone)]

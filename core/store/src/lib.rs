@@ -25,6 +25,7 @@
 
 mod alarm;
 mod auth;
+mod btree;
 mod budget;
 mod caller;
 mod change_log;

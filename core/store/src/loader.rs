@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use crate::alarm::Alarm;
-use crate::change_log::{Commit, LoggedChange};
+use crate::change_log::LoggedChange;
 use crate::check::MAX_LEASE_TTL_SECS;
 use crate::codec::{ChangeView, LeaseView, RecordView, RuleItem};
 use crate::error::CommandError;
@@ -116,7 +116,6 @@ pub struct StateLoader {
     /// Whether [`RuleItem::Numbers`] was loaded.
     has_numbers: bool,
     last_change: (i64, u32),
-    last_commit: Option<Arc<Commit>>,
 }
 
 impl StateLoader {
@@ -147,7 +146,6 @@ impl StateLoader {
             old_seqs: Vec::new(),
             has_numbers: false,
             last_change: (0, 0),
-            last_commit: None,
         })
     }
 
@@ -203,19 +201,16 @@ impl StateLoader {
         }
 
         let before = newest.cloned();
-        let key = newest.map_or_else(|| Key::copy_from(key), |newest| newest.shared_key().clone());
-        let record = Record::new(key, value, meta, self.state.skip_after(newest));
+        let record = Record::new(key, value, meta, self.state.skip_after(newest), newest);
         let in_log = is_in_log(&self.header, meta);
         if in_log && !is_in_log(&self.header, &self.last) {
             self.state.log = Log::starting_at(meta.seq);
         }
-        let next = NextRecord {
-            record: record.clone(),
-            before,
-        };
-        self.state.index(&[next]);
+        let next = NextRecord { record, before };
+        self.state.index(std::slice::from_ref(&next));
         if in_log {
-            self.state.log.push(record);
+            let replaced = next.replaced().cloned();
+            self.state.log.push(next.record, replaced);
         } else {
             self.old_seqs.push(meta.seq);
         }
@@ -326,31 +321,13 @@ impl StateLoader {
         let same = |record: &&Record| (record.mod_revision(), record.sub()) == position;
         let record = newest
             .filter(same)
-            .or_else(|| {
-                state
-                    .superseded(meta.seq)
-                    .filter(same)
-                    .filter(|record| record.key() == key)
-            })
+            .or_else(|| state.retained(key, meta.seq).filter(same))
             .cloned();
         let record = record.unwrap_or_else(|| {
-            let logged = || state.change_log.newest(&state.live, key);
-            let logged = || logged().map(|change| change.record.shared_key().clone());
-            let shared = newest.map(|record| record.shared_key().clone()).or_else(logged);
-            Record::new(
-                shared.unwrap_or_else(|| Key::copy_from(key)),
-                value,
-                &meta,
-                Skip::default(),
-            )
+            let sibling = newest.or_else(|| Some(&state.change_log.newest(&state.live, key)?.record));
+            Record::new(key, value, &meta, Skip::default(), sibling)
         });
-        let commit = match &self.last_commit {
-            Some(commit) if commit.time_unix_ms == change.time_unix_ms && *commit.caller == change.caller => {
-                commit.clone()
-            }
-            _ => state.change_log.past_commit(change.time_unix_ms, &change.caller),
-        };
-        self.last_commit = Some(commit.clone());
+        let commit = state.change_log.past_commit(change.time_unix_ms, &change.caller);
         state.change_log.insert(vec![LoggedChange {
             record,
             commit,
@@ -431,7 +408,7 @@ impl StateLoader {
                 next_seq: header.next_seq,
             });
         }
-        for (_, record) in state.live.iter() {
+        for record in state.live.iter() {
             if record.lease() != 0 && !state.leases.contains_key(&record.lease()) {
                 return Err(LoadError::Record {
                     seq: record.seq(),

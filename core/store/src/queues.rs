@@ -31,7 +31,7 @@ struct QueueEntry {
 impl QueueEntry {
     fn of(record: &Record) -> QueueEntry {
         QueueEntry {
-            key: record.shared_key().clone(),
+            key: record.to_key(),
             create_revision: record.create_revision(),
         }
     }

@@ -8,8 +8,7 @@ use std::ops::ControlFlow;
 use crate::check::check_range;
 use crate::command::{Range, SortOrder, SortTarget};
 use crate::error::CommandError;
-use crate::key::{Key, KeyRange};
-use crate::map::Map;
+use crate::key::KeyRange;
 use crate::outcome::RangeOutcome;
 use crate::record::Record;
 use crate::state::State;
@@ -231,16 +230,6 @@ pub(crate) fn sort(records: &mut [&Record], target: SortTarget, order: SortOrder
             Ordering::Equal => Ordering::Equal,
             Ordering::Greater => Ordering::Less,
         }),
-    }
-}
-
-impl Map<Key, Record> {
-    /// Returns the records of a range, in key order.
-    pub(crate) fn records(
-        &self,
-        keys: KeyRange<'_>,
-    ) -> impl DoubleEndedIterator<Item = &Record> + ExactSizeIterator + use<'_> {
-        self.range::<[u8], _>(keys.bounds()).map(|(_, record)| record)
     }
 }
 

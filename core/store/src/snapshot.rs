@@ -7,7 +7,7 @@ use crate::state::State;
 impl State {
     /// Returns all retained records in sequence order, as [`StateLoader`](crate::StateLoader) expects them.
     ///
-    /// The call scans all live keys and allocates a pointer for each record older than the log.
+    /// The call scans all puts and allocates a pointer for each record older than the log.
     pub fn records_in_seq_order(&self) -> Records {
         self.records_since(1)
     }
@@ -18,13 +18,14 @@ impl State {
         let first_log_seq = self.log.first_seq();
         let mut old = Vec::new();
         if seq < first_log_seq {
-            old.extend(self.survivors.range(seq..).map(|(_, record)| record.clone()));
-            let live = self.live.iter().map(|(_, record)| record);
+            let records = self.live.iter().chain(self.log.replaced());
             old.extend(
-                live.filter(|record| (seq..first_log_seq).contains(&record.seq()))
+                records
+                    .filter(|record| (seq..first_log_seq).contains(&record.seq()))
                     .cloned(),
             );
-            old.sort_unstable_by_key(Record::seq);
+            // Reading the numbers in each comparison would miss the cache.
+            old.sort_by_cached_key(Record::seq);
         }
         Records {
             old: old.into_iter(),
@@ -38,7 +39,7 @@ impl State {
         if seq >= self.log.first_seq() {
             return seq < self.log.next_seq();
         }
-        self.survivors.contains_key(&seq) || self.live.get(key).is_some_and(|live| live.seq() == seq)
+        self.retained(key, seq).is_some()
     }
 }
 

@@ -9,13 +9,12 @@ use crate::alarm::{Alarm, AlarmKind, Alarms};
 use crate::auth::Auth;
 use crate::change_log::{ChangeLog, StoreTime};
 use crate::feature::FeatureLevel;
-use crate::key::Key;
 use crate::lease::Lease;
 use crate::lineage::Lineage;
 use crate::log::Log;
 use crate::map::Map;
 use crate::queues::Queues;
-use crate::record::Record;
+use crate::record::RecordMap;
 use crate::rules::{NotificationRule, Rules, SchemaRule};
 use crate::tree::Tree;
 use crate::written::Written;
@@ -25,20 +24,18 @@ use crate::written::Written;
 ///
 /// With C as the compact revision, records are kept as follows:
 /// - `live` has the newest record of each live key.
-/// - `log` has all records from revision C onwards, in sequence order.
+/// - `log` has all records from revision C onwards, in sequence order, and the puts that were replaced after C.
 /// - `tombstones` has the newest record of each deleted key, while that record is in the log.
-/// - `survivors` has the superseded puts from before C that a read at C still sees.
 ///
-/// Older records of a key are found by following `prev_seq` through `log` and `survivors`. A link to a
-/// discarded record means that the key did not exist at any earlier readable revision.
+/// Older records of a key are found by following links through `log`. A link to a discarded record means that
+/// the key did not exist at any earlier readable revision.
 #[derive(Clone)]
 pub struct State {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
-    pub(crate) live: Map<Key, Record>,
-    pub(crate) tombstones: Map<Key, Record>,
+    pub(crate) live: RecordMap,
+    pub(crate) tombstones: RecordMap,
     pub(crate) log: Log,
-    pub(crate) survivors: Map<u64, Record>,
     pub(crate) leases: Map<i64, Lease>,
     pub(crate) queues: Queues,
     pub(crate) alarms: Alarms,
@@ -63,10 +60,9 @@ impl State {
         State {
             revision: 1,
             compact_revision: -1,
-            live: Map::default(),
-            tombstones: Map::default(),
+            live: RecordMap::default(),
+            tombstones: RecordMap::default(),
             log: Log::starting_at(1),
-            survivors: Map::default(),
             leases: Map::default(),
             queues: Queues::default(),
             alarms: Alarms::default(),
@@ -129,7 +125,7 @@ impl State {
     }
 
     /// Returns the sum of the key lengths of all old revisions and tombstones. [`State::size_bytes`] counts
-    /// each key once because records share it, but a snapshot repeats the key in every record.
+    /// each key once, but a snapshot repeats the key in every record.
     pub fn history_key_bytes(&self) -> u64 {
         self.history_key_bytes
     }
@@ -234,7 +230,7 @@ mod tests {
     fn read_results_are_send_and_sync() {
         fn is_send_and_sync<T: Send + Sync + 'static>() {}
         is_send_and_sync::<State>();
-        is_send_and_sync::<Record>();
+        is_send_and_sync::<crate::Record>();
         is_send_and_sync::<crate::Events>();
         is_send_and_sync::<crate::Records>();
     }

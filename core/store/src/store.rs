@@ -254,7 +254,7 @@ impl Store {
             .ok_or(CommandError::LeaseNotFound { id })?;
         let mut live = self.state.live.finder();
         let attached = lease.keys().map(|key| {
-            let live = live.get(key).cloned();
+            let live = live.get(key.as_bytes()).cloned();
             live.expect("a key attached to a lease is live")
         });
         let attached = attached.collect();

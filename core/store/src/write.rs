@@ -35,7 +35,7 @@ pub(crate) struct Writer<'a> {
     state: &'a mut State,
     origin: Origin<'a>,
     /// The revision's commit, once there has been a write.
-    commit: Option<Arc<Commit>>,
+    commit: Option<Commit>,
     /// Number of records written, which is also the next sub-revision.
     written: u32,
     /// Cached result of `view`, cleared by each write.
@@ -88,7 +88,7 @@ impl<'a> Writer<'a> {
         let (live, tombstones) = (self.state.live.clone(), self.state.tombstones.clone());
         let (mut live, mut tombstones) = (live.finder(), tombstones.finder());
         self.install_all(old, |writer, offset, old| {
-            let key = old.shared_key();
+            let key = old.key();
             let before = live.get(key).or_else(|| tombstones.get(key));
             writer.next_put(offset, old.key(), old.value(), 0, before.cloned())
         });
@@ -99,7 +99,6 @@ impl<'a> Writer<'a> {
     pub fn write_all(&mut self, writes: BTreeMap<Key, Option<(Bytes, i64)>>) {
         self.install_all(writes, |writer, offset, (key, put)| {
             let before = writer.state.newest(key.as_bytes()).cloned();
-            let key = before.as_ref().map_or(key, |record| record.shared_key().clone());
             let tombstone = put.is_none();
             let (value, lease) = put.unwrap_or_default();
             let meta = RecordMeta {
@@ -107,7 +106,7 @@ impl<'a> Writer<'a> {
                 lease,
                 ..RecordMeta::default()
             };
-            writer.next(offset, key, &value, before, meta)
+            writer.next(offset, key.as_bytes(), &value, before, meta)
         });
     }
 
@@ -136,8 +135,7 @@ impl<'a> Writer<'a> {
             ..RecordMeta::default()
         };
         self.install_all(live, |writer, offset, live| {
-            let key = live.shared_key().clone();
-            writer.next(offset, key, b"", Some(live), meta)
+            writer.next(offset, live.key(), b"", Some(live.clone()), meta)
         });
     }
 
@@ -169,9 +167,6 @@ impl<'a> Writer<'a> {
         lease: i64,
         before: Option<Record>,
     ) -> NextRecord {
-        let key = before
-            .as_ref()
-            .map_or_else(|| Key::copy_from(key), |record| record.shared_key().clone());
         let meta = RecordMeta {
             lease,
             ..RecordMeta::default()
@@ -184,7 +179,7 @@ impl<'a> Writer<'a> {
     fn next(
         &self,
         offset: u32,
-        key: Key,
+        key: &[u8],
         value: &[u8],
         before: Option<Record>,
         mut meta: RecordMeta,
@@ -199,7 +194,13 @@ impl<'a> Writer<'a> {
             meta.version = live.map_or(1, |record| record.version() + 1);
             meta.detached = meta.lease == 0 && live.is_some_and(queues::is_entry);
         }
-        let record = Record::new(key, value, &meta, self.state.skip_after(before.as_ref()));
+        let record = Record::new(
+            key,
+            value,
+            &meta,
+            self.state.skip_after(before.as_ref()),
+            before.as_ref(),
+        );
         NextRecord { record, before }
     }
 
@@ -217,10 +218,10 @@ impl<'a> Writer<'a> {
             .commit
             .get_or_insert_with(|| change_log.commit(time_unix_ms, caller));
         change_log.push(&self.state.live, next, commit, self.state.feature_level);
-        for NextRecord { record, .. } in next {
-            self.state.written.count(record);
+        for next in next {
+            self.state.written.count(&next.record);
+            self.state.log.push(next.record.clone(), next.replaced().cloned());
         }
-        self.state.log.extend(next.iter().map(|next| next.record.clone()));
         if let Some(tree) = &mut self.state.tree {
             let tree = Arc::make_mut(tree);
             for NextRecord { record, .. } in next {
@@ -239,7 +240,7 @@ pub(crate) struct NextRecord {
 
 impl NextRecord {
     /// Returns the live record that it replaces.
-    fn replaced(&self) -> Option<&Record> {
+    pub fn replaced(&self) -> Option<&Record> {
         self.before.as_ref().filter(|before| !before.is_tombstone())
     }
 }
@@ -250,48 +251,32 @@ impl State {
         self.live.get(key).or_else(|| self.tombstones.get(key))
     }
 
-    /// Adds records with distinct, sorted keys to every index except the log. Replaced records that are older
-    /// than the log become survivors. A tombstone can be the first record of its key only during loading.
+    /// Adds records with distinct, sorted keys to every index except the log. A tombstone can be the first
+    /// record of its key only during loading.
     pub(crate) fn index(&mut self, next: &[NextRecord]) {
-        let mut survivors = Vec::new();
         let mut attached: BTreeMap<i64, Vec<(Key, Option<()>)>> = BTreeMap::new();
         for next in next {
             let (record, replaced) = (&next.record, next.replaced());
             self.count(next);
             self.queues.update(record, replaced);
-            if let Some(replaced) = replaced
-                && replaced.seq() < self.log.first_seq()
-            {
-                survivors.push((replaced.seq(), Some(replaced.clone())));
-            }
             let lease_before = replaced.map_or(0, Record::lease);
             if lease_before != record.lease() {
                 for (lease, change) in [(lease_before, None), (record.lease(), Some(()))] {
                     if lease != 0 {
                         let keys = attached.entry(lease).or_default();
-                        keys.push((record.shared_key().clone(), change));
+                        keys.push((record.to_key(), change));
                     }
                 }
             }
         }
-        let is_put = |record: &&Record| !record.is_tombstone();
-        let live = next.iter().map(|NextRecord { record, .. }| {
-            let live = Some(record).filter(is_put).cloned();
-            (record.shared_key().clone(), live)
+        self.live.follow(next.iter().map(|next| &next.record), |record| {
+            !record.is_tombstone()
         });
-        self.live.update(live);
-        // A put that replaces a live record has no tombstone to add or remove.
-        let is_or_was_deleted = |next: &&NextRecord| next.record.is_tombstone() || next.replaced().is_none();
-        let tombstones = next
-            .iter()
-            .filter(is_or_was_deleted)
-            .map(|NextRecord { record, .. }| {
-                let tombstone = Some(record).filter(|record| record.is_tombstone()).cloned();
-                (record.shared_key().clone(), tombstone)
-            });
-        self.tombstones.update(tombstones);
-        survivors.sort_unstable_by_key(|(seq, _)| *seq);
-        self.survivors.update(survivors);
+        let is_or_was_deleted = |next: &&NextRecord| {
+            next.record.is_tombstone() || next.before.as_ref().is_some_and(Record::is_tombstone)
+        };
+        let records = next.iter().filter(is_or_was_deleted).map(|next| &next.record);
+        self.tombstones.follow(records, Record::is_tombstone);
         for (lease, keys) in attached {
             // A revoked lease is removed before its keys are deleted.
             if let Some(lease) = self.leases.get_mut(&lease) {

@@ -39,7 +39,7 @@ const COUNT: usize = 100_000;
 const CHANGES: usize = 20_000;
 
 /// Maximum overhead of a live key or an old revision, in bytes.
-const LIMIT_BYTES: usize = 155;
+const LIMIT_BYTES: usize = 90;
 
 fn apply(store: &mut Store, command: Command) {
     store.apply(0, &Caller::default(), &command).unwrap();
@@ -170,7 +170,7 @@ fn check_tree() {
         apply(&mut store, Command::Compact(Compact { revision }));
     });
     println!("a node costs {node_bytes} bytes, and the events {event_bytes} bytes");
-    assert!(node_bytes <= 140 && event_bytes <= 8 << 20);
+    assert!(node_bytes <= 160 && event_bytes <= 8 << 20);
 }
 
 #[test]

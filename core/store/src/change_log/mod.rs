@@ -22,9 +22,8 @@ use std::sync::Arc;
 
 use crate::caller::Caller;
 use crate::feature::FeatureLevel;
-use crate::key::Key;
 use crate::map::Map;
-use crate::record::Record;
+use crate::record::{Record, RecordMap};
 use crate::write::NextRecord;
 
 use callers::RecentCallers;
@@ -59,7 +58,7 @@ pub struct LoggedChange {
     /// The put or tombstone. Restoring a backup may change its sequence number.
     pub record: Record,
     /// The time, author and reason.
-    pub commit: Arc<Commit>,
+    pub commit: Commit,
     /// Position of the key's previous change, which may be pruned. Zeros if there was no such change.
     pub(crate) previous: Position,
     /// Per-key counter, modulo 2^32. The retained changes of a key have consecutive ordinals.
@@ -110,8 +109,8 @@ fn cost_bytes(record: &Record, caller: &Caller) -> u64 {
 #[derive(Clone)]
 pub(crate) struct ChangeLog {
     changes: Map<Position, LoggedChange>,
-    /// Position of the tombstone of each deleted key that still has changes.
-    deleted: Map<Key, Position>,
+    /// The tombstone of each deleted key that still has changes.
+    deleted: RecordMap,
     pub retention: RetentionRules,
     size_bytes: u64,
     pub time: StoreTime,
@@ -125,14 +124,14 @@ pub(crate) struct ChangeLog {
 }
 
 /// The state's live keys, which are used to find the newest change of a key.
-type Live = Map<Key, Record>;
+type Live = RecordMap;
 
 impl ChangeLog {
     /// Creates an empty log for which the history before `floor_revision` is unknown.
     pub fn new(floor_revision: i64) -> ChangeLog {
         ChangeLog {
             changes: Map::default(),
-            deleted: Map::default(),
+            deleted: RecordMap::default(),
             retention: RetentionRules::new(floor_revision),
             size_bytes: 0,
             time: StoreTime::default(),
@@ -152,25 +151,24 @@ impl ChangeLog {
     }
 
     /// Advances the store's time and creates the commit for a new revision.
-    pub fn commit(&mut self, clock_unix_ms: i64, caller: &Caller) -> Arc<Commit> {
+    pub fn commit(&mut self, clock_unix_ms: i64, caller: &Caller) -> Commit {
         self.time.follow(clock_unix_ms);
         self.past_commit(self.time.unix_ms, caller)
     }
 
     /// Creates a commit with the given time, without advancing the store's time.
-    pub fn past_commit(&mut self, time_unix_ms: i64, caller: &Caller) -> Arc<Commit> {
-        Arc::new(Commit {
+    pub fn past_commit(&mut self, time_unix_ms: i64, caller: &Caller) -> Commit {
+        Commit {
             time_unix_ms,
             caller: self.callers.logged(caller),
-        })
+        }
     }
 
     /// Logs new records, which must have distinct, sorted keys. The puts must already be in `live`.
-    pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Arc<Commit>, level: FeatureLevel) {
-        let newest = self.newest_before(next);
-        let changes = next.iter().zip(newest);
-        let changes: Vec<LoggedChange> = changes
-            .filter_map(|(next, newest)| self.next_change(next, newest, commit, level))
+    pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Commit, level: FeatureLevel) {
+        let changes: Vec<LoggedChange> = next
+            .iter()
+            .filter_map(|next| self.next_change(next, commit, level))
             .collect();
         if changes.is_empty() {
             return;
@@ -183,37 +181,26 @@ impl ChangeLog {
         }
     }
 
-    /// Returns the position and ordinal of each key's newest change before `next`.
-    fn newest_before(&self, next: &[NextRecord]) -> Vec<Option<(Position, u32)>> {
-        let (mut changes, mut deleted) = (self.changes.finder(), self.deleted.finder());
-        let newest = next.iter().map(|NextRecord { record, before }| {
-            let position = before.as_ref().map(position_of);
-            let change = position.and_then(|position| changes.get(&position)).or_else(|| {
-                let position = deleted.get(record.shared_key())?;
-                self.changes.get(position)
-            });
-            change.map(|newest| (position_of(&newest.record), newest.ordinal))
-        });
-        newest.collect()
-    }
-
     /// Returns the change for a new record, or `None` if its key is not logged.
     fn next_change(
         &mut self,
         next: &NextRecord,
-        newest: Option<(Position, u32)>,
-        commit: &Arc<Commit>,
+        commit: &Commit,
         level: FeatureLevel,
     ) -> Option<LoggedChange> {
         let NextRecord { record, before } = next;
         let before = before.as_ref();
-        let key = record.shared_key();
+        let key = record.key();
+        let newest = before
+            .and_then(|before| self.change_of(before))
+            .or_else(|| self.change_of(self.deleted.get(key)?));
+        let newest = newest.map(|newest| (position_of(&newest.record), newest.ordinal));
         if newest.is_none() && is_ephemeral(record, before, level) {
             return None;
         }
-        let count = self.retention.of(key.as_bytes()).count;
+        let count = self.retention.of(key).count;
         if count == 0 {
-            self.retention.raise_floor(key.as_bytes(), record.mod_revision());
+            self.retention.raise_floor(key, record.mod_revision());
             return None;
         }
         let missing = || {
@@ -237,10 +224,8 @@ impl ChangeLog {
     /// Appends changes with distinct, sorted keys, then enforces [`MAX_CHANGE_LOG_BYTES`].
     pub fn insert(&mut self, new: Vec<LoggedChange>) {
         if self.deleted.len() > 0 || new.iter().any(|change| change.record.is_tombstone()) {
-            self.deleted.update(new.iter().map(|change| {
-                let position = change.record.is_tombstone().then(|| position_of(&change.record));
-                (change.record.shared_key().clone(), position)
-            }));
+            self.deleted
+                .follow(new.iter().map(|change| &change.record), Record::is_tombstone);
         }
         self.size_bytes += new.iter().map(LoggedChange::cost_bytes).sum::<u64>();
         let positions = new
@@ -254,26 +239,21 @@ impl ChangeLog {
 
     /// Prunes the oldest changes until the log fits in [`MAX_CHANGE_LOG_BYTES`].
     fn prune_oldest(&mut self) {
-        let (changes, deleted) = (self.changes.clone(), self.deleted.clone());
-        let mut deleted = deleted.finder();
-        let mut pruned = Vec::new();
-        let mut gone: Vec<(Key, Option<Position>)> = Vec::new();
-        for (position, change) in changes.iter() {
+        let changes = self.changes.clone();
+        let (mut count, mut gone) = (0, Vec::new());
+        for (_, change) in changes.iter() {
             if self.size_bytes <= MAX_CHANGE_LOG_BYTES {
                 break;
             }
-            let key = change.record.shared_key();
-            let is_last = change.record.is_tombstone() && deleted.get(key) == Some(position);
-            if is_last {
-                gone.push((key.clone(), None));
-            }
+            let is_last = self.is_last_of_deleted(change);
+            gone.extend(is_last.then_some(&change.record));
             self.account_for_pruned(change, is_last);
-            pruned.push((*position, None));
+            count += 1;
         }
+        self.deleted.remove_all(gone);
+        // While the clone exists, a removal would copy nodes.
         drop(changes);
-        gone.sort_unstable();
-        self.deleted.update(gone);
-        self.changes.update(pruned);
+        self.changes.remove_first(count);
     }
 
     /// Sets or removes the rule for a prefix, and immediately prunes the whole log.
@@ -288,17 +268,15 @@ impl ChangeLog {
 
     /// Returns the newest retained change of a key.
     pub fn newest(&self, live: &Live, key: &[u8]) -> Option<&LoggedChange> {
-        match live.get(key) {
-            Some(record) => self.changes.get(&position_of(record)),
-            None => self.newest_of_deleted(key),
-        }
+        self.change_of(live.get(key).or_else(|| self.deleted.get(key))?)
     }
 
-    fn newest_of_deleted<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&LoggedChange>
-    where
-        Key: std::borrow::Borrow<Q>,
-    {
-        self.changes.get(self.deleted.get(key)?)
+    fn change_of(&self, record: &Record) -> Option<&LoggedChange> {
+        self.changes.get(&position_of(record))
+    }
+
+    fn is_last_of_deleted(&self, LoggedChange { record, .. }: &LoggedChange) -> bool {
+        record.is_tombstone() && self.deleted.get(record.key()).map(position_of) == Some(position_of(record))
     }
 
     /// Returns the retained changes of a key, newest first.
@@ -349,10 +327,9 @@ impl ChangeLog {
     /// Removes a change and returns the position of its key's previous change.
     fn prune(&mut self, position: Position) -> Option<Position> {
         let change = self.changes.remove(&position)?;
-        let key = change.record.shared_key();
-        let is_last = change.record.is_tombstone() && self.deleted.get(key) == Some(&position);
+        let is_last = self.is_last_of_deleted(&change);
         if is_last {
-            self.deleted.remove(key);
+            self.deleted.remove(change.record.key());
         }
         self.account_for_pruned(&change, is_last);
         Some(change.previous)

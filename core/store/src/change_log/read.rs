@@ -5,7 +5,7 @@ use std::ops::{Bound, ControlFlow};
 
 use super::{ChangeLog, Live, LoggedChange, Retention};
 use crate::error::CommandError;
-use crate::key::{Key, KeyRange};
+use crate::key::KeyRange;
 use crate::record::Record;
 use crate::state::State;
 
@@ -60,11 +60,6 @@ impl<'a> ChangeFilter<'a> {
 }
 
 impl ChangeLog {
-    /// Returns the deleted keys in a range that still have changes, in key order.
-    fn deleted_keys(&self, keys: KeyRange<'_>) -> impl Iterator<Item = &Key> {
-        self.deleted.range::<[u8], _>(keys.bounds()).map(|(key, _)| key)
-    }
-
     /// Looks up the change that was in effect for `key` at `revision`.
     fn find(&self, live: &Live, key: &[u8], revision: i64) -> Found<'_> {
         let mut kept_from = None;
@@ -218,21 +213,13 @@ impl State {
         if revision < floor {
             return Err(not_kept(floor));
         }
-        let mut live = BTreeMap::new();
-        self.for_each_live(keys, 0, false, |record| {
-            live.insert(record.shared_key().clone(), record.clone());
-            ControlFlow::Continue(())
-        });
-        let deleted: Vec<Key> = self.change_log.deleted_keys(keys).cloned().collect();
+        let live = self.live.records(keys).map(|live| (live.key(), Some(live)));
+        let deleted = self.change_log.deleted.records(keys);
         let mut found = BTreeMap::new();
-        for (key, live) in live
-            .iter()
-            .map(|(key, live)| (key, Some(live)))
-            .chain(deleted.iter().map(|key| (key, None)))
-        {
+        for (key, live) in live.chain(deleted.map(|tombstone| (tombstone.key(), None))) {
             let record = match live {
                 Some(live) if live.mod_revision() <= revision => live.clone(),
-                _ => match self.change_log.find(&self.live, key.as_bytes(), revision) {
+                _ => match self.change_log.find(&self.live, key, revision) {
                     Found::Change(change) if change.record.is_tombstone() => continue,
                     Found::Change(change) => change.record.clone(),
                     Found::NotYet => continue,
@@ -248,7 +235,7 @@ impl State {
                 },
             };
             if !record.is_transient(self.feature_level) {
-                found.insert(key.clone(), record);
+                found.insert(key, record);
             }
         }
         Ok(found.into_values().collect())

@@ -88,7 +88,7 @@ impl Edit<'_> {
     pub fn touch(&mut self, path: &Key) {
         self.needs_revision = true;
         let key = self.key_of(path);
-        if let Some(live) = self.state.live.get(&key) {
+        if let Some(live) = self.state.live.get(key.as_bytes()) {
             let unchanged = || Some((live.value_bytes(), live.lease()));
             self.writes.entry(key).or_insert_with(unchanged);
         }
@@ -98,7 +98,7 @@ impl Edit<'_> {
     pub fn delete(&mut self, path: &Key) {
         self.needs_revision = true;
         let key = self.key_of(path);
-        if self.state.live.contains_key(&key) {
+        if self.state.live.contains_key(key.as_bytes()) {
             self.writes.insert(key, None);
         } else {
             self.writes.remove(&key);
@@ -110,7 +110,7 @@ impl Edit<'_> {
         let key = self.key_of(path);
         match self.writes.get(&key) {
             Some(write) => write.as_ref().map(|(value, _)| &value[..]),
-            None => self.state.live.get(&key).map(Record::value),
+            None => self.state.live.get(key.as_bytes()).map(Record::value),
         }
     }
 

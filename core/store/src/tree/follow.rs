@@ -108,7 +108,7 @@ impl Tree {
             node.set_record(Some(record));
             node.mzxid = changed.zxid;
             node.version = i32::try_from(record.version() - 1).unwrap_or(i32::MAX);
-            self.add(&shared(&path, record.shared_key()), node, &created);
+            self.add(&shared(&path, &record.to_key()), node, &created);
         }
     }
 }

@@ -13,7 +13,7 @@ use super::{Node, Tree, is_valid_prefix};
 use crate::key::Key;
 use crate::loader::LoadError;
 use crate::map::Map;
-use crate::record::Record;
+use crate::record::{Record, RecordMap};
 
 /// The settings of a tree in a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Tree {
         Ok(Tree::without_nodes(header, revision))
     }
 
-    pub fn load_node(&mut self, live: &Map<Key, Record>, item: NodeItem<'_>) -> Result<(), LoadError> {
+    pub fn load_node(&mut self, live: &RecordMap, item: NodeItem<'_>) -> Result<(), LoadError> {
         let NodeItem { path, node } = item;
         check(self.prefix.allows(path), path, "the path is invalid")?;
         check(!self.nodes.contains_key(path), path, "it is duplicated")?;
@@ -98,21 +98,18 @@ impl Tree {
             };
             triomphe::Arc::make_mut(parent).children += 1;
         }
-        let path = record.map_or_else(
-            || Key::copy_from(path),
-            |record| shared(path, record.shared_key()),
-        );
+        let path = record.map_or_else(|| Key::copy_from(path), |record| shared(path, &record.to_key()));
         self.store(&path, node);
         Ok(())
     }
 
     /// See [`StateLoader::derive_nodes`](crate::StateLoader::derive_nodes).
-    pub fn derive_nodes(&mut self, live: &Map<Key, Record>, time_unix_ms: i64) {
+    pub fn derive_nodes(&mut self, live: &RecordMap, time_unix_ms: i64) {
         let mut derived = Tree::new(self.prefix.as_bytes());
         derived.zxid_offset = self.zxid_offset;
         derived.events = self.events.clone();
         derived.deleted = self.deleted.clone();
-        for (_, record) in live.iter() {
+        for record in live.iter() {
             derived.put_key(record, time_unix_ms, Source::Keys);
         }
         derived.cursor = None;
@@ -120,7 +117,7 @@ impl Tree {
     }
 
     /// See [`StateLoader::outdated_node`](crate::StateLoader::outdated_node).
-    pub fn merge_node(&mut self, live: &Map<Key, Record>, item: NodeItem<'_>, saved_revision: i64) {
+    pub fn merge_node(&mut self, live: &RecordMap, item: NodeItem<'_>, saved_revision: i64) {
         let NodeItem { path, mut node } = item;
         if node.is_pinned && self.prefix.allows(path) {
             self.imply(path, &self.stamp(saved_revision, node.ctime, Source::Nodes));
@@ -146,11 +143,8 @@ impl Tree {
     }
 
     /// Checks that no node is missing or superfluous.
-    pub fn check_loaded(&self, live: &Map<Key, Record>) -> Result<(), LoadError> {
-        let keys = live
-            .iter()
-            .map(|(key, _)| key.as_bytes())
-            .filter(|key| self.covers(key));
+    pub fn check_loaded(&self, live: &RecordMap) -> Result<(), LoadError> {
+        let keys = live.iter().map(Record::key).filter(|key| self.covers(key));
         let paths = keys.filter_map(|key| self.prefix.path_of(key));
         for path in paths.chain(BUILT_IN.map(Into::into)) {
             check(self.nodes.contains_key(&*path), &path, "it is missing")?;

@@ -6,13 +6,30 @@ use proptest::prelude::*;
 use super::node::{Node, WIDTH};
 use super::*;
 
-/// Small enough for changes to collide, and large enough for a tree of three levels.
+/// Small enough for changes to collide, and large enough for a tree of four levels.
 const KEYS: u16 = 4_000;
+
+type Pairs = BTree<(u16, u32)>;
+
+fn of_keys(keys: impl Iterator<Item = u16>) -> Pairs {
+    let mut map = Pairs::default();
+    keys.for_each(|key| assert_eq!(map.insert((key, 0)), None));
+    map
+}
+
+fn value_of(entry: Option<(u16, u32)>) -> Option<u32> {
+    entry.map(|(_, value)| value)
+}
+
+fn parts((key, value): &(u16, u32)) -> (&u16, &u32) {
+    (key, value)
+}
 
 #[derive(Clone, Debug)]
 enum Step {
     Insert(u16, u32),
     Remove(u16),
+    RemoveFirst(usize),
     Replace(u16, u32),
     /// Inserts or removes a run of keys, one at a time.
     Run {
@@ -42,25 +59,28 @@ fn step() -> impl Strategy<Value = Step> {
         2 => btree_map(key.clone(), any::<Option<u32>>(), 0..300).prop_map(Step::Update),
         2 => (key.clone(), key, any::<Option<u32>>())
             .prop_map(|(from, to, value)| Step::UpdateRange { from, to, value }),
+        1 => prop_oneof![0..20usize, 0..2_000usize].prop_map(Step::RemoveFirst),
         1 => Just(Step::Share),
     ]
 }
 
-fn apply(map: &mut Map<u16, u32>, model: &mut BTreeMap<u16, u32>, step: &Step) {
+fn apply(map: &mut Pairs, model: &mut BTreeMap<u16, u32>, step: &Step) {
     match step {
-        Step::Insert(key, value) => assert_eq!(map.insert(*key, *value), model.insert(*key, *value)),
-        Step::Remove(key) => assert_eq!(map.remove(key), model.remove(key)),
+        Step::Insert(key, value) => {
+            assert_eq!(value_of(map.insert((*key, *value))), model.insert(*key, *value))
+        }
+        Step::Remove(key) => assert_eq!(value_of(map.remove(key)), model.remove(key)),
         Step::Replace(key, value) => {
-            let (mine, models) = (map.get_mut(key), model.get_mut(key));
+            let (mine, models) = (map.get_mut(key).map(|(_, value)| value), model.get_mut(key));
             assert_eq!(mine, models);
             mine.into_iter().chain(models).for_each(|old| *old = *value);
         }
         Step::Run { from, count, insert } => {
             for key in (*from..KEYS).take(usize::from(*count)) {
                 if *insert {
-                    assert_eq!(map.insert(key, 0), model.insert(key, 0));
+                    assert_eq!(value_of(map.insert((key, 0))), model.insert(key, 0));
                 } else {
-                    assert_eq!(map.remove(&key), model.remove(&key));
+                    assert_eq!(value_of(map.remove(&key)), model.remove(&key));
                 }
             }
         }
@@ -68,22 +88,30 @@ fn apply(map: &mut Map<u16, u32>, model: &mut BTreeMap<u16, u32>, step: &Step) {
         Step::UpdateRange { from, to, value } => {
             update(map, model, (*from..*to).map(|key| (key, *value)).collect());
         }
+        Step::RemoveFirst(count) => {
+            map.remove_first(*count);
+            *model = std::mem::take(model).into_iter().skip(*count).collect();
+        }
         Step::Share => {}
     }
 }
 
-fn update(map: &mut Map<u16, u32>, model: &mut BTreeMap<u16, u32>, changes: BTreeMap<u16, Option<u32>>) {
+fn update(map: &mut Pairs, model: &mut BTreeMap<u16, u32>, changes: BTreeMap<u16, Option<u32>>) {
     for (key, value) in &changes {
         match value {
             Some(value) => model.insert(*key, *value),
             None => model.remove(key),
         };
     }
-    map.update(changes);
+    map.update(
+        changes
+            .into_iter()
+            .map(|(key, value)| value.map_or(Change::Remove(key), |value| Change::Put((key, value)))),
+    );
 }
 
 /// Checks the invariants below a node whose keys are within the bounds; returns its depth and length.
-fn check(node: &Node<u16, u32>, least: u16, end: u16) -> (usize, usize) {
+fn check(node: &Node<(u16, u32)>, least: u16, end: u16) -> (usize, usize) {
     match node {
         Node::Leaf(leaf) => {
             assert!(!leaf.is_empty());
@@ -92,13 +120,14 @@ fn check(node: &Node<u16, u32>, least: u16, end: u16) -> (usize, usize) {
             (1, leaf.len())
         }
         Node::Branch(branch) => {
-            assert!(!branch.is_empty());
+            assert!(!branch.children.is_empty());
             let mut depths = Vec::new();
             let mut len = 0;
-            for (at, child) in branch.iter().enumerate() {
-                let end = branch.get(at + 1).map_or(end, |next| next.least);
-                assert!((least..end).contains(&child.least));
-                let (depth, child_len) = check(&child.node, child.least, end);
+            for (at, child) in branch.children.iter().enumerate() {
+                let end = branch.least(at + 1).map_or(end, |next| *next);
+                let start = *branch.least(at).unwrap();
+                assert!((least..end).contains(&start));
+                let (depth, child_len) = check(&child.node, start, end);
                 assert_eq!(child_len, child.len);
                 depths.push(depth);
                 len += child_len;
@@ -109,18 +138,18 @@ fn check(node: &Node<u16, u32>, least: u16, end: u16) -> (usize, usize) {
     }
 }
 
-fn assert_matches_model(map: &Map<u16, u32>, model: &BTreeMap<u16, u32>) {
+fn assert_matches_model(map: &Pairs, model: &BTreeMap<u16, u32>) {
     assert_eq!(map.len(), model.len());
     if let Some(root) = &map.root {
         let (_, len) = check(root, 0, u16::MAX);
         assert_eq!(len, model.len());
-        assert!(!matches!(root, Node::Branch(branch) if branch.len() < 2));
+        assert!(!matches!(root, Node::Branch(branch) if branch.children.len() < 2));
     }
-    assert!(map.iter().eq(model.iter()));
-    assert!(map.iter().rev().eq(model.iter().rev()));
+    assert!(map.iter().map(parts).eq(model.iter()));
+    assert!(map.iter().map(parts).rev().eq(model.iter().rev()));
     let mut finder = map.finder();
     for key in (0..KEYS).chain((0..KEYS).rev().step_by(7)) {
-        assert_eq!(finder.get(&key), model.get(&key));
+        assert_eq!(finder.get(&key).map(parts), model.get_key_value(&key));
     }
 }
 
@@ -130,7 +159,7 @@ proptest! {
         steps in vec(step(), 0..40),
         ranges in vec((0..KEYS, 0..KEYS, any::<[bool; 2]>(), 0..100usize), 5),
     ) {
-        let (mut map, mut model) = (Map::default(), BTreeMap::new());
+        let (mut map, mut model) = (Pairs::default(), BTreeMap::new());
         let mut versions = Vec::new();
         for step in &steps {
             if matches!(step, Step::Share) {
@@ -145,7 +174,7 @@ proptest! {
                 let start = if *after { Bound::Excluded(one.min(other)) } else { Bound::Included(one.min(other)) };
                 // An excluded start at an excluded end is an error in the model.
                 let end = if *with || one == other { Bound::Included(one.max(other)) } else { Bound::Excluded(one.max(other)) };
-                let (mut mine, mut models) = (map.range::<u16, _>((start, end)), model.range::<u16, _>((start, end)));
+                let (mut mine, mut models) = (map.range::<u16, _>((start, end)).map(parts), model.range::<u16, _>((start, end)));
                 prop_assert_eq!(mine.len(), models.clone().count());
                 for _ in 0..*from_back {
                     prop_assert_eq!(mine.next_back(), models.next_back());
@@ -156,22 +185,38 @@ proptest! {
     }
 }
 
+fn count_leaves(node: &Node<(u16, u32)>) -> usize {
+    match node {
+        Node::Leaf(_) => 1,
+        Node::Branch(branch) => branch
+            .children
+            .iter()
+            .map(|child| count_leaves(&child.node))
+            .sum(),
+    }
+}
+
 #[test]
 fn growth_at_the_end_fills_the_nodes() {
-    let map: Map<u16, u32> = (0..KEYS).map(|key| (key, 0)).collect();
-    let Some(Node::Branch(root)) = &map.root else {
+    let Some(Node::Branch(root)) = of_keys(0..KEYS).root else {
         panic!("there are more entries than a leaf holds")
     };
-    assert!(
-        root[..root.len() - 1]
-            .iter()
-            .all(|child| child.len == WIDTH * WIDTH)
-    );
+    assert_eq!(root.children[0].len, WIDTH.pow(3));
+}
+
+#[test]
+fn runs_of_keys_fill_most_leaves() {
+    let interleaved = of_keys((0..KEYS).map(|number| number % 4 * KEYS + number / 4));
+    let descending = of_keys((0..WIDTH as u16).chain((WIDTH as u16..KEYS).rev()));
+    for map in [interleaved, descending] {
+        let slots = count_leaves(map.root.as_ref().unwrap()) * WIDTH;
+        assert!(slots < map.len() * 5 / 4, "{slots} slots");
+    }
 }
 
 #[test]
 fn inverted_bounds_give_an_empty_range() {
-    let map: Map<u16, u32> = (0..100).map(|key| (key, 0)).collect();
+    let map = of_keys(0..100);
     let (start, end) = (70, 30);
     assert_eq!(map.range(start..end).count(), 0);
 }
