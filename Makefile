@@ -22,7 +22,7 @@ help:
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
-	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE=short, full or zookeeper)."
+	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/performance.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 
 setup:

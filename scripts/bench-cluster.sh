@@ -1,15 +1,20 @@
 #!/usr/bin/env bash
-# Runs the same load against three members of cfgstored and three of Debian's etcd, in turns. Prints throughput, latency,
-# and the servers' CPU time and memory. Absolute figures depend on the machine, so compare the ratios.
-# Puts are also measured with TLS for clients and peers, as a user without the root role.
-# A second table compares cfgstored with three servers of ZooKeeper, both over ZooKeeper's protocol.
-# usage: bench-cluster.sh [short|full|zookeeper]
-# short takes a few minutes; full runs longer and loads a million keys; zookeeper measures only the second table.
+# Measures three members of cfgstored beside Debian's etcd, the newest etcd and ZooKeeper, and compares the ratios with
+# their targets. docs/performance.md lists the sections and explains the method.
+# usage: bench-cluster.sh [smoke|short|full] [alone] [SECTION…]
 # CFGSTORE_BUILD_DIR is the directory with a release build of cfgstored (default: build/).
 set -euo pipefail
 cd "$(dirname "$0")/.."
+root=$PWD
 CFGSTORE_BUILD_DIR=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
-export CFGSTORE_BUILD_DIR
-tests/foreign/zookeeper/fetch.sh zookeeper
+CFGSTORE_FOREIGN_DIR=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}")
+export CFGSTORE_BUILD_DIR CFGSTORE_FOREIGN_DIR
+
+if [[ " $* " != *" alone "* ]]; then
+    tests/foreign/zookeeper/fetch.sh zookeeper
+    # Like etcd's releases, and unlike the programs of foreign.sh, this build is optimised.
+    (cd tests/foreign/etcd && CGO_ENABLED=0 "$root/scripts/go.sh" build -gcflags=all=-dwarf=false -ldflags=-w \
+        -o "$CFGSTORE_FOREIGN_DIR/etcd/etcd" go.etcd.io/etcd/server/v3)
+fi
 cargo build --locked --release --quiet -p cfgstore-tests --bin bench-cluster
-"${CARGO_TARGET_DIR:-target}/release/bench-cluster" "${1:-short}"
+exec "${CARGO_TARGET_DIR:-target}/release/bench-cluster" "$@"

@@ -68,7 +68,7 @@ fn lagging_follower(compact: bool) {
         ],
     );
     let options = match kind {
-        Kind::Etcd => HEAVY,
+        Kind::Etcd | Kind::NewestEtcd => HEAVY,
         Kind::Cfgstored => LoadOptions::default(),
     };
     let load = Load::without_watchers(&cluster.endpoints(), options);

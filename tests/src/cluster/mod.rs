@@ -28,6 +28,8 @@ pub enum Kind {
     Cfgstored,
     /// The `etcd` of the search path.
     Etcd,
+    /// The newest release of etcd, which only `scripts/bench-cluster.sh` builds.
+    NewestEtcd,
 }
 
 impl Kind {
@@ -41,9 +43,11 @@ impl Kind {
         }
     }
 
-    fn program(self) -> PathBuf {
+    /// Returns the path of the program, or its name in the search path.
+    pub fn program(self) -> PathBuf {
         match self {
             Kind::Etcd => PathBuf::from("etcd"),
+            Kind::NewestEtcd => crate::host::foreign("etcd/etcd"),
             Kind::Cfgstored => crate::host::build_dir().join("cfgstored"),
         }
     }
@@ -435,11 +439,16 @@ impl Cluster {
         });
     }
 
-    /// Returns the sum of all samples of a member's metric, or 0 if the metric does not exist.
+    /// Returns one of a member's [`metrics`](Cluster::metrics).
+    pub fn metric(&self, index: usize, name: &str) -> f64 {
+        self.metrics(index, [name])[0]
+    }
+
+    /// Returns the sum of all samples of each named metric of a member, or 0 if the metric does not exist.
     ///
     /// # Panics
     /// Panics if the member does not respond.
-    pub fn metric(&self, index: usize, name: &str) -> f64 {
+    pub fn metrics<const N: usize>(&self, index: usize, names: [&str; N]) -> [f64; N] {
         let url = self.members[index].client_url();
         let text = match url.strip_prefix("http://") {
             Some(address) => {
@@ -449,12 +458,14 @@ impl Cluster {
             }
             None => crate::host::succeed(self.curl_command().arg(format!("{url}/metrics"))),
         };
-        let values = text.lines().filter_map(|line| {
-            let rest = line.strip_prefix(name)?;
-            matches!(rest.chars().next(), Some(' ' | '{'))
-                .then_some(rest.rsplit(' ').next()?.parse::<f64>().ok()?)
-        });
-        values.sum()
+        names.map(|name| {
+            let values = text.lines().filter_map(|line| {
+                let rest = line.strip_prefix(name)?;
+                matches!(rest.chars().next(), Some(' ' | '{'))
+                    .then_some(rest.rsplit(' ').next()?.parse::<f64>().ok()?)
+            });
+            values.sum()
+        })
     }
 
     /// Returns the index of a running follower.

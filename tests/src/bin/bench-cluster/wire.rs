@@ -3,7 +3,7 @@
 
 use std::io;
 
-use cfgstore_tests::Cluster;
+use cfgstore_tests::{Cluster, TIMEOUT};
 use cfgstore_tls::Connector;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The flow-control window, large enough never to block a server.
 const WINDOW: u32 = 1 << 30;
+const MAX_REQUEST_BYTES: i64 = 512;
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -108,22 +109,27 @@ impl Connection {
     }
 
     fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-        self.output.extend(&(payload.len() as u32).to_be_bytes()[1..]);
-        self.output.extend([kind, flags]);
-        self.output.extend(stream.to_be_bytes());
+        self.frame_header(kind, flags, stream, payload.len());
         self.output.extend(payload);
     }
 
-    /// Returns whether a request of this size fits into the send window.
-    pub fn can_send(&self, bytes: usize) -> bool {
-        self.window >= bytes as i64 + 5
+    fn frame_header(&mut self, kind: u8, flags: u8, stream: u32, length: usize) {
+        self.output.extend(&(length as u32).to_be_bytes()[1..]);
+        self.output.extend([kind, flags]);
+        self.output.extend(stream.to_be_bytes());
+    }
+
+    /// Returns whether another request fits into the send window.
+    pub fn can_send(&self) -> bool {
+        self.window >= MAX_REQUEST_BYTES
     }
 
     /// Queues a call, and returns its stream. With `more`, the request stream stays open.
     pub fn call(&mut self, message: &[u8], more: bool) -> u32 {
         let stream = self.next_stream;
         self.next_stream += 2;
-        let mut block = vec![0x83, 0x86 + u8::from(self.endpoint.tls.is_some())]; // POST, http or https
+        let mut block = Vec::with_capacity(8);
+        block.extend([0x83, 0x86 + u8::from(self.endpoint.tls.is_some())]); // POST, http or https
         if stream == 1 {
             let mut indexed = |name: &[u8], value: &str| {
                 block.extend(name);
@@ -143,12 +149,11 @@ impl Connection {
             block.extend([0xc1, 0xc0, 0xbf, 0xbe]); // the same, newest last
         }
         self.frame(HEADERS, END_HEADERS, stream, &block);
-        let mut data = Vec::with_capacity(message.len() + 5);
-        data.push(0);
-        data.extend((message.len() as u32).to_be_bytes());
-        data.extend(message);
-        self.window -= data.len() as i64;
-        self.frame(DATA, if more { 0 } else { END_STREAM }, stream, &data);
+        self.frame_header(DATA, if more { 0 } else { END_STREAM }, stream, message.len() + 5);
+        self.output.push(0);
+        self.output.extend((message.len() as u32).to_be_bytes());
+        self.output.extend(message);
+        self.window -= message.len() as i64 + 5;
         stream
     }
 
@@ -162,9 +167,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits for input and calls `arrived` for the complete frames in it.
+    /// Waits for input and calls `arrived` for the complete frames in it. Fails after [`TIMEOUT`].
     pub async fn receive(&mut self, mut arrived: impl FnMut(Arrival<'_>)) -> io::Result<()> {
-        if self.stream.read_buf(&mut self.input).await? == 0 {
+        if tokio::time::timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await?? == 0 {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
                 "the server closed the connection",
