@@ -49,7 +49,6 @@ use cfgstore_proto::etcdserverpb::cluster_server::ClusterServer;
 use cfgstore_proto::etcdserverpb::kv_server::KvServer;
 use cfgstore_proto::etcdserverpb::lease_server::LeaseServer;
 use cfgstore_proto::etcdserverpb::maintenance_server::MaintenanceServer;
-use cfgstore_proto::etcdserverpb::watch_server::WatchServer;
 use cfgstore_proto::grpc::health::v1::health_server::HealthServer;
 use cfgstore_proto::v3electionpb::election_server::ElectionServer;
 use cfgstore_proto::v3lockpb::lock_server::LockServer;
@@ -57,7 +56,6 @@ use prost::Message;
 use tonic::service::Routes;
 use tonic::{Response, Status};
 
-pub(crate) use encoding::LargeMessageSignal;
 pub(crate) use gate::CALL_TIMEOUT;
 pub(crate) use hosts::{Hosts, share_roster};
 pub(crate) use kv::mismatch;
@@ -134,7 +132,7 @@ pub(crate) fn routes(
     let mut routes = Routes::builder();
     routes
         .add_service(KvServer::new(kv).max_decoding_message_size(limit))
-        .add_service(WatchServer::new(WatchService(ctx.clone())).max_decoding_message_size(limit))
+        .add_service(WatchService(ctx.clone()))
         .add_service(LeaseServer::new(lease::Leases(ctx.clone())).max_decoding_message_size(limit))
         .add_service(LockServer::new(lock::Locks(ctx.clone())).max_decoding_message_size(limit))
         .add_service(

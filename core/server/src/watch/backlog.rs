@@ -6,21 +6,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use cfgstore_proto::mvccpb::{Event, KeyValue};
-
 /// Maximum size of the queued events per stream, per connection and per member.
 pub(super) const MAX_STREAM_BYTES: usize = 1 << 20;
 const MAX_CONNECTION_BYTES: usize = 8 << 20;
 const MAX_MEMBER_BYTES: usize = 128 << 20;
-
-/// Overhead of an event in addition to its keys and values.
-const EVENT_COST_BYTES: usize = 256;
-
-/// Estimates the size of an event in memory, which is similar to its encoded size.
-pub(super) fn event_bytes(event: &Event) -> usize {
-    let bytes = |kv: &Option<KeyValue>| kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
-    EVENT_COST_BYTES + bytes(&event.kv) + bytes(&event.prev_kv)
-}
 
 /// The size of the queued events of one connection or one member.
 #[derive(Debug, Default)]

@@ -2,11 +2,10 @@
 
 use std::iter::Peekable;
 
-use cfgstore_proto::mvccpb::Event;
 use cfgstore_store::{Changes, CommandError, Record, State};
 
-use super::backlog::event_bytes;
-use super::spec::{self, Spec};
+use super::event::SharedEvent;
+use super::spec::Spec;
 
 /// Maximum number of revisions with events in one response (as in etcd).
 const MAX_REVISIONS: usize = 1_000;
@@ -27,28 +26,32 @@ pub(super) struct Reader {
     next_revision: i64,
     /// Set while the reader is paused within a revision.
     walk: Option<Walk>,
-    /// Set from [`Step::Large`] until the next step.
-    is_large: bool,
 }
 
 /// The result of one step.
 pub(super) enum Step {
     /// The events of complete revisions before `next_revision`, where the next step continues.
-    Read { events: Vec<Event>, next_revision: i64 },
+    Read {
+        events: Vec<SharedEvent>,
+        next_revision: i64,
+    },
     /// The step paused within a revision.
     Unfinished,
-    /// The response is very large. The next step builds all of it, and must not run on the runtime thread.
-    Large,
+    /// The response is very large. It must be read on a worker thread, and a new reader continues after it.
+    Large(Box<LargeRead>),
     /// The next revision of the watch was compacted. History starts at `compact_revision`.
     Compacted { compact_revision: i64 },
 }
+
+/// The history for one very large response.
+pub(super) struct LargeRead(Walk);
 
 struct Walk {
     state: State,
     changes: Peekable<Changes>,
     /// The revision of the last scanned record.
     revision: i64,
-    events: Vec<Event>,
+    events: Vec<SharedEvent>,
     /// Number of revisions in `events`.
     revisions: usize,
     bytes: usize,
@@ -63,13 +66,7 @@ impl Reader {
         Reader {
             next_revision,
             walk: None,
-            is_large: false,
         }
-    }
-
-    /// Returns whether the last step returned [`Step::Large`].
-    pub fn is_large(&self) -> bool {
-        self.is_large
     }
 
     /// Reads complete revisions until history ends or one response is full.
@@ -85,9 +82,7 @@ impl Reader {
                 Err(_) => return self.end(Vec::new(), self.next_revision),
             },
         };
-        let is_large = std::mem::take(&mut self.is_large);
-        let max_scanned = if is_large { usize::MAX } else { MAX_SCANNED };
-        for _ in 0..max_scanned {
+        for _ in 0..MAX_SCANNED {
             if let Some(next) = walk.next_revision()
                 && (walk.is_full() || walk.was_paused)
             {
@@ -97,12 +92,12 @@ impl Reader {
                 let next = self.next_revision.max(walk.state.revision() + 1);
                 return self.end(walk.events, next);
             };
-            if !is_large && walk.bytes > LARGE_BYTES {
-                // Start again later, so that watches hold no events while they wait for a worker. Keeping the state
-                // protects the revision from compaction.
-                self.walk = walk.state.changes(self.next_revision).ok().map(Walk::new);
-                self.is_large = true;
-                return Step::Large;
+            // Start again later, so that watches hold no events while they wait for a worker. The state that
+            // `changes` keeps protects the revision from compaction.
+            if walk.bytes > LARGE_BYTES
+                && let Ok(changes) = walk.state.changes(self.next_revision)
+            {
+                return Step::Large(Box::new(LargeRead(Walk::new(changes))));
             }
             walk.visit(&record, spec);
         }
@@ -116,11 +111,29 @@ impl Reader {
         }
     }
 
-    fn end(&mut self, events: Vec<Event>, next_revision: i64) -> Step {
+    fn end(&mut self, events: Vec<SharedEvent>, next_revision: i64) -> Step {
         self.next_revision = next_revision;
         Step::Read {
             events,
             next_revision,
+        }
+    }
+}
+
+impl LargeRead {
+    /// Returns the events of the response, and the revision at which the watch continues.
+    pub fn read(self, spec: &Spec) -> (Vec<SharedEvent>, i64) {
+        let LargeRead(mut walk) = self;
+        loop {
+            if let Some(next) = walk.next_revision()
+                && walk.is_full()
+            {
+                return (walk.events, next);
+            }
+            match walk.changes.next() {
+                Some(record) => walk.visit(&record, spec),
+                None => return (walk.events, walk.state.revision() + 1),
+            }
         }
     }
 }
@@ -155,13 +168,13 @@ impl Walk {
             return;
         }
         let with_previous = spec.prev_kv && self.previous_bytes < MAX_PREVIOUS_BYTES;
-        let event = spec::event(&self.state, record, with_previous);
-        self.previous_bytes += event.prev_kv.as_ref().map_or(0, |previous| previous.value.len());
-        self.bytes += event_bytes(&event);
+        let event = SharedEvent::new(&self.state, record, with_previous);
+        self.previous_bytes += event.previous_bytes();
+        self.bytes += event.cost_bytes();
         let is_first = self
             .events
             .last()
-            .is_none_or(|last| spec::revision(last) != self.revision);
+            .is_none_or(|last| last.revision() != self.revision);
         self.revisions += usize::from(is_first);
         self.events.push(event);
     }

@@ -3,20 +3,21 @@
 use std::collections::HashMap;
 use std::iter::Peekable;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
-use cfgstore_proto::mvccpb::Event;
 use cfgstore_store::{Changes, KeyRange, Record, State};
-use tokio::sync::oneshot;
+use foldhash::fast::FixedState;
+use tokio::sync::{oneshot, watch};
 
-use super::backlog::{MAX_STREAM_BYTES, WaitingBytes, event_bytes};
+use super::backlog::{MAX_STREAM_BYTES, WaitingBytes};
+use super::event::SharedEvent;
 use super::index::Index;
 use super::interest::{Interest, Touched};
 use super::queue::{Item, MAX_QUEUED_EVENTS, Queue};
-use super::spec::{self, Spec};
+use super::spec::Spec;
 
 /// Number of scanned records plus collected events after which the hub yields to other tasks.
 const SLICE_WORK: usize = 4_096;
@@ -36,13 +37,16 @@ pub(crate) struct Hub {
 struct Inner {
     /// All events up to this revision have been dispatched.
     dispatched: i64,
+    /// Set while nothing needs events. `dispatched` is then outdated.
+    parked: Option<Parked>,
     /// The scan in progress, while the hub has yielded.
     walk: Option<Walk>,
     /// States from before compactions that removed undispatched events, oldest first.
     uncompacted: Vec<State>,
     last_id: u64,
     index: Index,
-    synced: HashMap<u64, Synced>,
+    /// Clients do not choose these ids, so a fast hash function is safe.
+    synced: HashMap<u64, Synced, FixedState>,
     interested: HashMap<u64, Interested>,
     deletions: HashMap<Bytes, HashMap<u64, oneshot::Sender<()>>>,
     /// Number of watches, including those that are behind.
@@ -54,13 +58,21 @@ struct Inner {
     matched: Vec<u64>,
 }
 
+/// What a parked hub needs in order to resume.
+#[derive(Debug)]
+struct Parked {
+    applied: watch::Receiver<i64>,
+    /// Dropping this wakes the hub's task.
+    _resume: oneshot::Sender<()>,
+}
+
 /// A scan of new history. It can pause within a revision, because a revision can have any number of records.
 struct Walk {
     state: State,
     changes: Peekable<Changes>,
     /// The revision of the last scanned record.
     revision: i64,
-    /// The watches that have unsent events. `bytes` is the total size of these events.
+    /// The watches that have unsent events. `bytes` is the size of these events, each counted once.
     touched: Vec<u64>,
     bytes: usize,
 }
@@ -82,7 +94,7 @@ struct Synced {
     min_revision: i64,
     queue: Arc<Queue>,
     /// Events that were collected but not sent yet.
-    gathered: Vec<Event>,
+    gathered: Vec<SharedEvent>,
     gathered_bytes: usize,
 }
 
@@ -110,11 +122,12 @@ impl Hub {
     pub fn new(revision: i64, max_watches: usize) -> Hub {
         let inner = Inner {
             dispatched: revision,
+            parked: None,
             walk: None,
             uncompacted: Vec::new(),
             last_id: 0,
             index: Index::default(),
-            synced: HashMap::new(),
+            synced: HashMap::default(),
             interested: HashMap::new(),
             deletions: HashMap::new(),
             watches: 0,
@@ -128,6 +141,41 @@ impl Hub {
         }
     }
 
+    /// Waits until there may be events to dispatch. Returns `false` if `applied` was closed.
+    ///
+    /// While nothing needs events, the hub parks, so that writes do not wake the serving thread.
+    pub async fn wait(&self, applied: &mut watch::Receiver<i64>) -> bool {
+        let Some(resumed) = self.park_if_idle(applied) else {
+            return applied.changed().await.is_ok();
+        };
+        let _ = resumed.await;
+        true
+    }
+
+    fn park_if_idle(&self, applied: &watch::Receiver<i64>) -> Option<oneshot::Receiver<()>> {
+        let mut inner = self.inner.lock().ignore_poison();
+        let holds_states = inner.walk.is_some() || !inner.uncompacted.is_empty();
+        if inner.watches > 0 || !inner.deletions.is_empty() || holds_states {
+            return None;
+        }
+        let (resume, resumed) = oneshot::channel();
+        inner.parked = Some(Parked {
+            applied: applied.clone(),
+            _resume: resume,
+        });
+        Some(resumed)
+    }
+
+    /// Locks the hub, and resumes it if it is parked. It skips only revisions that are already published, so
+    /// a state that the caller reads afterwards contains them.
+    fn resume(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = self.inner.lock().ignore_poison();
+        if let Some(parked) = inner.parked.take() {
+            inner.dispatched = inner.dispatched.max(*parked.applied.borrow());
+        }
+        inner
+    }
+
     /// Returns the member-wide counter of queued event bytes.
     pub(super) fn waiting(&self) -> &Arc<WaitingBytes> {
         &self.waiting
@@ -135,7 +183,7 @@ impl Hub {
 
     /// Registers a watch. If the watch limit is reached, returns the limit as the error.
     pub(super) fn admit(&self) -> Result<Admission, usize> {
-        let mut inner = self.inner.lock().ignore_poison();
+        let mut inner = self.resume();
         if inner.watches >= inner.max_watches {
             return Err(inner.max_watches);
         }
@@ -204,12 +252,12 @@ impl Hub {
 
     /// Returns the revision up to which all events were dispatched to synced watches.
     pub fn dispatched(&self) -> i64 {
-        self.inner.lock().ignore_poison().dispatched
+        self.resume().dispatched
     }
 
     /// Resolves when `key` is deleted after this call.
     pub fn deletion(&self, key: &Bytes) -> Deletion {
-        let mut inner = self.inner.lock().ignore_poison();
+        let mut inner = self.resume();
         inner.last_id += 1;
         let id = inner.last_id;
         let (deleted, waiting) = oneshot::channel();
@@ -239,7 +287,7 @@ impl Hub {
     /// Keeps the state before a compaction to `revision`, so that synced watches still receive the compacted
     /// events.
     pub fn compacting(&self, before: &State, revision: i64) {
-        let mut inner = self.inner.lock().ignore_poison();
+        let mut inner = self.resume();
         // Otherwise the compaction removes only dispatched events.
         if revision > inner.dispatched + 1 {
             inner.uncompacted.push(before.clone());
@@ -323,7 +371,7 @@ impl Inner {
         let mut matched = std::mem::take(&mut self.matched);
         matched.clear();
         self.index.watching(record.key(), |id| matched.push(id));
-        // Each form of the event is built once. Cloning it only increments reference counts.
+        // Each form of the event is built once. Cloning it only increments a reference count.
         let (mut plain, mut with_prev) = (None, None);
         let mut count = 0;
         for id in &matched {
@@ -342,8 +390,9 @@ impl Inner {
                 &mut plain
             };
             let (event, bytes) = made.get_or_insert_with(|| {
-                let event = spec::event(&walk.state, record, synced.spec.prev_kv);
-                let bytes = event_bytes(&event);
+                let event = SharedEvent::new(&walk.state, record, synced.spec.prev_kv);
+                let bytes = event.cost_bytes();
+                walk.bytes += bytes;
                 (event, bytes)
             });
             if synced.gathered.is_empty() {
@@ -351,11 +400,10 @@ impl Inner {
             }
             synced.gathered.push(event.clone());
             synced.gathered_bytes += *bytes;
-            walk.bytes += *bytes;
             count += 1;
             // The events already exceed the capacity of any queue, so stop collecting them.
             if synced.gathered.len() > MAX_QUEUED_EVENTS || synced.gathered_bytes > MAX_STREAM_BYTES {
-                let first = synced.gathered.first().map_or(0, spec::revision);
+                let first = synced.gathered.first().map_or(0, SharedEvent::revision);
                 self.fall_behind(*id, first);
             }
         }
@@ -374,7 +422,7 @@ impl Inner {
             let events = std::mem::take(&mut synced.gathered);
             let bytes = std::mem::take(&mut synced.gathered_bytes);
             // The id is listed twice, because the watch fell behind and caught up again.
-            let Some(first) = events.first().map(spec::revision) else {
+            let Some(first) = events.first().map(SharedEvent::revision) else {
                 continue;
             };
             let item = Item::Events {

@@ -1,19 +1,22 @@
 //! Tests of the hub with a store but no server.
 
 use std::sync::Arc;
+use std::task::Waker;
 
 use cfgstore_proto::etcdserverpb::WatchCreateRequest;
 use cfgstore_store::{
     Caller, Command, Compact, DeleteRange, Put, State, StateHeader, StateLoader, Store, codec,
 };
 use futures_util::FutureExt;
+use tokio::sync::watch;
 
 use super::backlog::MAX_STREAM_BYTES;
 use super::catch_up::{Reader, Step};
+use super::event::SharedEvent;
 use super::hub::{Admission, Hub};
 use super::interest::Interest;
 use super::queue::{Item, MAX_QUEUED_EVENTS, Queue};
-use super::spec::{self, Spec};
+use super::spec::Spec;
 
 fn apply(store: &mut Store, command: Command) {
     store.apply(0, &Caller::default(), &command).unwrap();
@@ -66,7 +69,7 @@ impl Watch {
     /// Returns the revisions of the queued events, and the revision at which the watch fell behind, if any.
     fn take(&self) -> (Vec<i64>, Option<i64>) {
         let mut revisions = Vec::new();
-        while let Some(item) = self.queue.pop() {
+        while let Some(item) = self.queue.pop(Waker::noop()) {
             match item {
                 Item::Events {
                     watch_id,
@@ -75,12 +78,12 @@ impl Watch {
                     events,
                 } => {
                     assert_eq!((watch_id, hub_id), (7, self.admission.id()));
-                    revisions.extend(events.iter().map(spec::revision));
+                    revisions.extend(events.iter().map(SharedEvent::revision));
                     assert!(revisions.last().is_some_and(|last| *last <= revision));
                 }
                 Item::Behind { next_revision, .. } => {
                     assert!(
-                        self.queue.pop().is_none(),
+                        self.queue.pop(Waker::noop()).is_none(),
                         "nothing comes after it has fallen behind"
                     );
                     return (revisions, Some(next_revision));
@@ -226,7 +229,7 @@ fn previous_values_count_towards_a_response() {
             panic!("there is a response after each step");
         };
         assert!((1..=3).contains(&events.len()), "{}", events.len());
-        assert!(events.iter().all(|event| event.prev_kv.is_some()));
+        assert!(events.iter().all(|event| event.previous_bytes() == 100_000));
         seen += events.len();
     }
 }
@@ -261,18 +264,13 @@ fn a_large_revision_is_announced_and_then_read_whole_despite_a_compaction() {
     assert!(matches!(last, Some(Step::Read { next_revision, .. }) if next_revision == deleted_at + 1));
 
     let mut reader = Reader::new(deleted_at);
-    assert!(matches!(reader.step(&store.state(), &spec), Step::Large));
+    let Step::Large(large) = reader.step(&store.state(), &spec) else {
+        panic!("the response is not announced as large");
+    };
     let revision = deleted_at + 1;
     apply(&mut store, Command::Compact(Compact { revision }));
-    let Step::Read {
-        events,
-        next_revision,
-    } = reader.step(&store.state(), &spec)
-    else {
-        panic!("the step after the announcement completes the response");
-    };
+    let (events, next_revision) = large.read(&spec);
     assert_eq!((events.len(), next_revision), (20_000, revision));
-    assert!(!reader.is_large());
 }
 
 #[test]
@@ -425,12 +423,13 @@ impl Follower {
         let mut reader = Reader::new(self.next);
         while self.behind && self.compacted.is_none() {
             match reader.step(state, &self.watch.spec) {
-                Step::Unfinished | Step::Large => {}
+                Step::Unfinished => {}
+                Step::Large(_) => panic!("the revisions are small"),
                 Step::Read {
                     events,
                     next_revision,
                 } => {
-                    self.seen.extend(events.iter().map(spec::revision));
+                    self.seen.extend(events.iter().map(SharedEvent::revision));
                     self.next = next_revision;
                     self.behind = self.next <= state.revision() || !self.watch.sync(hub, self.next);
                 }
@@ -546,4 +545,45 @@ fn an_interest_is_woken_only_by_changes_in_its_range() {
     drop(interest);
     assert_eq!(hub.counts().watches, 1);
     hub.interest(b"a", b"").unwrap();
+}
+
+#[test]
+fn an_idle_hub_ignores_writes_and_resumes_without_missing_one() {
+    let subscribers: [fn(&Hub) -> Box<dyn Send>; 3] = [
+        |hub| Box::new(hub.admit().unwrap()),
+        |hub| Box::new(hub.interest(b"k", b"").unwrap()),
+        |hub| Box::new(hub.deletion(&"k".into())),
+    ];
+    let hub = Hub::new(1, 10);
+    let (published, mut applied) = watch::channel(1);
+    for (subscribe, revision) in subscribers.into_iter().zip([10, 20, 30]) {
+        let mut waiting = Box::pin(hub.wait(&mut applied));
+        assert_eq!((&mut waiting).now_or_never(), None);
+        published.send_replace(revision);
+        assert_eq!((&mut waiting).now_or_never(), None);
+        let _subscriber = subscribe(&hub);
+        // This write arrives before the hub's task runs.
+        published.send_replace(revision + 1);
+        assert_eq!(waiting.now_or_never(), Some(true));
+        assert_eq!(hub.dispatched(), revision);
+        assert_eq!(hub.wait(&mut applied).now_or_never(), Some(true));
+    }
+}
+
+#[test]
+fn an_idle_hub_keeps_a_compacted_state_only_until_its_revisions_are_published() {
+    let mut store = Store::new();
+    let hub = Hub::new(1, 10);
+    let (published, mut applied) = watch::channel(1);
+    let mut waiting = Box::pin(hub.wait(&mut applied));
+    assert_eq!((&mut waiting).now_or_never(), None);
+    (0..3).for_each(|_| put(&mut store, "k"));
+    hub.compacting(&store.state(), 4);
+    assert_eq!(waiting.now_or_never(), Some(true));
+    published.send_replace(4);
+    assert_eq!(hub.wait(&mut applied).now_or_never(), Some(true));
+    hub.dispatch(&store.state());
+    published.send_replace(5);
+    assert_eq!(hub.wait(&mut applied).now_or_never(), None);
+    assert_eq!(hub.dispatched(), 5);
 }

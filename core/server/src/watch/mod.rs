@@ -3,7 +3,7 @@
 //! A watch is either *synced* or *behind*. The [`Hub`] scans new history once, finds the matching synced
 //! watches in an index, and adds each event to the bounded queue of their streams. If a queue is full, the
 //! watch falls behind. Its stream then reads history at the client's pace, and returns the watch to the hub
-//! once it has caught up.
+//! once it has caught up. Synced watches share each event and its encoding.
 //!
 //! Invariants:
 //! - A watch receives every matching event once and in order, or else a compaction notice.
@@ -12,7 +12,7 @@
 
 mod backlog;
 mod catch_up;
-mod fragment;
+mod event;
 mod hub;
 #[cfg(test)]
 mod hub_tests;
@@ -20,10 +20,12 @@ mod index;
 mod interest;
 mod queue;
 mod range_tree;
+mod response;
 mod rights;
 mod service;
 mod spec;
 mod stream;
+mod wake_flag;
 
 pub(crate) use backlog::WaitingBytes;
 pub(crate) use hub::Hub;
@@ -34,14 +36,14 @@ use std::sync::Arc;
 
 use crate::context::Context;
 
-/// Dispatches events until the member stops.
+/// Dispatches events until the task is aborted.
 pub(crate) async fn run(ctx: Arc<Context>) {
     let mut applied = ctx.member.applied();
     loop {
         while ctx.hub.dispatch(&ctx.member.state()) {
             tokio::task::yield_now().await;
         }
-        if applied.changed().await.is_err() {
+        if !ctx.hub.wait(&mut applied).await {
             return;
         }
     }

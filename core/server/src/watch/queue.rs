@@ -6,9 +6,9 @@ use std::task::Waker;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb::WatchResponse;
-use cfgstore_proto::mvccpb::Event;
 
 use super::backlog::{Backlog, MAX_STREAM_BYTES, Reservation};
+use super::event::SharedEvent;
 
 /// Maximum number of queued events per stream. The `backlog` module limits their size.
 pub(super) const MAX_QUEUED_EVENTS: usize = 1_024;
@@ -17,13 +17,13 @@ pub(super) const MAX_QUEUED_EVENTS: usize = 1_024;
 #[derive(Debug)]
 pub(super) enum Item {
     /// A response to a request, or a progress notification.
-    Response(WatchResponse),
+    Response(Box<WatchResponse>),
     /// The events of one watch, complete up to `revision`.
     Events {
         watch_id: i64,
         hub_id: u64,
         revision: i64,
-        events: Vec<Event>,
+        events: Vec<SharedEvent>,
     },
     /// From here on the watch has to be served from history, beginning at `next_revision`.
     Behind {
@@ -83,9 +83,16 @@ impl Queue {
         self.inner.lock().ignore_poison().push(item, None);
     }
 
-    pub fn pop(&self) -> Option<Item> {
+    /// Returns the oldest item. If the queue is empty, the next item wakes `waker`.
+    pub fn pop(&self, waker: &Waker) -> Option<Item> {
         let mut inner = self.inner.lock().ignore_poison();
-        let (item, reservation) = inner.items.pop_front()?;
+        let Some((item, reservation)) = inner.items.pop_front() else {
+            match &mut inner.waker {
+                Some(known) => known.clone_from(waker),
+                none => *none = Some(waker.clone()),
+            }
+            return None;
+        };
         if let Item::Events { events, .. } = &item {
             inner.events -= events.len();
         }
@@ -95,19 +102,6 @@ impl Queue {
 
     pub fn is_empty(&self) -> bool {
         self.inner.lock().ignore_poison().items.is_empty()
-    }
-
-    /// Registers `waker` for the next item. Returns `false` if the queue is not empty.
-    pub fn wait(&self, waker: &Waker) -> bool {
-        let mut inner = self.inner.lock().ignore_poison();
-        if !inner.items.is_empty() {
-            return false;
-        }
-        match &mut inner.waker {
-            Some(known) => known.clone_from(waker),
-            none => *none = Some(waker.clone()),
-        }
-        true
     }
 }
 

@@ -1,13 +1,9 @@
-//! The parameters of a watch, and the conversion of records to events.
+//! The parameters of a watch.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::WatchCreateRequest;
 use cfgstore_proto::etcdserverpb::watch_create_request::FilterType;
-use cfgstore_proto::mvccpb::event::EventType;
-use cfgstore_proto::mvccpb::{Event, KeyValue};
-use cfgstore_store::{KeyRange, Record, State};
-
-use crate::service::convert;
+use cfgstore_store::{KeyRange, Record};
 
 /// The key range, filters and options of one watch.
 #[derive(Debug)]
@@ -61,36 +57,4 @@ impl Spec {
             !self.no_put
         }
     }
-}
-
-/// Converts `record` to an event, with the previous value if `prev_kv` is set. `state` must contain the
-/// record.
-pub(super) fn event(state: &State, record: &Record, prev_kv: bool) -> Event {
-    let prev_kv = if prev_kv {
-        state.previous(record).map(convert::key_value)
-    } else {
-        None
-    };
-    if record.is_tombstone() {
-        let kv = KeyValue {
-            key: record.key_bytes(),
-            mod_revision: record.mod_revision(),
-            ..Default::default()
-        };
-        return Event {
-            r#type: EventType::Delete as i32,
-            kv: Some(kv),
-            prev_kv,
-        };
-    }
-    Event {
-        r#type: EventType::Put as i32,
-        kv: Some(convert::key_value(record)),
-        prev_kv,
-    }
-}
-
-/// The revision of an event.
-pub(super) fn revision(event: &Event) -> i64 {
-    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }

@@ -6,38 +6,47 @@
 use std::collections::{HashMap, VecDeque};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context as TaskContext, Poll};
+use std::task::{Context as TaskContext, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use futures_util::Stream;
+use futures_util::stream::BoxStream;
 use pb::watch_request::RequestUnion;
 use pb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rand::Rng;
+use tokio::task::JoinSet;
 use tokio::time::Interval;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
-use super::catch_up::{Reader, Step};
-use super::fragment;
+use super::backlog::{Backlog, WaitingBytes};
+use super::catch_up::{LargeRead, Reader, Step};
+use super::event::SharedEvent;
 use super::hub::Admission;
 use super::queue::{Item, Queue};
+use super::response;
 use super::rights::Rights;
 use super::spec::Spec;
+use super::wake_flag::WakeFlag;
+use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
-use crate::service::LargeMessageSignal;
 use crate::tasks::ticks;
 
 /// The watch id in responses that reject a watch or apply to all watches.
 const NO_WATCH_ID: i64 = -1;
 
-/// One stream of watches.
+/// Responses that are ready are sent together, until they reach this size.
+const BATCH_BYTES: usize = 32 << 10;
+
+/// One stream of watches. Each item consists of complete gRPC messages.
 pub(crate) struct WatchStream {
     ctx: Arc<Context>,
     rights: Rights,
     /// Number of forbidden watches whose cancellation is still in the queue.
     unreported: usize,
-    requests: Streaming<WatchRequest>,
+    requests: BoxStream<'static, Result<WatchRequest, Status>>,
     /// The client has closed its side of the stream. Its watches continue.
     requests_ended: bool,
     queue: Arc<Queue>,
@@ -46,13 +55,25 @@ pub(crate) struct WatchStream {
     behind: VecDeque<i64>,
     /// Whether history or the queue is served in this turn. They alternate.
     turn_of_behind: bool,
-    /// The unsent fragments of the current response.
-    fragments: VecDeque<WatchResponse>,
-    large_message: LargeMessageSignal,
+    /// The encoded responses of the current poll.
+    output: Vec<u8>,
+    /// The task that builds a very large response, while the stream waits for it. It runs on its own, so that a
+    /// client that stops reading cannot keep a worker reserved. Dropping the set cancels it.
+    building: Option<JoinSet<Result<LargeResponse, Status>>>,
+    /// Raised by everything except events: requests, changed rights, the progress timer and the shutdown.
+    control: Arc<WakeFlag>,
     next_watch_id: i64,
     progress: Option<Interval>,
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
     ended: bool,
+    /// The error that follows the last responses.
+    error: Option<Status>,
+}
+
+struct LargeResponse {
+    watch_id: i64,
+    encoded: Vec<u8>,
+    next_revision: i64,
 }
 
 struct Watch {
@@ -62,32 +83,37 @@ struct Watch {
     reader: Reader,
     /// Whether events were sent since the last progress notification was due.
     had_events: bool,
+    /// A larger response is sent in fragments.
+    max_message_bytes: usize,
 }
 
 impl WatchStream {
-    pub(super) fn new(
+    /// Serves `requests`. Queued events are charged to `connection`.
+    pub fn new(
         ctx: Arc<Context>,
-        rights: Rights,
-        queue: Queue,
-        requests: Streaming<WatchRequest>,
-        large_message: LargeMessageSignal,
+        call: Arc<Call>,
+        connection: Arc<WaitingBytes>,
+        requests: BoxStream<'static, Result<WatchRequest, Status>>,
     ) -> WatchStream {
+        let member = ctx.hub.waiting().clone();
         WatchStream {
             stopped: Box::pin(ctx.stop.stopped()),
+            rights: Rights::new(&ctx, call),
             ctx,
-            rights,
             unreported: 0,
             requests,
             requests_ended: false,
-            queue: Arc::new(queue),
+            queue: Arc::new(Queue::new(Backlog { connection, member })),
             watches: HashMap::new(),
             behind: VecDeque::new(),
             turn_of_behind: false,
-            fragments: VecDeque::new(),
-            large_message,
+            output: Vec::new(),
+            building: None,
+            control: Arc::default(),
             next_watch_id: 0,
             progress: None,
             ended: false,
+            error: None,
         }
     }
 
@@ -105,8 +131,9 @@ impl WatchStream {
 
     fn create(&mut self, request: &WatchCreateRequest) {
         let spec = Arc::new(Spec::new(request));
-        let state = self.ctx.member.state();
         let created = self.admit(request, &spec);
+        // The admission resumed the hub, so this state has all revisions that the hub skipped.
+        let state = self.ctx.member.state();
         let (watch_id, admission) = match created {
             Ok(created) => created,
             Err(cancel_reason) => {
@@ -141,6 +168,11 @@ impl WatchStream {
         if spec.progress_notify && self.progress.is_none() {
             self.progress = Some(progress_timer(self.ctx.config.watch_progress_notify_interval));
         }
+        // The length prefix of a gRPC message has 32 bits.
+        let mut max_message_bytes = u32::MAX as usize;
+        if spec.fragment {
+            max_message_bytes = max_message_bytes.min(self.ctx.config.max_wire_bytes());
+        }
         self.watches.insert(
             watch_id,
             Watch {
@@ -148,6 +180,7 @@ impl WatchStream {
                 spec,
                 reader: Reader::new(start),
                 had_events: false,
+                max_message_bytes,
             },
         );
     }
@@ -213,7 +246,7 @@ impl WatchStream {
     }
 
     fn respond(&self, response: WatchResponse) {
-        self.queue.push(Item::Response(response));
+        self.queue.push(Item::Response(Box::new(response)));
     }
 
     // ---- progress ----
@@ -222,7 +255,7 @@ impl WatchStream {
     fn progress_of_all(&mut self) {
         let state = self.ctx.member.state();
         if self.watches.is_empty() {
-            return self.respond(self.progress_response(NO_WATCH_ID, state.revision()));
+            return self.respond(empty_response(&self.ctx, NO_WATCH_ID, state.revision()));
         }
         self.ctx.hub.dispatch(&state);
         let mut revision = None;
@@ -233,7 +266,7 @@ impl WatchStream {
             }
         }
         if let Some(revision) = revision {
-            self.respond(self.progress_response(NO_WATCH_ID, revision));
+            self.respond(empty_response(&self.ctx, NO_WATCH_ID, revision));
         }
     }
 
@@ -251,45 +284,33 @@ impl WatchStream {
             }
         }
         for (watch_id, revision) in responses {
-            self.respond(self.progress_response(watch_id, revision));
+            self.respond(empty_response(&self.ctx, watch_id, revision));
         }
     }
 
-    fn progress_response(&self, watch_id: i64, revision: i64) -> WatchResponse {
-        WatchResponse {
-            header: Some(self.ctx.header(revision)),
-            watch_id,
-            ..Default::default()
-        }
-    }
+    // ---- responses ----
 
-    // ---- events ----
-
-    /// Processes the next item in the queue and returns its response, if it has one.
-    fn take_from_queue(&mut self) -> Option<WatchResponse> {
-        match self.queue.pop()? {
-            Item::Response(response) => Some(response),
+    fn send_item(&mut self, item: Item) -> Result<(), Status> {
+        match item {
+            Item::Response(response) => self.send_notice(&response),
             Item::Events {
                 watch_id,
                 hub_id,
                 revision,
                 events,
-            } => {
-                let watch = self.watch_of(watch_id, hub_id)?;
-                watch.had_events = true;
-                let spec = watch.spec.clone();
-                self.events(watch_id, &spec, revision, events)
-            }
+            } => self.send_events(watch_id, hub_id, revision, &events)?,
             Item::Behind {
                 watch_id,
                 hub_id,
                 next_revision,
             } => {
-                self.watch_of(watch_id, hub_id)?.reader = Reader::new(next_revision);
-                self.behind.push_back(watch_id);
-                None
+                if let Some(watch) = self.watch_of(watch_id, hub_id) {
+                    watch.reader = Reader::new(next_revision);
+                    self.behind.push_back(watch_id);
+                }
             }
         }
+        Ok(())
     }
 
     /// Returns the watch for which an item was queued. `hub_id` is compared because a client can cancel a
@@ -300,73 +321,124 @@ impl WatchStream {
             .filter(|watch| watch.admission.id() == hub_id)
     }
 
-    fn events(
+    /// Sends a response without events.
+    fn send_notice(&mut self, notice: &WatchResponse) {
+        if self.unreported > 0 && !notice.created {
+            // A progress notification would claim that the withheld events were delivered.
+            if !notice.canceled {
+                return;
+            }
+            self.unreported -= usize::from(!notice.cancel_reason.is_empty());
+        }
+        response::encode_message(notice, &[], &mut self.output);
+    }
+
+    /// Sends events that are complete up to `revision`, if their watch still exists and is permitted.
+    fn send_events(
         &mut self,
         watch_id: i64,
-        spec: &Spec,
+        hub_id: u64,
         revision: i64,
-        events: Vec<cfgstore_proto::mvccpb::Event>,
-    ) -> Option<WatchResponse> {
-        let response = WatchResponse {
-            header: Some(self.ctx.header(revision)),
-            watch_id,
-            events,
-            ..Default::default()
-        };
-        if !spec.fragment {
-            return Some(response);
+        events: &[SharedEvent],
+    ) -> Result<(), Status> {
+        // The events may be newer than the previous check.
+        self.cancel_forbidden()?;
+        if let Some(watch) = self.watch_of(watch_id, hub_id) {
+            watch.had_events = true;
+            let max_bytes = watch.max_message_bytes;
+            let head = empty_response(&self.ctx, watch_id, revision);
+            response::encode(head, events, max_bytes, &mut self.output);
         }
-        self.fragments = fragment::split(response, self.ctx.config.max_wire_bytes());
-        self.fragments.pop_front()
+        Ok(())
     }
 
     /// Serves the watch whose turn it is from history.
-    fn take_from_history(&mut self) -> Option<WatchResponse> {
-        let watch_id = self.behind.pop_front()?;
-        let watch = self.watches.get_mut(&watch_id)?;
+    fn send_history(&mut self) -> Result<(), Status> {
+        let next = self.behind.pop_front();
+        let Some((watch_id, watch)) = next.and_then(|id| Some((id, self.watches.get_mut(&id)?))) else {
+            return Ok(());
+        };
         let state = self.ctx.member.state();
         match watch.reader.step(&state, &watch.spec) {
             // The watch keeps its turn, so that a stream holds at most one incomplete response.
-            Step::Unfinished => {
-                self.behind.push_front(watch_id);
-                None
-            }
-            Step::Large => {
-                self.behind.push_front(watch_id);
-                self.large_message.raise();
-                None
-            }
+            Step::Unfinished => self.behind.push_front(watch_id),
+            Step::Large(large) => self.build_large(watch_id, *large),
             Step::Compacted { compact_revision } => {
                 self.watches.remove(&watch_id);
                 // The header has no revision, which would imply that the events up to it were delivered.
-                Some(WatchResponse {
-                    header: Some(self.ctx.header(0)),
-                    watch_id,
+                self.send_notice(&WatchResponse {
                     canceled: true,
                     compact_revision,
-                    ..Default::default()
-                })
+                    ..empty_response(&self.ctx, watch_id, 0)
+                });
             }
             Step::Read {
                 events,
                 next_revision,
             } => {
-                let spec = watch.spec.clone();
-                let caught_up = next_revision > state.revision()
-                    && self
-                        .ctx
-                        .hub
-                        .sync(&watch.admission, &spec, watch_id, next_revision, &self.queue);
-                if !caught_up {
-                    self.behind.push_back(watch_id);
+                let hub_id = watch.admission.id();
+                self.continue_at(watch_id, next_revision, state.revision());
+                if !events.is_empty() {
+                    self.send_events(watch_id, hub_id, next_revision - 1, &events)?;
                 }
-                if events.is_empty() {
-                    return None;
-                }
-                watch.had_events = true;
-                self.events(watch_id, &spec, next_revision - 1, events)
             }
         }
+        Ok(())
+    }
+
+    /// Returns a watch to the hub if it has caught up with `newest_revision`, or else gives it another turn.
+    fn continue_at(&mut self, watch_id: i64, next_revision: i64, newest_revision: i64) {
+        let Watch { admission, spec, .. } = &self.watches[&watch_id];
+        let caught_up = next_revision > newest_revision
+            && self
+                .ctx
+                .hub
+                .sync(admission, spec, watch_id, next_revision, &self.queue);
+        if !caught_up {
+            self.behind.push_back(watch_id);
+        }
+    }
+
+    fn build_large(&mut self, watch_id: i64, large: LargeRead) {
+        let watch = &self.watches[&watch_id];
+        let (ctx, spec, max_bytes) = (self.ctx.clone(), watch.spec.clone(), watch.max_message_bytes);
+        let build = move || {
+            let (events, next_revision) = large.read(&spec);
+            let (head, mut encoded) = (empty_response(&ctx, watch_id, next_revision - 1), Vec::new());
+            response::encode(head, &events, max_bytes, &mut encoded);
+            LargeResponse {
+                watch_id,
+                encoded,
+                next_revision,
+            }
+        };
+        let workers = self.ctx.watch_work.clone();
+        let building = self.building.insert(JoinSet::new());
+        building.spawn(async move { workers.run_when_free(build).await });
+    }
+
+    /// Sends the large response that is being built, if there is one. The output must be empty.
+    fn poll_large(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<(), Status>> {
+        let Some(building) = &mut self.building else {
+            return Poll::Ready(Ok(()));
+        };
+        let Some(Ok(Ok(large))) = ready!(building.poll_join_next(cx)) else {
+            return Poll::Ready(Err(errors::stopped()));
+        };
+        self.building = None;
+        self.cancel_forbidden()?;
+        // No request was handled in the meantime, so the id was not reused.
+        if let Some(watch) = self.watches.get_mut(&large.watch_id) {
+            watch.had_events = true;
+            watch.reader = Reader::new(large.next_revision);
+            self.output = large.encoded;
+            self.continue_at(
+                large.watch_id,
+                large.next_revision,
+                self.ctx.member.state().revision(),
+            );
+        }
+        Poll::Ready(Ok(()))
     }
 
     // ---- the stream ----
@@ -398,70 +470,58 @@ impl WatchStream {
         }
     }
 
-    /// Returns the next response that the caller may see.
-    fn poll_permitted(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<WatchResponse, Status>> {
+    /// Handles what raised the `control` flag, and returns whether there was a request.
+    fn poll_control(&mut self) -> Result<bool, Status> {
+        let Some(waker) = self.control.take() else {
+            return Ok(false);
+        };
+        let cx = &mut TaskContext::from_waker(&waker);
         self.rights.wake_on_change(cx);
         self.cancel_forbidden()?;
-        loop {
-            // Clients merge a fragment with the next message, so a response that has begun is completed.
-            let has_begun = !self.fragments.is_empty();
-            let response = std::task::ready!(self.poll_response(cx))?;
-            if self.unreported > 0 && response.events.is_empty() && !response.created {
-                // A progress notification would claim that the withheld events were delivered.
-                if !response.canceled {
-                    continue;
-                }
-                self.unreported -= usize::from(!response.cancel_reason.is_empty());
-            }
-            if has_begun || response.events.is_empty() {
-                return Poll::Ready(Ok(response));
-            }
-            // The events may be newer than the previous check.
-            self.cancel_forbidden()?;
-            if self.watches.contains_key(&response.watch_id) {
-                return Poll::Ready(Ok(response));
-            }
-            self.fragments.clear();
-        }
-    }
-
-    fn poll_response(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<WatchResponse, Status>> {
         if self.stopped.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(Err(errors::stopped()));
-        }
-        if let Some(fragment) = self.fragments.pop_front() {
-            return Poll::Ready(Ok(fragment));
-        }
-        // The previous poll announced a large response, so this one runs on a worker thread.
-        let first_behind = self.behind.front().and_then(|id| self.watches.get(id));
-        if first_behind.is_some_and(|watch| watch.reader.is_large())
-            && let Some(response) = self.take_from_history()
-        {
-            return Poll::Ready(Ok(response));
+            return Err(errors::stopped());
         }
         self.poll_progress(cx);
-        loop {
+        let had_request = self.poll_requests(cx)?;
+        if had_request {
+            self.control.raise();
+        }
+        Ok(had_request)
+    }
+
+    /// Adds responses to the output until it is full or no further response is ready.
+    fn poll_responses(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<(), Status>> {
+        ready!(self.poll_large(cx))?;
+        self.control.register(cx.waker());
+        while self.output.len() < BATCH_BYTES {
             // Handle one request per turn, so that requests and events cannot starve each other.
-            let had_request = self.poll_requests(cx)?;
+            let had_request = self.poll_control()?;
             self.turn_of_behind = !self.behind.is_empty() && (!self.turn_of_behind || self.queue.is_empty());
-            let response = if self.turn_of_behind {
-                self.take_from_history()
-            } else {
-                self.take_from_queue()
-            };
-            if let Some(response) = response {
-                return Poll::Ready(Ok(response));
-            }
             if self.turn_of_behind {
-                // This step through history produced no response. Unlike an immediate wake-up, `yield_now` lets
-                // the runtime poll its sockets before the next step.
-                let _ = pin!(tokio::task::yield_now()).poll(cx);
-                return Poll::Pending;
-            }
-            if !had_request && self.behind.is_empty() && self.queue.wait(cx.waker()) {
+                let before = self.output.len();
+                self.send_history()?;
+                if self.output.len() == before {
+                    // This step through history produced no response. Unlike an immediate wake-up, `yield_now`
+                    // lets the runtime poll its sockets before the next step.
+                    let _ = pin!(tokio::task::yield_now()).poll(cx);
+                    return Poll::Pending;
+                }
+            } else if let Some(item) = self.queue.pop(cx.waker()) {
+                self.send_item(item)?;
+            } else if !had_request {
                 return Poll::Pending;
             }
         }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Returns a response without events, which on its own is a progress notification.
+fn empty_response(ctx: &Context, watch_id: i64, revision: i64) -> WatchResponse {
+    WatchResponse {
+        header: Some(ctx.header(revision)),
+        watch_id,
+        ..Default::default()
     }
 }
 
@@ -474,15 +534,21 @@ fn progress_timer(interval: Duration) -> Interval {
 }
 
 impl Stream for WatchStream {
-    type Item = Result<WatchResponse, Status>;
+    type Item = Result<Bytes, Status>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        if this.ended {
-            return Poll::Ready(None);
+        if !this.ended
+            && let Poll::Ready(Err(error)) = this.poll_responses(cx)
+        {
+            (this.ended, this.error) = (true, Some(error));
         }
-        let response = std::task::ready!(this.poll_permitted(cx));
-        this.ended = response.is_err();
-        Poll::Ready(Some(response))
+        if !this.output.is_empty() {
+            Poll::Ready(Some(Ok(std::mem::take(&mut this.output).into())))
+        } else if this.ended {
+            Poll::Ready(this.error.take().map(Err))
+        } else {
+            Poll::Pending
+        }
     }
 }
