@@ -20,6 +20,11 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
+    /// Opens an existing file for writes that bypass the page cache, if that is possible. They still need a
+    /// sync, and fail with `InvalidInput` unless their memory, offset and length are aligned for the device.
+    fn open_direct(&self, _path: &Path) -> Option<Arc<dyn DiskFile>> {
+        None
+    }
     /// Lists the file names in a directory, in no particular order.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Renames atomically, replacing `to`.
@@ -97,8 +102,16 @@ pub(crate) fn write_file_atomically(disk: &dyn Disk, dir: &Path, name: &str, byt
 
 /// Reads a whole file.
 pub(crate) fn read_file(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
-    let len = usize::try_from(file.len()?).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
-    let mut bytes = vec![0; len];
-    file.read_exact_at(&mut bytes, 0)?;
+    let mut bytes = Vec::new();
+    read_file_into(file, &mut bytes)?;
     Ok(bytes)
+}
+
+/// Replaces the contents of `bytes` with a whole file.
+pub(crate) fn read_file_into(file: &dyn DiskFile, bytes: &mut Vec<u8>) -> io::Result<()> {
+    let len = usize::try_from(file.len()?).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
+    if bytes.len() != len {
+        *bytes = vec![0; len];
+    }
+    file.read_exact_at(bytes, 0)
 }

@@ -51,6 +51,14 @@ impl Disk for RealDisk {
         )))
     }
 
+    fn open_direct(&self, path: &Path) -> Option<Arc<dyn DiskFile>> {
+        let file = OpenOptions::new()
+            .write(true)
+            .custom_flags(libc::O_DIRECT)
+            .open(path);
+        Some(Arc::new(RealFile(file.ok()?)))
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {

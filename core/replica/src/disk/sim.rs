@@ -361,6 +361,10 @@ impl Disk for SimDisk {
         }))
     }
 
+    fn open_direct(&self, path: &Path) -> Option<Arc<dyn DiskFile>> {
+        self.open(path).ok()
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let state = self.lock();
         let inside = state.names.keys().filter(|path| path.parent() == Some(dir));

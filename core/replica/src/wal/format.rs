@@ -11,7 +11,7 @@ pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"CFGSWAL\x1a";
 pub(crate) const FORMAT_VERSION: u32 = 1;
 /// A segment header fills the first sector.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 512;
-/// Frames start and end at multiples of this, so that no write ever touches a sector that holds an
+/// Frames start and end at multiples of this, so that no write ever changes a sector that holds an
 /// acknowledged frame.
 pub(crate) const SECTOR_BYTES: usize = 512;
 /// First bytes of a frame ("CFRM").

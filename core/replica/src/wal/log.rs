@@ -11,6 +11,7 @@ use crate::wal::format::{
     record_bytes,
 };
 use crate::wal::index::{Location, SegmentFile, SharedIndex, next_index};
+use crate::wal::pages::PageWriter;
 
 /// The cluster and member that a file belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +68,7 @@ impl SpareSource for Option<Spare> {
 pub(crate) struct Active {
     pub(crate) id: u64,
     pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) pages: PageWriter,
     pub(crate) salt: u64,
     pub(crate) size_bytes: u64,
     pub(crate) offset: u64,
@@ -130,15 +132,7 @@ pub(crate) fn prepare_spare(
     let fill = || -> io::Result<()> {
         file.allocate(size_bytes)?;
         if zeroed {
-            // Linux may cache each write in one folio, and a sync writes whole folios. Larger pieces would
-            // therefore enlarge every later sync of this segment.
-            let zeros = [0; 4 << 10];
-            let mut offset = 0;
-            while offset < size_bytes {
-                let n = (size_bytes - offset).min(zeros.len() as u64);
-                file.write_all_at(&zeros[..n as usize], offset)?;
-                offset += n;
-            }
+            PageWriter::new(&*settings.disk, &path, file.clone(), size_bytes).zero(size_bytes)?;
         }
         file.sync()
     };
@@ -195,14 +189,11 @@ impl Log {
             size_bytes: spare.size_bytes,
             base,
         };
+        let path = settings.dir.join(segment_name(id));
         let header_written = spare.file.write_all_at(&header.encode(), 0);
         let named = header_written
             .and_then(|()| synced(spare.file.sync()))
-            .and_then(|()| {
-                settings
-                    .disk
-                    .rename(&spare.path, &settings.dir.join(segment_name(id)))
-            });
+            .and_then(|()| settings.disk.rename(&spare.path, &path));
         if let Err(error) = named {
             // The file contains no log data yet. Another one is prepared when there is space.
             let _ = settings.disk.remove(&spare.path);
@@ -211,6 +202,7 @@ impl Log {
         synced(settings.disk.sync_dir(&settings.dir))?;
         Ok(Active {
             id,
+            pages: PageWriter::new(&*settings.disk, &path, spare.file.clone(), spare.size_bytes),
             file: spare.file,
             salt,
             size_bytes: spare.size_bytes,
@@ -287,7 +279,7 @@ impl Log {
         }
         let frame = self.builder.finish(self.next_sequence, self.active.salt);
         assert_eq!(frame.len() as u64, total);
-        self.active.file.write_all_at(frame, self.active.offset)?;
+        self.active.pages.append(frame, self.active.offset)?;
         let started = Instant::now();
         synced(self.active.file.sync())?;
         self.last_sync = started.elapsed();

@@ -3,6 +3,7 @@
 //!
 //! - [`mod@format`] encodes and decodes, without I/O.
 //! - [`log`] commits, rotates and purges synchronously.
+//! - [`pages`] passes the bytes to the operating system.
 //! - [`recover`] reads, repairs or refuses the log at startup.
 //! - [`index`] locates and reads entries.
 //! - [`writer`] is the only thread that writes, and [`janitor`] prepares and removes files.
@@ -14,6 +15,7 @@ pub(crate) mod format;
 pub(crate) mod index;
 mod janitor;
 pub(crate) mod log;
+mod pages;
 pub(crate) mod recover;
 pub(crate) mod writer;
 

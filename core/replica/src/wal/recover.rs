@@ -2,9 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use crate::disk::{Disk, DiskFile, read_file};
+use crate::disk::{Disk, DiskFile, read_file_into};
 use crate::error::{Damage, OpenError};
 use crate::wal::format::{
     BaseState, FORMAT_VERSION, FRAME_HEADER_BYTES, Frame, HeaderError, Record, SECTOR_BYTES,
@@ -15,6 +14,7 @@ use crate::wal::log::{
     Active, Log, LogSettings, SPARE_SUFFIX, Spare, apply_to_index, apply_to_state, prepare_spare,
     reuse_spare, segment_name,
 };
+use crate::wal::pages::PageWriter;
 
 /// An incomplete frame that was erased from the end of the log. It was never acknowledged.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,6 +78,7 @@ pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), Open
     let mut active = None;
     let mut cut = None;
     let mut continues = false;
+    let mut bytes = Vec::new();
     for (position, id) in ids.iter().enumerate() {
         let path = dir.join(segment_name(*id));
         let first_id = ids[0];
@@ -89,7 +90,7 @@ pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), Open
             ));
         }
         let file = settings.disk.open(&path).map_err(OpenError::io("open", &path))?;
-        let bytes = read_file(&*file).map_err(OpenError::io("read", &path))?;
+        read_file_into(&*file, &mut bytes).map_err(OpenError::io("read", &path))?;
         let header = replay.header(&path, *id, &bytes, position == 0)?;
         if position == 0 {
             continues = header.base.last.is_some();
@@ -105,7 +106,16 @@ pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), Open
             cut = erase_tail(&*file, &path, &bytes, end)?;
             // If the process was killed before a sync, the recovered data may exist only in the page cache.
             file.sync().map_err(OpenError::io("sync", &path))?;
-            active = Some(active_segment(&header, file, &bytes, end));
+            // A file cut short at its unused end is still a valid segment, only a smaller one.
+            let size_bytes = header.size_bytes.min(bytes.len() as u64);
+            active = Some(Active {
+                id: header.id,
+                pages: PageWriter::new(&*settings.disk, &path, file.clone(), size_bytes),
+                file,
+                salt: header.salt,
+                size_bytes,
+                offset: end as u64,
+            });
         }
     }
     settings
@@ -137,18 +147,6 @@ pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), Open
     let mut log = Log::new(settings, active, sequence, state, index);
     log.spare = left;
     Ok((log, cut))
-}
-
-fn active_segment(header: &SegmentHeader, file: Arc<dyn DiskFile>, bytes: &[u8], end: usize) -> Active {
-    // A file cut short at its unused end is still a valid segment, only a smaller one.
-    let size_bytes = header.size_bytes.min(bytes.len() as u64);
-    Active {
-        id: header.id,
-        file,
-        salt: header.salt,
-        size_bytes,
-        offset: end as u64,
-    }
 }
 
 fn segment_ids(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, OpenError> {
