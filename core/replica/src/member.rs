@@ -1,5 +1,6 @@
 //! The public API of a member.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ impl Member {
     /// Commands proposed concurrently share log entries and disk syncs. Dropping the future does not withdraw
     /// the command. The first command of a higher [`FeatureLevel`] needs a response from every member.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Applied, ProposeError> {
-        self.propose_by(Origin::Client, caller, command).await
+        self.propose_one(Origin::Client, caller, command).await
     }
 
     /// Proposes a group of commands like [`Member::propose`], and returns the result of each.
@@ -118,16 +119,13 @@ impl Member {
     /// Concurrent groups may be applied in any order, so a client that needs an order waits for each group.
     pub async fn propose_in_order(
         &self,
-        mut commands: Vec<(Caller, Command)>,
+        caller: &Caller,
+        commands: &[Command],
     ) -> Result<Vec<Applied>, ProposeError> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        for (caller, command) in &mut commands {
-            self.admit(caller, command).await?;
-        }
-        let receiver = self.0.proposer.enqueue_group(commands)?;
-        self.await_outcome(receiver).await
+        self.propose_by(Origin::Client, caller, commands).await
     }
 
     /// Returns a mandate if this member leads and a majority responds to it.
@@ -145,19 +143,14 @@ impl Member {
         mandate: Mandate,
         command: Command,
     ) -> Result<Applied, ProposeError> {
-        self.propose_by(Origin::Leader(mandate.0), Caller::internal(), command)
+        self.propose_one(Origin::Leader(mandate.0), Caller::internal(), command)
             .await
     }
 
     /// Returns whether a space alarm forbids a command. The store would refuse it too, but only after it had
     /// used scarce space in every member's log.
     async fn is_forbidden(&self, command: &Command) -> bool {
-        let is_raised = || {
-            let state = self.state();
-            let has = |kind| state.has_alarm(kind);
-            // The corruption alarm takes precedence, so the store reports that error.
-            (has(AlarmKind::NoSpace) || has(AlarmKind::DiskFull)) && !has(AlarmKind::Corrupt)
-        };
+        let is_raised = || has_space_alarm(&self.state());
         // Another member may have cleared the alarm, so check again after a read barrier.
         command.grows() && is_raised() && self.read_barrier().await.is_ok() && is_raised()
     }
@@ -181,35 +174,57 @@ impl Member {
         self.0.upgrade.allows(level).await
     }
 
+    async fn propose_one(
+        &self,
+        origin: Origin,
+        caller: Caller,
+        command: Command,
+    ) -> Result<Applied, ProposeError> {
+        let mut applied = self
+            .propose_by(origin, &caller, std::slice::from_ref(&command))
+            .await?;
+        Ok(applied.pop().expect("each command has a result"))
+    }
+
     async fn propose_by(
         &self,
         origin: Origin,
-        mut caller: Caller,
-        command: Command,
-    ) -> Result<Applied, ProposeError> {
-        self.admit(&mut caller, &command).await?;
-        let receiver = self.0.proposer.enqueue(caller, command, origin)?;
-        self.await_outcome(receiver).await
-    }
-
-    /// Checks that all members can apply a command and that there is space for it.
-    async fn admit(&self, caller: &mut Caller, command: &Command) -> Result<(), ProposeError> {
-        if FeatureLevel::of(caller, command) > FeatureLevel::Keys {
-            let current = self.state().feature_level();
-            current.adapt(caller);
-            let needed = FeatureLevel::of(caller, command);
-            if needed > current {
-                // Boxing keeps this rare step out of the future of every write.
+        caller: &Caller,
+        commands: &[Command],
+    ) -> Result<Vec<Applied>, ProposeError> {
+        let (level, has_alarm) = {
+            let state = self.state();
+            (state.feature_level(), has_space_alarm(&state))
+        };
+        let exceeded = |caller: &Caller| {
+            let levels = commands.iter().map(|command| FeatureLevel::of(caller, command));
+            levels.max().filter(|needed| *needed > level)
+        };
+        let mut caller = Cow::Borrowed(caller);
+        // Boxing keeps the rare steps out of the future of every write.
+        if exceeded(&caller).is_some() {
+            level.adapt(caller.to_mut());
+            if let Some(needed) = exceeded(&caller) {
                 Box::pin(self.check_support(needed)).await?;
             }
         }
-        if self.is_forbidden(command).await || !self.has_space_for(command).await {
-            return Err(ProposeError::NoSpace);
+        if has_alarm || self.0.space.is_full() {
+            Box::pin(self.check_space(commands)).await?;
+        }
+        let receiver = self.0.proposer.enqueue(&caller, commands, origin)?;
+        self.await_outcome(receiver).await
+    }
+
+    async fn check_space(&self, commands: &[Command]) -> Result<(), ProposeError> {
+        for command in commands {
+            if self.is_forbidden(command).await || !self.has_space_for(command).await {
+                return Err(ProposeError::NoSpace);
+            }
         }
         Ok(())
     }
 
-    async fn await_outcome<T>(&self, receiver: Response<T>) -> Result<T, ProposeError> {
+    async fn await_outcome(&self, receiver: Response) -> Result<Vec<Applied>, ProposeError> {
         let inner = &self.0;
         let _pending = InProgress::new(&inner.counters.proposals_pending);
         let timeout_ms = inner.config.propose_timeout_ms;
@@ -493,6 +508,12 @@ impl Member {
         *ended = Some(result.clone());
         result
     }
+}
+
+fn has_space_alarm(state: &State) -> bool {
+    let has = |kind| state.has_alarm(kind);
+    // The corruption alarm takes precedence, so the store reports that error.
+    (has(AlarmKind::NoSpace) || has(AlarmKind::DiskFull)) && !has(AlarmKind::Corrupt)
 }
 
 impl Inner {

@@ -1,4 +1,5 @@
-//! The thread for Raft and peer traffic. Nothing else runs on it, so client load cannot delay a heartbeat.
+//! The thread for Raft and peer traffic. It serves no clients and applies only short, light entries, so
+//! client load cannot delay a heartbeat.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};

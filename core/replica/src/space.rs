@@ -86,7 +86,7 @@ impl LogSpace {
     /// Returns whether there is space for a command, waiting briefly if necessary.
     pub(crate) async fn has_space_for(&self, command: &Command) -> bool {
         let started = Instant::now();
-        while self.is_short_for(command) {
+        while self.is_short(command.grows()) {
             if started.elapsed() >= SPACE_TIMEOUT {
                 return false;
             }
@@ -102,8 +102,8 @@ impl LogSpace {
 
     /// Returns whether space is too low for a command. Commands that do not grow the data, such as
     /// compactions, have a lower threshold because they can free space.
-    pub(crate) fn is_short_for(&self, command: &Command) -> bool {
-        let reserve = if command.grows() {
+    pub(crate) fn is_short(&self, grows: bool) -> bool {
+        let reserve = if grows {
             2 * self.reserve_bytes
         } else {
             self.reserve_bytes

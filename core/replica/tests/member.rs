@@ -65,11 +65,9 @@ async fn a_group_is_applied_in_order_in_one_entry_or_not_at_all() {
     config.max_request_bytes = 1000;
     let member = Member::open(config).await.unwrap();
     let group = |keys: &[&str], value: &str| {
-        member.propose_in_order(
-            keys.iter()
-                .map(|key| (Caller::default(), put(*key, value)))
-                .collect(),
-        )
+        let commands: Vec<_> = keys.iter().map(|key| put(*key, value)).collect();
+        let member = &member;
+        async move { member.propose_in_order(&Caller::default(), &commands).await }
     };
     let (before, too_large, applied, after) = tokio::join!(
         apply(&member, put("before", "1")),

@@ -29,10 +29,7 @@ pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer
         published.state().feature_level().adapt(&mut caller);
         let propose = |id| {
             let command = Command::LeaseRevoke(LeaseRevoke { id });
-            (
-                id,
-                proposer.enqueue(caller.clone(), command, Origin::Leader(leader)),
-            )
+            (id, proposer.enqueue(&caller, &[command], Origin::Leader(leader)))
         };
         let proposed: Vec<_> = ids.into_iter().map(propose).collect();
         let mut all_gone = true;
@@ -40,6 +37,7 @@ pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer
             let is_gone = match outcome {
                 Ok(outcome) => match outcome.await {
                     Ok(Ok(applied)) => {
+                        let applied = &applied[0];
                         counters
                             .leases_expired
                             .fetch_add(applied.result.is_ok().into(), Relaxed);

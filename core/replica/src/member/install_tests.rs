@@ -18,7 +18,7 @@ use crate::fatal::FatalHook;
 use crate::identity::Identity;
 use crate::peer::link::Peers;
 use crate::position::Position;
-use crate::raft::codec::{BatchBuilder, merge};
+use crate::raft::codec::{BatchBuilder, decode_batch, for_each_command, merge};
 use crate::raft::types::{
     Batch, BatchOrigin, Entry, Membership, StoredMembership, from_wal_id, from_wal_vote, new_entry,
 };
@@ -82,18 +82,18 @@ fn batch(index: u64) -> Batch {
     });
     let mut builder = BatchBuilder::new();
     builder
-        .push([(Caller::default(), command)], usize::MAX)
+        .push(&Caller::default(), &[command], usize::MAX)
         .expect("the command is within the limit");
-    builder.finish(0, origin)
+    decode_batch(builder.finish(0, origin)).unwrap()
 }
 
 /// Returns the state at entry `last`. Every entry except the first writes its own key.
 fn position(member: &Member, last: LogId) -> Position {
     let mut store = Store::new();
     for index in 1..=last.index {
-        for (caller, command) in &batch(index).0.commands {
+        for_each_command(&batch(index), |caller, command| {
             store.apply(0, caller, command).unwrap();
-        }
+        });
     }
     Position {
         log_id: Some(last),

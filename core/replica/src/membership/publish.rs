@@ -40,15 +40,17 @@ pub(crate) async fn run(
         incarnation: identity.incarnation,
         peer_urls: config.peer_urls,
     };
-    let mut applied = state.applied_index();
+    let mut membership_changes = state.membership_changes();
     let mut seen = None;
     let mut was_member = false;
     loop {
         let position = state.position();
         let applied_index = position.index();
         let membership = position.membership;
+        // This task must not keep an old state alive while it waits.
+        drop(position.state);
         if seen == Some(*membership.log_id()) {
-            if applied.changed().await.is_err() {
+            if membership_changes.changed().await.is_err() {
                 return;
             }
             continue;

@@ -98,12 +98,7 @@ impl Services {
                 return;
             }
         };
-        if batch
-            .0
-            .commands
-            .iter()
-            .any(|(_, command)| self.space.is_short_for(command))
-        {
+        if batch.0.summary.commands > 0 && self.space.is_short(batch.0.summary.grows) {
             refuse(refusals, sequence, Reason::NoSpace, 0);
             return;
         }

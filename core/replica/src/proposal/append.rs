@@ -1,8 +1,12 @@
 //! The leader's queue, which merges the batches of all members into log entries. The next entry collects
-//! batches while earlier entries are in flight, so no timer is needed.
+//! batches while earlier entries are in flight.
 //!
 //! Each entry costs every member a log frame, an fsync and a message, regardless of its number of commands.
 //! Merging therefore keeps writes cheap when clients are spread over the members.
+//!
+//! A second entry in flight shortens the wait of a few clients, but it halves the entries of many. An entry of
+//! many commands therefore holds back the next one until it is complete. The hold is short and does not apply
+//! to bulk data, so a slow network or disk still carries two entries at a time.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,11 +17,19 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use crate::leadership::Leader;
 use crate::proposal::MAX_IN_FLIGHT;
 use crate::raft::codec;
 use crate::raft::types::{Batch, CallbackResponder, CommittedLeaderId, Raft, TypeConfig};
+
+/// An entry with this number of commands shows that many clients write.
+const MANY_COMMANDS: usize = 8;
+/// How long after its start such an entry holds back the next one at most.
+const HOLD: Duration = Duration::from_millis(5);
+/// Batches of this total size are never held back, because their bytes cost more than their entry.
+const BULK_BYTES: usize = 128 << 10;
 
 /// Result of offering a batch to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +55,17 @@ struct Queue {
     in_flight: usize,
     /// Number of live [`Pause`] guards.
     pauses: usize,
+    /// The end of [`HOLD`], if the newest entry has [`MANY_COMMANDS`] and is in flight.
+    hold_until: Option<Instant>,
+}
+
+impl Queue {
+    /// Returns the time until which the queued batches wait for more, although there is a free slot.
+    fn held_until(&self) -> Option<Instant> {
+        let until = self.hold_until?;
+        let bytes: usize = self.offers.iter().map(|offer| offer.batch.0.encoded.len()).sum();
+        ((1..BULK_BYTES).contains(&bytes) && Instant::now() < until).then_some(until)
+    }
 }
 
 /// The leader's queue of batches. Clones share the queue.
@@ -94,11 +117,11 @@ impl Appender {
         Pause(self.clone())
     }
 
-    /// Takes the batches of the next entry, all of one term. Returns `None` if the queue is empty, paused or
-    /// at its in-flight limit.
+    /// Takes the batches of the next entry, all of one term. Returns `None` if the queue is empty, paused,
+    /// held back or at its in-flight limit.
     fn take(&self) -> Option<(Leader, Vec<Batch>, Vec<AppendCallback>, InFlight)> {
         let mut queue = self.lock();
-        if queue.in_flight >= MAX_IN_FLIGHT || queue.pauses > 0 {
+        if queue.in_flight >= MAX_IN_FLIGHT || queue.pauses > 0 || queue.held_until().is_some() {
             return None;
         }
         let leader = queue.offers.front()?.leader;
@@ -114,6 +137,8 @@ impl Appender {
             batches.push(offer.batch);
             on_result.push(offer.on_result);
         }
+        let commands: usize = batches.iter().map(|batch| batch.0.summary.commands).sum();
+        queue.hold_until = (commands >= MANY_COMMANDS).then(|| Instant::now() + HOLD);
         queue.in_flight += 1;
         Some((leader, batches, on_result, InFlight(self.clone())))
     }
@@ -122,7 +147,9 @@ impl Appender {
     pub(crate) async fn run(self, raft: Raft, limit: Duration) {
         let mut last_leader = None;
         loop {
-            while let Some((leader, batches, on_result, slot)) = self.take() {
+            // The hold is read first. If it ends just after `take` has failed, the wait below ends too.
+            let held_until = self.lock().held_until();
+            if let Some((leader, batches, on_result, slot)) = self.take() {
                 if last_leader.replace(leader) != Some(leader) {
                     // After a timeout, Raft refuses the entry.
                     let _ = tokio::time::timeout(limit, acknowledged(&raft, leader)).await;
@@ -142,8 +169,11 @@ impl Appender {
                 if write.await.is_err() {
                     return;
                 }
+            } else if let Some(until) = held_until {
+                let _ = timeout_at(until, self.wake.notified()).await;
+            } else {
+                self.wake.notified().await;
             }
-            self.wake.notified().await;
         }
     }
 }
@@ -181,8 +211,16 @@ struct InFlight(Appender);
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.lock().in_flight -= 1;
-        self.0.wake.notify_one();
+        let mut queue = self.0.lock();
+        queue.in_flight -= 1;
+        if queue.in_flight == 0 {
+            queue.hold_until = None;
+        }
+        let wake = !queue.offers.is_empty();
+        drop(queue);
+        if wake {
+            self.0.wake.notify_one();
+        }
     }
 }
 
@@ -198,6 +236,8 @@ impl Drop for Pause {
 
 #[cfg(test)]
 mod tests {
+    use cfgstore_store::{Caller, Command, Put};
+
     use super::*;
     use crate::raft::codec::BatchBuilder;
     use crate::raft::types::BatchOrigin;
@@ -205,12 +245,19 @@ mod tests {
     const LEADER: Leader = Leader { term: 3, id: 1 };
 
     fn offer(appender: &Appender, leader: Leader, sequence: u64) -> usize {
+        offer_puts(appender, leader, sequence, 0)
+    }
+
+    fn offer_puts(appender: &Appender, leader: Leader, sequence: u64, puts: usize) -> usize {
         let origin = BatchOrigin {
             member: 1,
             session: 1,
             sequence,
         };
-        let batch = BatchBuilder::new().finish(0, origin);
+        let mut builder = BatchBuilder::new();
+        let commands = vec![Command::Put(Put::default()); puts];
+        builder.push(&Caller::default(), &commands, usize::MAX).unwrap();
+        let batch = codec::decode_batch(builder.finish(0, origin)).unwrap();
         let size_bytes = batch.0.encoded.len();
         appender.offer(leader, batch, |_| {});
         size_bytes
@@ -239,6 +286,29 @@ mod tests {
         drop(first_slot);
         let (_, third, _third_slot) = take(&appender).unwrap();
         assert_eq!(third, [2, 3, 4, 5, 6]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_of_many_commands_holds_back_the_next_one_briefly() {
+        let held = || {
+            let appender = Appender::new(1 << 20);
+            offer_puts(&appender, LEADER, 0, MANY_COMMANDS);
+            let (_, _, slot) = take(&appender).unwrap();
+            offer(&appender, LEADER, 1);
+            assert!(take(&appender).is_none());
+            (appender, slot)
+        };
+        let (appender, slot) = held();
+        drop(slot);
+        assert!(take(&appender).is_some(), "the entry is complete");
+
+        let (appender, _slot) = held();
+        tokio::time::advance(HOLD).await;
+        assert!(take(&appender).is_some(), "the network or the disk is slow");
+
+        let (appender, _slot) = held();
+        assert!(offer_puts(&appender, LEADER, 2, 10_000) > BULK_BYTES);
+        assert_eq!(take(&appender).unwrap().1, [1, 2]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::proposal::append::{Appended, Appender};
 use crate::proposal::deliver::Deliver;
 use crate::proposal::pending::Pending;
 use crate::proposal::queue::{InFlight, Proposal, Proposer};
-use crate::raft::codec::BatchBuilder;
+use crate::raft::codec::{BatchBuilder, decode_batch};
 use crate::raft::state_machine::Published;
 
 /// How often the leader checks whether the store's time lags behind the clock.
@@ -110,6 +110,15 @@ impl Forward {
     fn append_all(&self, leader: Leader, refused: &tokio::sync::mpsc::UnboundedSender<(Leader, u64)>) {
         while let Some((proposal, slot)) = self.take(leader) {
             let (sequence, batch) = self.pending.send(leader.term, proposal, slot);
+            let batch = match decode_batch(batch) {
+                Ok(batch) => batch,
+                Err(error) => {
+                    let reason = format!("the proposal was not written: {error}");
+                    self.pending
+                        .failed(sequence, ProposeError::Unavailable { reason });
+                    continue;
+                }
+            };
             let refused = refused.clone();
             self.appender.offer(leader, batch, move |appended| {
                 if appended == Appended::Refused {
@@ -130,6 +139,7 @@ impl Forward {
             && let Some(Mandate(leader)) = self.leadership.mandate()
         {
             let batch = BatchBuilder::new().finish(now, self.pending.next_origin());
+            let batch = decode_batch(batch).expect("an empty batch is valid");
             self.appender.offer(leader, batch, |_| {});
         }
     }
@@ -157,7 +167,7 @@ impl Forward {
             stream.send(pb::ProposeRequest {
                 sequence,
                 term: leader.term,
-                batch: batch.0.encoded.clone(),
+                batch,
             });
         }
         true
@@ -180,7 +190,7 @@ impl Forward {
                     stream.send(pb::ProposeRequest {
                         sequence: origin.sequence,
                         term: leader.term,
-                        batch: batch.0.encoded.clone(),
+                        batch,
                     });
                 }
             }

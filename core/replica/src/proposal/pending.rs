@@ -15,12 +15,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 
 use crate::error::ProposeError;
 use crate::proposal::deliver::Deliver;
 use crate::proposal::queue::{InFlight, Proposal, Proposer};
-use crate::raft::types::{Batch, BatchOrigin, BatchReply};
+use crate::raft::types::{BatchOrigin, BatchReply};
 
 struct Sent {
     term: u64,
@@ -78,7 +79,7 @@ impl Pending {
 
     /// Assigns a sequence number to a proposal and tracks it. The caller must send the returned batch to the
     /// leader of `term` immediately.
-    pub(crate) fn send(&self, term: u64, proposal: Proposal, in_flight: InFlight) -> (u64, Batch) {
+    pub(crate) fn send(&self, term: u64, proposal: Proposal, in_flight: InFlight) -> (u64, Bytes) {
         let origin = self.next_origin();
         let (proposal, batch) = proposal.close(self.proposer.clock.unix_ms(), origin);
         let sent = Sent {
@@ -88,6 +89,11 @@ impl Pending {
         };
         self.lock().sent.insert(origin.sequence, sent);
         (origin.sequence, batch)
+    }
+
+    /// Returns whether this member proposed a batch since its start.
+    pub(crate) fn is_own(&self, origin: BatchOrigin) -> bool {
+        origin.member == self.member && origin.session == self.session
     }
 
     /// Returns whether a proposal of this term is pending.
@@ -115,7 +121,7 @@ impl Pending {
 
     /// Completes or requeues proposals after a batch, or an entry without batches, was applied and published.
     pub(crate) fn applied(&self, term: u64, origin: Option<BatchOrigin>, reply: BatchReply) {
-        let own = origin.filter(|origin| origin.member == self.member && origin.session == self.session);
+        let own = origin.filter(|origin| self.is_own(*origin));
         let mut table = self.lock();
         let new_term = std::mem::replace(&mut table.term, term) != term;
         if own.is_none() && !new_term {
@@ -180,11 +186,12 @@ mod tests {
     use crate::clock::Clock;
     use crate::member::Applied;
     use crate::proposal::queue::{Origin, QueueLimits};
+    use crate::raft::codec::{BATCH_HEADER_BYTES, decode_batch};
 
     const MEMBER: u64 = 7;
     const SESSION: u64 = 70;
 
-    type Response = oneshot::Receiver<Result<Applied, ProposeError>>;
+    type Response = oneshot::Receiver<Result<Vec<Applied>, ProposeError>>;
 
     fn table() -> (Proposer, Pending) {
         let proposer = Proposer::new(
@@ -202,13 +209,13 @@ mod tests {
     }
 
     /// Proposes a put and sends it in `term`. Returns its sequence number, batch and response receiver.
-    fn send(proposer: &Proposer, pending: &Pending, term: u64, key: &str) -> (u64, Batch, Response) {
+    fn send(proposer: &Proposer, pending: &Pending, term: u64, key: &str) -> (u64, Bytes, Response) {
         let command = Command::Put(Put {
             key: key.to_owned().into(),
             ..Put::default()
         });
         let response = proposer
-            .enqueue(Caller::default(), command, Origin::Client)
+            .enqueue(&Caller::default(), &[command], Origin::Client)
             .unwrap();
         let (proposal, slot) = proposer.take().unwrap();
         let (sequence, batch) = pending.send(term, proposal, slot);
@@ -237,15 +244,15 @@ mod tests {
         let (second, _, second_response) = send(&proposer, &pending, 3, "second");
         assert!(proposer.take().is_none(), "two batches are in flight");
         pending.applied(3, own(second), reply());
-        let applied = second_response.await.unwrap().unwrap();
+        let applied = second_response.await.unwrap().unwrap().remove(0);
         assert_eq!((applied.revision, applied.term), (5, 3));
         let (proposal, slot) = proposer.take().unwrap();
         let (third, again) = pending.send(3, proposal, slot);
         assert!(third > second);
-        assert_eq!(Some(again.0.origin), own(third));
-        assert_eq!(again.0.commands, lost.0.commands);
+        assert_eq!(Some(decode_batch(again.clone()).unwrap().0.origin), own(third));
+        assert_eq!(again[BATCH_HEADER_BYTES..], lost[BATCH_HEADER_BYTES..]);
         pending.applied(3, own(third), reply());
-        assert_eq!(lost_response.await.unwrap().unwrap().revision, 5);
+        assert_eq!(lost_response.await.unwrap().unwrap()[0].revision, 5);
     }
 
     #[tokio::test]
@@ -261,7 +268,7 @@ mod tests {
         for lost in [first, second] {
             let (proposal, slot) = proposer.take().unwrap();
             let (_, again) = pending.send(4, proposal, slot);
-            assert_eq!(again.0.commands, lost.0.commands);
+            assert_eq!(again[BATCH_HEADER_BYTES..], lost[BATCH_HEADER_BYTES..]);
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
+use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 use cfgstore_store::{Caller, Command};
 use tokio::sync::{Notify, oneshot};
@@ -14,52 +15,15 @@ use crate::leadership::Leader;
 use crate::member::Applied;
 use crate::proposal::MAX_IN_FLIGHT;
 use crate::raft::codec::{self, BatchBuilder};
-use crate::raft::types::{Batch, BatchOrigin, BatchReply};
+use crate::raft::types::{BatchOrigin, BatchReply};
 
 /// Receives the outcome of a proposal. A dropped sender means that the outcome is unknown.
-pub(crate) type Response<T> = oneshot::Receiver<Result<T, ProposeError>>;
+pub(crate) type Response = oneshot::Receiver<Result<Vec<Applied>, ProposeError>>;
 
-/// The response channel of one caller.
-enum Reply {
-    One(oneshot::Sender<Result<Applied, ProposeError>>),
-    /// The channel for this number of adjacent commands.
-    Group(usize, oneshot::Sender<Result<Vec<Applied>, ProposeError>>),
-}
-
-// Send errors are ignored, because callers may have cancelled.
-impl Reply {
-    fn commands(&self) -> usize {
-        match self {
-            Reply::One(_) => 1,
-            Reply::Group(commands, _) => *commands,
-        }
-    }
-
-    fn is_closed(&self) -> bool {
-        match self {
-            Reply::One(sender) => sender.is_closed(),
-            Reply::Group(_, sender) => sender.is_closed(),
-        }
-    }
-
-    /// Takes this caller's results from the front of `results` and sends them.
-    fn succeed(self, results: &mut impl Iterator<Item = Applied>) {
-        match self {
-            Reply::One(sender) => {
-                if let Some(applied) = results.next() {
-                    let _ = sender.send(Ok(applied));
-                }
-            }
-            Reply::Group(commands, sender) => drop(sender.send(Ok(results.take(commands).collect()))),
-        }
-    }
-
-    fn fail(self, error: ProposeError) {
-        match self {
-            Reply::One(sender) => drop(sender.send(Err(error))),
-            Reply::Group(_, sender) => drop(sender.send(Err(error))),
-        }
-    }
+/// The response channel for the adjacent commands of one caller.
+struct Reply {
+    commands: usize,
+    sender: oneshot::Sender<Result<Vec<Applied>, ProposeError>>,
 }
 
 /// Limits of the queue, from the settings.
@@ -85,7 +49,7 @@ pub(crate) struct Proposal {
 enum Content {
     Collecting(BatchBuilder),
     /// The batch has been sent at least once and accepts no more commands.
-    Closed(Batch),
+    Closed(Bytes),
 }
 
 impl Proposal {
@@ -102,12 +66,12 @@ impl Proposal {
     fn size_bytes(&self) -> usize {
         match &self.content {
             Content::Collecting(builder) => builder.size_bytes(),
-            Content::Closed(batch) => batch.0.encoded.len(),
+            Content::Closed(batch) => batch.len(),
         }
     }
 
     /// Closes the batch. A batch that was sent before gets a new timestamp and origin.
-    pub(crate) fn close(mut self, time_unix_ms: i64, origin: BatchOrigin) -> (Proposal, Batch) {
+    pub(crate) fn close(mut self, time_unix_ms: i64, origin: BatchOrigin) -> (Proposal, Bytes) {
         let batch = match self.content {
             Content::Collecting(builder) => builder.finish(time_unix_ms, origin),
             Content::Closed(batch) => codec::rename(&batch, time_unix_ms, origin),
@@ -126,7 +90,7 @@ impl Proposal {
 
     /// Returns whether any caller still waits for a response.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.replies.iter().any(|reply| !reply.is_closed())
+        self.replies.iter().any(|reply| !reply.sender.is_closed())
     }
 
     /// Returns the number of commands.
@@ -134,7 +98,7 @@ impl Proposal {
         self.commands
     }
 
-    /// Sends each caller its result.
+    /// Sends each caller its results, unless it has cancelled.
     pub(crate) fn respond(self, result: Result<(BatchReply, u64), ProposeError>) {
         match result {
             Ok((BatchReply { outcomes, applying }, term)) => {
@@ -145,12 +109,14 @@ impl Proposal {
                     applying: applying.clone(),
                 });
                 for reply in self.replies {
-                    reply.succeed(&mut results);
+                    let _ = reply
+                        .sender
+                        .send(Ok(results.by_ref().take(reply.commands).collect()));
                 }
             }
             Err(error) => {
                 for reply in self.replies {
-                    reply.fail(error.clone());
+                    let _ = reply.sender.send(Err(error.clone()));
                 }
             }
         }
@@ -216,36 +182,14 @@ impl Proposer {
         self.queue.lock().ignore_poison()
     }
 
-    /// Queues a command.
+    /// Queues commands in one batch. A batch is never split, so they keep their order and are written together
+    /// or not at all.
     pub(crate) fn enqueue(
         &self,
-        caller: Caller,
-        command: Command,
+        caller: &Caller,
+        added: &[Command],
         origin: Origin,
-    ) -> Result<Response<Applied>, ProposeError> {
-        let (sender, receiver) = oneshot::channel();
-        self.push([(caller, command)], Reply::One(sender), origin)?;
-        Ok(receiver)
-    }
-
-    /// Queues a client's commands in one batch. A batch is never split, so they keep their order and are
-    /// written together or not at all.
-    pub(crate) fn enqueue_group(
-        &self,
-        commands: Vec<(Caller, Command)>,
-    ) -> Result<Response<Vec<Applied>>, ProposeError> {
-        let (sender, receiver) = oneshot::channel();
-        let reply = Reply::Group(commands.len(), sender);
-        self.push(commands, reply, Origin::Client)?;
-        Ok(receiver)
-    }
-
-    fn push(
-        &self,
-        added: impl IntoIterator<Item = (Caller, Command)>,
-        reply: Reply,
-        origin: Origin,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<Response, ProposeError> {
         let mut queue = self.lock();
         if queue.closed {
             return Err(ProposeError::ShuttingDown);
@@ -272,7 +216,7 @@ impl Proposer {
         else {
             unreachable!("an open proposal was pushed above")
         };
-        let size = match builder.push(added, self.limits.request_bytes) {
+        let size = match builder.push(caller, added, self.limits.request_bytes) {
             Ok(size) => size,
             Err(size_bytes) => {
                 if replies.is_empty() {
@@ -284,8 +228,12 @@ impl Proposer {
                 });
             }
         };
-        let count = reply.commands();
-        replies.push(reply);
+        let count = added.len();
+        let (sender, receiver) = oneshot::channel();
+        replies.push(Reply {
+            commands: count,
+            sender,
+        });
         *commands += count;
         queue.commands += count;
         queue.bytes += size;
@@ -294,7 +242,7 @@ impl Proposer {
         if wake {
             self.wake.notify_one();
         }
-        Ok(())
+        Ok(receiver)
     }
 
     /// Rejects new commands.
@@ -395,8 +343,14 @@ pub(crate) struct InFlight(Proposer);
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.lock().in_flight -= 1;
-        self.0.wake.notify_one();
-        self.0.idle.notify_waiters();
+        let mut queue = self.0.lock();
+        queue.in_flight -= 1;
+        let is_empty = queue.proposals.is_empty();
+        drop(queue);
+        if is_empty {
+            self.0.idle.notify_waiters();
+        } else {
+            self.0.wake.notify_one();
+        }
     }
 }

@@ -1,15 +1,17 @@
-//! The worker that applies committed entries to the store, publishes the state and completes proposals.
+//! Applies committed entries to the store, publishes the state and completes proposals.
 //!
-//! It has its own thread, so a slow command cannot delay Raft's heartbeats, elections or appends. Raft hands
-//! it the committed entries in chunks.
+//! Raft hands over the entries in chunks, and each chunk results in one published state. A worker applies
+//! them, so a slow command cannot delay Raft's heartbeats, elections or appends. The exception is a short chunk
+//! of light commands, which Raft's thread applies itself to save two thread switches.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use cfgstore_store::{Command, Outcome, Store};
+use cfgstore_common::IgnorePoison;
+use cfgstore_store::{Command, Outcome, State, Store};
 use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
 
@@ -20,12 +22,16 @@ use crate::lease::lessor::Lessor;
 use crate::platform::{self, Worker};
 use crate::position::Position;
 use crate::proposal::pending::Pending;
+use crate::raft::codec;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{
-    Batch, BatchReply, Batches, Entry, LogId, StoredMembership, from_wal_id, to_wal_id,
+    Batch, BatchReply, Entry, LogId, StoredMembership, batches, from_wal_id, payload_bytes, to_wal_id,
 };
 use crate::snapshot;
 use crate::stats::Counters;
+
+/// Size limit of a chunk that Raft's thread applies itself.
+const INLINE_BYTES: usize = 8 << 10;
 
 enum Work {
     /// Applies entries, in their order.
@@ -52,7 +58,11 @@ pub(crate) struct Observers {
 
 /// Handle to the worker. Raft owns it, so the worker stops with Raft. Proposals that are still pending then
 /// fail with an unknown outcome.
-pub(crate) struct Applier(mpsc::UnboundedSender<Task>);
+pub(crate) struct Applier {
+    tasks: mpsc::UnboundedSender<Task>,
+    /// The lock is never contended, because Raft waits for the result of each task.
+    state: Arc<Mutex<Applying>>,
+}
 
 impl Applier {
     /// Starts the worker with the state that was published last.
@@ -60,18 +70,20 @@ impl Applier {
         // Raft waits for each result, so the channel holds at most one task.
         let (sender, mut tasks) = mpsc::unbounded_channel::<Task>();
         let position = observers.published.position();
-        let mut state = Applying {
+        let state = Arc::new(Mutex::new(Applying {
             store,
             log_id: position.log_id.map(from_wal_id),
             membership: position.membership,
+            leader: None,
             observers,
-        };
+        }));
+        let shared = state.clone();
         Worker::start("cfgstore-apply", async move {
             while let Some(Task { work, done }) = tasks.recv().await {
                 let result = match work {
-                    Work::Apply(entries) => state.apply(entries),
+                    Work::Apply(entries) => shared.lock().ignore_poison().apply(&entries),
                     Work::Replace(loaded) => {
-                        state.replace(*loaded);
+                        shared.lock().ignore_poison().replace(*loaded);
                         Ok(())
                     }
                 };
@@ -79,18 +91,23 @@ impl Applier {
                 let _ = done.send(result);
             }
         })?;
-        Ok(Applier(sender))
+        Ok(Applier { tasks: sender, state })
     }
 
     async fn run(&self, work: Work) -> io::Result<()> {
         let gone = || io::Error::other("the worker that applies log entries has stopped");
         let (done, doing) = oneshot::channel();
-        self.0.send(Task { work, done }).map_err(|_| gone())?;
+        self.tasks.send(Task { work, done }).map_err(|_| gone())?;
         doing.await.unwrap_or_else(|_| Err(gone()))
     }
 
     /// Applies committed entries, in their order, and returns when the state that holds them is published.
     pub(crate) async fn apply(&self, entries: Vec<Entry>) -> io::Result<()> {
+        if let Ok(mut state) = self.state.try_lock()
+            && state.is_quick(&entries)
+        {
+            return state.apply(&entries);
+        }
         self.run(Work::Apply(entries)).await
     }
 
@@ -104,7 +121,26 @@ struct Applying {
     store: Store,
     log_id: Option<LogId>,
     membership: Arc<StoredMembership>,
+    /// The leader that the lessor follows.
+    leader: Option<Leader>,
     observers: Observers,
+}
+
+/// The consequences of a chunk's commands that wait for its end.
+#[derive(Default)]
+struct Effects {
+    /// The id and the TTL in seconds of each lease that was granted, or `None` for a revocation. A TTL must not
+    /// run while later commands delay the response.
+    leases: Vec<(i64, Option<i64>)>,
+    /// The state before each compaction.
+    compacted: Vec<State>,
+}
+
+fn leader_of(entry: &Entry) -> Leader {
+    Leader {
+        term: entry.log_id.leader_id.term,
+        id: entry.log_id.leader_id.node_id,
+    }
 }
 
 impl Applying {
@@ -116,133 +152,152 @@ impl Applying {
         }
     }
 
+    /// Returns whether Raft's thread may apply these entries. A change of the leader visits all leases.
+    fn is_quick(&self, entries: &[Entry]) -> bool {
+        entries.iter().map(payload_bytes).sum::<usize>() <= INLINE_BYTES
+            && entries.iter().all(|entry| self.leader == Some(leader_of(entry)))
+            && entries
+                .iter()
+                .flat_map(batches)
+                .all(|batch| !batch.0.summary.is_heavy)
+    }
+
     /// Applies entries. A panic is fatal, because it means that an invariant of the state machine is broken:
     /// continuing could serve wrong data, and the entry would fail on every member.
-    fn apply(&mut self, entries: Vec<Entry>) -> io::Result<()> {
-        for entry in entries {
-            catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry))).map_err(|_| {
-                let message = format!(
-                    "applying log entry {} panicked; the state machine cannot continue",
-                    entry.log_id.index
-                );
-                self.observers.fatal.call(&message);
-                io::Error::other(message)
-            })?;
-        }
-        Ok(())
+    fn apply(&mut self, entries: &[Entry]) -> io::Result<()> {
+        catch_unwind(AssertUnwindSafe(|| self.apply_and_publish(entries))).map_err(|_| {
+            let index = self.log_id.map_or(0, |log_id| log_id.index);
+            let message = format!("applying log entry {index} panicked; the state machine cannot continue");
+            self.observers.fatal.call(&message);
+            io::Error::other(message)
+        })
     }
 
-    fn apply_entry(&mut self, entry: &Entry) {
+    fn apply_and_publish(&mut self, entries: &[Entry]) {
+        let Some(last) = entries.last() else { return };
         let started = Instant::now();
-        let batches: &[Batch] = match &entry.payload {
-            EntryPayload::Normal(Batches(content)) => &content.batches,
-            EntryPayload::Blank => &[],
-            EntryPayload::Membership(membership) => {
-                let is_member = |id| membership.get_node(&id).is_some();
-                let was_member = |id| self.membership.membership().get_node(&id).is_some();
-                self.observers.counters.prune_peers(was_member, is_member);
-                let membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                self.membership = Arc::new(membership);
-                &[]
+        let mut finished = started;
+        let (mut replies, mut effects) = (Vec::new(), Effects::default());
+        for entry in entries {
+            self.begin_entry(entry);
+            let term = entry.log_id.leader_id.term;
+            if batches(entry).is_empty() {
+                replies.push((term, None, BatchReply::default()));
             }
-        };
-        let is_compaction = |batch: &Batch| {
-            let mut commands = batch.0.commands.iter();
-            commands.any(|(_, command)| matches!(command, Command::Compact(_)))
-        };
-        let replaced = batches.iter().any(is_compaction).then(|| self.store.state());
-        let replies: Vec<BatchReply> = batches.iter().map(|batch| self.apply_batch(batch)).collect();
-        self.log_id = Some(entry.log_id);
+            for batch in batches(entry) {
+                replies.push((term, Some(batch.0.origin), self.apply_batch(batch, &mut effects)));
+            }
+            let previous = std::mem::replace(&mut finished, Instant::now());
+            self.observers.counters.applied(finished - previous);
+        }
         // The lessor is updated before the state is published, so that every visible lease has a deadline.
         // The state is published before clients get responses, so that they can read their writes.
-        let leader = Leader {
-            term: entry.log_id.leader_id.term,
-            id: entry.log_id.leader_id.node_id,
-        };
-        self.observers.lessor.follow(leader, || self.store.state());
-        for (batch, reply) in batches.iter().zip(&replies) {
-            self.notify_observers(batch, reply);
-        }
-        self.observers.published.publish(self.position());
-        let published = Instant::now();
-        self.observers.counters.applied(published - started);
+        self.update_lessor(leader_of(last), &effects.leases);
+        let published = &self.observers.published;
+        let replaced = (!effects.compacted.is_empty()).then(|| (published.state(), effects.compacted));
+        published.publish(self.position());
         if let Some(replaced) = replaced {
-            // After a compaction, this may be the last reference to millions of records.
+            // After a compaction, these may be the last references to millions of records.
             platform::free(replaced);
         }
-        let Some(pending) = &self.observers.pending else {
-            return;
-        };
-        if batches.is_empty() {
-            pending.applied(leader.term, None, BatchReply::default());
-        }
-        for (Batch(batch), mut reply) in batches.iter().zip(replies) {
-            reply.applying = Some(started..published);
-            pending.applied(leader.term, Some(batch.origin), reply);
+        if let Some(pending) = &self.observers.pending {
+            let applying = started..Instant::now();
+            for (term, origin, mut reply) in replies {
+                reply.applying = Some(applying.clone());
+                pending.applied(term, origin, reply);
+            }
         }
     }
 
-    fn apply_batch(&mut self, batch: &Batch) -> BatchReply {
-        let commands = &batch.0.commands;
-        if commands.is_empty() {
-            self.store.pass_time(batch.0.time_unix_ms);
+    /// Adopts the position and any membership of an entry.
+    fn begin_entry(&mut self, entry: &Entry) {
+        self.log_id = Some(entry.log_id);
+        if let EntryPayload::Membership(membership) = &entry.payload {
+            let is_member = |id| membership.get_node(&id).is_some();
+            let was_member = |id| self.membership.membership().get_node(&id).is_some();
+            self.observers.counters.prune_peers(was_member, is_member);
+            self.membership = Arc::new(StoredMembership::new(Some(entry.log_id), membership.clone()));
         }
-        let mut outcomes = Vec::with_capacity(commands.len());
-        for (caller, command) in commands {
+    }
+
+    /// The reply is empty unless this member proposed the batch.
+    fn apply_batch(&mut self, batch: &Batch, effects: &mut Effects) -> BatchReply {
+        let (time_unix_ms, commands) = (batch.0.time_unix_ms, batch.0.summary.commands);
+        if commands == 0 {
+            self.store.pass_time(time_unix_ms);
+        }
+        let pending = self.observers.pending.as_ref();
+        let is_own = pending.is_some_and(|pending| pending.is_own(batch.0.origin));
+        let mut outcomes = Vec::with_capacity(if is_own { commands } else { 0 });
+        codec::for_each_command(batch, |caller, command| {
             #[cfg(test)]
             requests::run_hook(caller);
-            let before = matches!(command, Command::Compact(_)).then(|| self.store.state());
-            let result = self.store.apply(batch.0.time_unix_ms, caller, command);
-            if let (Some(before), Ok(_)) = (before, &result) {
-                let revision = self.store.state().compact_revision();
-                self.observers.on_compaction.call(before, revision);
-            }
-            let revision = match &result {
-                Ok(Outcome::Put(put)) => put.revision,
-                Ok(Outcome::DeleteRange(delete)) => delete.revision,
-                Ok(Outcome::Txn(txn)) => txn.revision,
-                Ok(_) | Err(_) => self.store.revision(),
+            let result = match command {
+                Command::Compact(_) => {
+                    let before = self.store.state();
+                    let result = self.store.apply(time_unix_ms, caller, command);
+                    if result.is_ok() {
+                        self.report_compaction(before.clone(), time_unix_ms);
+                        effects.compacted.push(before);
+                    }
+                    result
+                }
+                _ => self.store.apply(time_unix_ms, caller, command),
             };
-            outcomes.push((result, revision));
-        }
+            match &result {
+                Ok(Outcome::LeaseGrant { id, ttl_secs }) => effects.leases.push((*id, Some(*ttl_secs))),
+                Ok(Outcome::LeaseRevoke) => effects
+                    .leases
+                    .extend(command.revoked_lease().map(|id| (id, None))),
+                _ => {}
+            }
+            if is_own {
+                outcomes.push((result, self.store.revision()));
+            }
+        });
         BatchReply {
             outcomes,
             applying: None,
         }
     }
 
-    fn notify_observers(&self, batch: &Batch, reply: &BatchReply) {
+    fn report_compaction(&self, before: State, time_unix_ms: i64) {
+        let revision = self.store.state().compact_revision();
+        self.observers.on_compaction.call(before, revision);
+        let time = u64::try_from(time_unix_ms).unwrap_or(0);
+        self.observers
+            .counters
+            .last_compaction_unix_ms
+            .store(time, Relaxed);
+    }
+
+    fn update_lessor(&mut self, leader: Leader, leases: &[(i64, Option<i64>)]) {
         let Observers { lessor, counters, .. } = &self.observers;
-        for ((_, command), (result, _)) in batch.0.commands.iter().zip(&reply.outcomes) {
-            match (command, result) {
-                (_, Ok(Outcome::LeaseGrant { id, ttl_secs })) => {
-                    counters.leases_granted.fetch_add(1, Relaxed);
-                    counters
-                        .lease_ttl
-                        .record(Duration::from_secs(ttl_secs.unsigned_abs()));
-                    lessor.granted(*id, *ttl_secs);
-                }
-                (_, Ok(Outcome::LeaseRevoke)) => {
-                    counters.leases_revoked.fetch_add(1, Relaxed);
-                    if let Some(id) = command.revoked_lease() {
-                        lessor.revoked(id);
-                    }
-                }
-                (Command::Compact(_), Ok(_)) => {
-                    let time = u64::try_from(batch.0.time_unix_ms).unwrap_or(0);
-                    counters.last_compaction_unix_ms.store(time, Relaxed);
-                }
-                _ => {}
+        if self.leader.replace(leader) != Some(leader) {
+            lessor.follow(leader, || self.store.state());
+        }
+        for &(id, ttl_secs) in leases {
+            if let Some(ttl_secs) = ttl_secs {
+                counters.leases_granted.fetch_add(1, Relaxed);
+                counters
+                    .lease_ttl
+                    .record(Duration::from_secs(ttl_secs.unsigned_abs()));
+                lessor.granted(id, ttl_secs);
+            } else {
+                counters.leases_revoked.fetch_add(1, Relaxed);
+                lessor.revoked(id);
             }
         }
     }
 
     fn replace(&mut self, (store, log_id, membership): snapshot::Loaded) {
-        self.store = store;
+        let replaced = std::mem::replace(&mut self.store, store);
         self.log_id = Some(from_wal_id(log_id));
         self.membership = Arc::new(membership);
+        self.leader = None;
         self.observers.lessor.follow_another();
         self.observers.published.publish(self.position());
+        platform::free(replaced);
         self.observers.counters.snapshots_installed.fetch_add(1, Relaxed);
         if let Some(pending) = &self.observers.pending {
             pending.snapshot_installed(log_id.term);

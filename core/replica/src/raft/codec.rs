@@ -8,6 +8,7 @@ use cfgstore_store::{Caller, Command, codec};
 use openraft::EntryPayload;
 use thiserror::Error;
 
+use crate::raft::summary::Summary;
 use crate::raft::types::{
     Batch, BatchContent, BatchOrigin, Batches, BatchesContent, MemberNode, Membership, Payload,
 };
@@ -22,7 +23,7 @@ pub(crate) const KIND_COMMANDS: u8 = 3;
 pub(crate) const KIND_BATCHES: u8 = 4;
 
 /// Bytes of a batch before its commands: time, origin and count.
-const BATCH_HEADER_BYTES: usize = 36;
+pub(crate) const BATCH_HEADER_BYTES: usize = 36;
 
 /// Error of decoding a payload. The checksum was valid, so a newer or faulty program wrote the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -41,14 +42,14 @@ fn refuse<T>(what: &'static str, reason: impl Into<String>) -> Result<T, Payload
 
 /// Collects the commands of the next batch, encoding each as it arrives.
 pub(crate) struct BatchBuilder {
-    commands: Vec<(Caller, Command)>,
+    commands: usize,
     encoded: Vec<u8>,
 }
 
 impl BatchBuilder {
     pub(crate) fn new() -> Self {
         Self {
-            commands: Vec::new(),
+            commands: 0,
             encoded: vec![0; BATCH_HEADER_BYTES],
         }
     }
@@ -62,42 +63,38 @@ impl BatchBuilder {
     /// them. If the size exceeds `limit_bytes`, returns it as the error instead.
     pub(crate) fn push(
         &mut self,
-        commands: impl IntoIterator<Item = (Caller, Command)>,
+        caller: &Caller,
+        commands: &[Command],
         limit_bytes: usize,
     ) -> Result<usize, usize> {
-        let (first, first_byte) = (self.commands.len(), self.encoded.len());
+        let first_byte = self.encoded.len();
         let mut size = 0;
-        for (caller, command) in commands {
+        for command in commands {
             let start = self.encoded.len();
             self.encoded.put_u32_le(0);
-            codec::encode_command(&caller, &command, &mut self.encoded);
+            codec::encode_command(caller, command, &mut self.encoded);
             size = self.encoded.len() - first_byte - 4;
             match u32::try_from(self.encoded.len() - start - 4) {
                 Ok(prefix) if size <= limit_bytes => {
                     self.encoded[start..start + 4].copy_from_slice(&prefix.to_le_bytes());
-                    self.commands.push((caller, command));
                 }
                 _ => {
-                    self.commands.truncate(first);
                     self.encoded.truncate(first_byte);
                     return Err(size);
                 }
             }
         }
+        self.commands += commands.len();
         Ok(size)
     }
 
-    /// Closes the batch.
-    pub(crate) fn finish(mut self, time_unix_ms: i64, origin: BatchOrigin) -> Batch {
-        let count = u32::try_from(self.commands.len()).expect("a batch is far below 4 GiB");
+    /// Returns the encoded batch.
+    pub(crate) fn finish(mut self, time_unix_ms: i64, origin: BatchOrigin) -> Bytes {
+        let count = u32::try_from(self.commands).expect("a batch is far below 4 GiB");
         put_header(&mut self.encoded, time_unix_ms, origin);
         self.encoded[32..36].copy_from_slice(&count.to_le_bytes());
-        Batch(Arc::new(BatchContent {
-            origin,
-            time_unix_ms,
-            commands: self.commands,
-            encoded: Bytes::from(self.encoded),
-        }))
+        // The entry cache counts the length, not the capacity.
+        self.encoded.into_boxed_slice().into()
     }
 }
 
@@ -109,15 +106,10 @@ fn put_header(encoded: &mut [u8], time_unix_ms: i64, origin: BatchOrigin) {
 }
 
 /// Copies a batch with a new timestamp and origin, so that it can be proposed again.
-pub(crate) fn rename(batch: &Batch, time_unix_ms: i64, origin: BatchOrigin) -> Batch {
-    let mut encoded = batch.0.encoded.to_vec();
+pub(crate) fn rename(batch: &[u8], time_unix_ms: i64, origin: BatchOrigin) -> Bytes {
+    let mut encoded = batch.to_vec();
     put_header(&mut encoded, time_unix_ms, origin);
-    Batch(Arc::new(BatchContent {
-        origin,
-        time_unix_ms,
-        commands: batch.0.commands.clone(),
-        encoded: Bytes::from(encoded),
-    }))
+    encoded.into()
 }
 
 /// Decodes another member's batch and replaces its timestamp.
@@ -129,8 +121,9 @@ pub(crate) fn decode_proposal(encoded: Bytes, time_unix_ms: i64) -> Result<Batch
     decode_batch(encoded.freeze())
 }
 
-fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
-    let mut rest = encoded.clone();
+/// Decodes the header of a batch and validates its commands. Every batch passes here before it enters the log.
+pub(crate) fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
+    let mut rest = &encoded[..];
     if rest.len() < BATCH_HEADER_BYTES {
         return refuse("a batch of commands", "it is shorter than its header");
     }
@@ -140,36 +133,47 @@ fn decode_batch(encoded: Bytes) -> Result<Batch, PayloadError> {
         session: rest.get_u64_le(),
         sequence: rest.get_u64_le(),
     };
-    let count = rest.get_u32_le() as usize;
-    // The count is not validated yet, so it must not determine the size of an allocation.
-    let mut commands = Vec::with_capacity(count.min(1024));
-    for _ in 0..count {
+    let mut summary = Summary::default();
+    decode_commands(&encoded, |_, command| summary.add(command))?;
+    Ok(Batch(Arc::new(BatchContent {
+        origin,
+        time_unix_ms,
+        summary,
+        encoded,
+    })))
+}
+
+/// Decodes the commands of a batch one at a time, in their order.
+pub(crate) fn for_each_command(batch: &Batch, visit: impl FnMut(&Caller, &Command)) {
+    decode_commands(&batch.0.encoded, visit).expect("a batch is validated when it is created");
+}
+
+/// `encoded` must contain a complete header.
+fn decode_commands(encoded: &Bytes, mut visit: impl FnMut(&Caller, &Command)) -> Result<(), PayloadError> {
+    let mut rest = &encoded[BATCH_HEADER_BYTES - 4..];
+    let mut caller = Caller::default();
+    for _ in 0..rest.get_u32_le() {
         if rest.len() < 4 {
             return refuse("a batch of commands", "it ends within a length");
         }
         let len = rest.get_u32_le() as usize;
-        if rest.len() < len {
+        let Some(input) = rest.split_off(..len) else {
             return refuse("a batch of commands", "it ends within a command");
-        }
-        match codec::decode_command(&rest.split_to(len)) {
-            Ok(command) => commands.push(command),
+        };
+        match codec::decode_command_in(encoded, input, &mut caller) {
+            Ok(command) => visit(&caller, &command),
             Err(error) => return refuse("a command", error.to_string()),
         }
     }
     if !rest.is_empty() {
         return refuse("a batch of commands", "bytes follow the last command");
     }
-    Ok(Batch(Arc::new(BatchContent {
-        origin,
-        time_unix_ms,
-        commands,
-        encoded,
-    })))
+    Ok(())
 }
 
 /// Merges one or more batches into the payload of an entry.
-pub(crate) fn merge(batches: Vec<Batch>) -> Batches {
-    let encoded = match batches.as_slice() {
+pub(crate) fn merge(mut batches: Vec<Batch>) -> Batches {
+    let encoded = match batches.as_mut_slice() {
         [] => unreachable!("an entry has at least one batch"),
         [batch] => batch.0.encoded.clone(),
         several => {
@@ -179,12 +183,20 @@ pub(crate) fn merge(batches: Vec<Batch>) -> Batches {
                 .sum::<usize>();
             let mut encoded = BytesMut::with_capacity(4 + size_bytes);
             put_count(several.len(), &mut encoded);
-            for Batch(batch) in several {
+            for Batch(batch) in &*several {
                 let len = u32::try_from(batch.encoded.len()).expect("a batch is far below 4 GiB");
                 encoded.put_u32_le(len);
                 encoded.put_slice(&batch.encoded);
             }
-            encoded.freeze()
+            let encoded = encoded.freeze();
+            // The batches become slices of the payload, so that the entry holds their bytes only once.
+            let mut rest = encoded.slice(4..);
+            for Batch(batch) in several {
+                rest.advance(4);
+                let encoded = rest.split_to(batch.encoded.len());
+                *batch = Arc::new(BatchContent { encoded, ..**batch });
+            }
+            encoded
         }
     };
     Batches(Arc::new(BatchesContent { batches, encoded }))
@@ -423,6 +435,38 @@ mod tests {
         assert!(error.to_string().contains("newer version"), "{error}");
     }
 
+    fn commands(batch: &Batch) -> Vec<(Caller, Command)> {
+        let mut commands = Vec::new();
+        for_each_command(batch, |caller, command| {
+            commands.push((caller.clone(), command.clone()))
+        });
+        commands
+    }
+
+    #[test]
+    fn a_command_inherits_nothing_from_the_previous_caller() {
+        let named = |name: &str| Caller {
+            user: Some(name.into()),
+            roles: Some(vec![name.into()]),
+            auth_revision: 1,
+            ..Caller::internal()
+        };
+        let callers = [named("root"), named("r"), Caller::default()];
+        let mut builder = BatchBuilder::new();
+        for caller in &callers {
+            builder
+                .push(caller, &[Command::Put(Put::default())], 1000)
+                .unwrap();
+        }
+        let origin = BatchOrigin {
+            member: 1,
+            session: 2,
+            sequence: 3,
+        };
+        let batch = decode_batch(builder.finish(0, origin)).unwrap();
+        assert!(commands(&batch).into_iter().map(|(caller, _)| caller).eq(callers));
+    }
+
     /// Decodes an entry that has exactly one batch.
     fn decode_only(kind: u8, bytes: Bytes) -> Batch {
         match decode_payload(kind, bytes).unwrap() {
@@ -442,14 +486,14 @@ mod tests {
                 ..Put::default()
             };
             builder
-                .push([(Caller::default(), Command::Put(put))], 1000)
+                .push(&Caller::default(), &[Command::Put(put)], 1000)
                 .unwrap();
             let origin = BatchOrigin {
                 member: sequence % 2,
                 session: 2,
                 sequence,
             };
-            builder.finish(1_700_000_000_000 + sequence as i64, origin)
+            decode_batch(builder.finish(1_700_000_000_000 + sequence as i64, origin)).unwrap()
         };
         let batches: Vec<Batch> = (0..3).map(batch).collect();
         let (kind, bytes) = encode_payload(&EntryPayload::Normal(merge(batches.clone())));
@@ -457,7 +501,16 @@ mod tests {
         let EntryPayload::Normal(decoded) = decode_payload(kind, bytes.clone()).unwrap() else {
             panic!()
         };
-        let content = |Batch(batch): &Batch| (batch.origin, batch.time_unix_ms, batch.commands.clone());
+        let content = |batch: &Batch| (batch.0.origin, batch.0.time_unix_ms, commands(batch));
+        let merged = merge(batches.clone());
+        assert!(
+            merged
+                .0
+                .batches
+                .iter()
+                .map(content)
+                .eq(batches.iter().map(content))
+        );
         assert_eq!(
             decoded.0.batches.iter().map(content).collect::<Vec<_>>(),
             batches.iter().map(content).collect::<Vec<_>>()
@@ -486,10 +539,10 @@ mod tests {
         };
         let mut builder = BatchBuilder::new();
         for n in 0..3 {
-            builder.push([(caller.clone(), command(n))], 1000).unwrap();
+            builder.push(&caller, &[command(n)], 1000).unwrap();
         }
         let before = builder.size_bytes();
-        let size = builder.push([(caller.clone(), command(3))], 10).unwrap_err();
+        let size = builder.push(&caller, &[command(3)], 10).unwrap_err();
         assert!(size > 10);
         assert_eq!(builder.size_bytes(), before);
         let origin = BatchOrigin {
@@ -497,8 +550,7 @@ mod tests {
             session: 2,
             sequence: 3,
         };
-        let batch = builder.finish(1_700_000_000_123, origin);
-        let bytes = batch.0.encoded.clone();
+        let bytes = builder.finish(1_700_000_000_123, origin);
         let decoded = decode_only(KIND_COMMANDS, bytes.clone());
         assert_eq!(decoded.0.time_unix_ms, 1_700_000_000_123);
         assert_eq!(decoded.0.origin, origin);
@@ -506,15 +558,15 @@ mod tests {
             sequence: 4,
             ..origin
         };
-        let renamed = decode_proposal(rename(&decoded, 5, next).0.encoded.clone(), 6).unwrap();
+        let renamed = decode_proposal(rename(&bytes, 5, next), 6).unwrap();
         assert_eq!((renamed.0.time_unix_ms, renamed.0.origin), (6, next));
-        assert_eq!(renamed.0.commands, decoded.0.commands);
+        assert_eq!(commands(&renamed), commands(&decoded));
         assert!(
             decode_payload(1, bytes.clone()).is_err(),
             "kind 1 is not assigned"
         );
         assert_eq!(
-            decoded.0.commands,
+            commands(&decoded),
             (0..3).map(|n| (caller.clone(), command(n))).collect::<Vec<_>>()
         );
         for len in 0..bytes.len() {

@@ -53,12 +53,8 @@ struct Memory {
     appended_bytes: u64,
 }
 
-#[derive(Clone)]
 struct Cached {
-    raw: RawEntry,
-    /// `None` once the entry is applied. Decoded commands are larger than their encoding, and their keys and
-    /// values can keep the whole buffers alive in which their requests arrived.
-    decoded: Option<Entry>,
+    entry: Entry,
     size_bytes: usize,
 }
 
@@ -81,11 +77,7 @@ impl Memory {
     fn push(&mut self, entry: Entry, raw: &RawEntry) {
         let size_bytes = CACHED_ENTRY_BYTES + raw.payload.len();
         self.state.last = Some(raw.log_id);
-        self.cache.push_back(Cached {
-            raw: raw.clone(),
-            decoded: Some(entry),
-            size_bytes,
-        });
+        self.cache.push_back(Cached { entry, size_bytes });
         self.cache_bytes += size_bytes;
         self.appended_bytes += raw.payload.len() as u64;
     }
@@ -155,17 +147,11 @@ impl LogStore {
         self.lock().trim(upto, 0);
     }
 
-    /// Reduces the memory of the entries up to `upto`, which are applied.
+    /// Evicts most of the entries up to `upto`, which are applied.
     pub(crate) fn applied(&self, upto: u64) {
         let mut memory = self.lock();
         let keep_bytes = memory.keep_bytes / APPLIED_SHARE;
         memory.trim(upto, keep_bytes);
-        let count = (upto + 1).saturating_sub(memory.cache_first) as usize;
-        for cached in memory.cache.iter_mut().take(count).rev() {
-            if cached.decoded.take().is_none() {
-                break;
-            }
-        }
     }
 
     #[cfg(test)]
@@ -186,7 +172,7 @@ impl LogStore {
             let skip = (start.max(memory.cache_first) - memory.cache_first) as usize;
             let take = (end - disk_end) as usize;
             let mut size = 0;
-            let cached: Vec<Cached> = memory
+            let cached: Vec<Entry> = memory
                 .cache
                 .iter()
                 .skip(skip)
@@ -196,13 +182,12 @@ impl LogStore {
                     size += cached.size_bytes;
                     fits
                 })
-                .cloned()
+                .map(|cached| cached.entry.clone())
                 .collect();
             (start, disk_end, cached)
         };
-        let decode = |Cached { raw, decoded, .. }| decoded.map_or_else(|| decode_entry(raw), Ok);
         if start >= disk_end {
-            return cached.into_iter().map(decode).collect();
+            return Ok(cached);
         }
         let index = self.writer.index().clone();
         let limited = limit_bytes != usize::MAX;
@@ -218,9 +203,7 @@ impl LogStore {
         });
         let mut entries = from_disk.await??;
         if entries.len() as u64 == disk_end - start {
-            for cached in cached {
-                entries.push(decode(cached)?);
-            }
+            entries.extend(cached);
         }
         Ok(entries)
     }
@@ -562,15 +545,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn applied_entries_are_cached_only_as_bytes() {
+    async fn applied_entries_use_only_a_share_of_the_cache() {
         let mut log = open_keeping(10 * APPLIED_SHARE * CACHED_ENTRY_BYTES);
         log.blocking_append((0..20).map(|index| blank(index, 1)))
             .await
             .unwrap();
         log.applied(12);
         log.applied(16);
-        let decoded = log.lock().cache.iter().flat_map(|cached| &cached.decoded).count();
-        assert_eq!((log.cached_entries(), decoded), (10, 3));
+        assert_eq!(log.cached_entries(), 10);
         let expected: Vec<_> = (0..20).map(|index| (index, 1)).collect();
         assert_eq!(indexes(&mut log).await, expected);
         log.writer().close();

@@ -6,6 +6,7 @@ pub(crate) mod codec;
 pub(crate) mod log_store;
 pub(crate) mod network;
 pub(crate) mod state_machine;
+pub(crate) mod summary;
 pub(crate) mod types;
 
 #[cfg(test)]

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{Auth, Command, State};
+use cfgstore_store::{Auth, State};
 use futures_util::{Stream, StreamExt};
+use openraft::OptionalSend;
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 
 use crate::disk::is_out_of_space;
@@ -21,7 +21,7 @@ use crate::position::Position;
 use crate::raft::applier::Applier;
 use crate::raft::log_store::LogStore;
 use crate::raft::types::{
-    BatchReply, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, from_wal_id, payload_bytes,
+    Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, batches, from_wal_id, payload_bytes,
 };
 use crate::snapshot::{self, SnapshotDir, SnapshotFile, SnapshotInfo};
 use crate::stats::{Counters, InProgress};
@@ -48,6 +48,7 @@ struct PublishedInner {
     enforced_revision: AtomicU64,
     /// Index of the last applied entry.
     applied_index: watch::Sender<u64>,
+    membership_changes: watch::Sender<()>,
 }
 
 impl Published {
@@ -63,6 +64,7 @@ impl Published {
             auth,
             enforced_revision: AtomicU64::new(0),
             applied_index,
+            membership_changes: watch::Sender::new(()),
         }))
     }
 
@@ -102,6 +104,11 @@ impl Published {
         self.0.applied_index.subscribe()
     }
 
+    /// Subscribes to the publication of positions with a new membership.
+    pub(crate) fn membership_changes(&self) -> watch::Receiver<()> {
+        self.0.membership_changes.subscribe()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Position> {
         self.0.position.lock().ignore_poison()
     }
@@ -112,11 +119,15 @@ impl Published {
         let revision = position.state.revision();
         let index = position.index();
         let auth = position.state.auth().clone();
+        let membership_id = *position.membership.log_id();
         self.0.state.store(position.state.clone());
         // The old position is dropped outside the lock. It may be the last reference to a whole store, and
         // heartbeats need the lock.
         let before = std::mem::replace(&mut *self.lock(), position);
         let auth_changed = !Arc::ptr_eq(before.state.auth(), &auth);
+        if *before.membership.log_id() != membership_id {
+            self.0.membership_changes.send_replace(());
+        }
         drop(before);
         if auth_changed {
             self.0.auth.send_replace(auth);
@@ -148,7 +159,10 @@ impl StateMachine {
         // A restarted member serves the state at its durable commit index until it finds a leader. That state
         // must not bring back rights that the member had already withdrawn.
         if let Some(log) = &self.log
-            && entries.iter().any(changes_auth)
+            && entries
+                .iter()
+                .flat_map(batches)
+                .any(|batch| batch.0.summary.changes_auth)
             && let Ok(synced) = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, log.sync_committed()).await
         {
             synced?;
@@ -156,7 +170,7 @@ impl StateMachine {
         self.applier.apply(entries).await?;
         for responder in responders {
             // The reply is empty, because the applier of the proposing member sends the real results.
-            responder.send(BatchReply::default());
+            responder.send(());
         }
         if let Some(log) = &self.log {
             let position = self.published.position();
@@ -169,14 +183,6 @@ impl StateMachine {
         }
         Ok(())
     }
-}
-
-fn changes_auth(entry: &Entry) -> bool {
-    let EntryPayload::Normal(content) = &entry.payload else {
-        return false;
-    };
-    let mut commands = content.0.batches.iter().flat_map(|batch| &batch.0.commands);
-    commands.any(|(_, command)| matches!(command, Command::Auth(_)))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cfgstore_store::{Caller, Command, CommandError, Outcome};
+use cfgstore_store::{CommandError, Outcome};
 use openraft::entry::RaftEntry;
 use openraft::impls::leader_id_adv;
 use openraft::raft::responder::Responder;
@@ -15,6 +15,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, RaftTypeConfig};
 
 use crate::raft::state_machine::StateMachine;
+use crate::raft::summary::Summary;
 use crate::wal::format;
 
 /// Term and member id of an elected leader, as stored in log ids.
@@ -88,7 +89,7 @@ pub(crate) struct TypeConfig;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Batches;
-    type R = BatchReply;
+    type R = ();
     type NodeId = u64;
     type Node = MemberNode;
     type Term = u64;
@@ -143,7 +144,8 @@ pub(crate) struct BatchOrigin {
     pub(crate) sequence: u64,
 }
 
-/// Commands that one member proposed together. Cloning is cheap.
+/// Commands that one member proposed together. They stay encoded until they are applied, and all of them are
+/// known to be decodable. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct Batch(pub(crate) Arc<BatchContent>);
 
@@ -152,8 +154,7 @@ pub(crate) struct BatchContent {
     pub(crate) origin: BatchOrigin,
     /// Time at which the leader received the batch.
     pub(crate) time_unix_ms: i64,
-    /// The commands, in the order in which they are applied.
-    pub(crate) commands: Vec<(Caller, Command)>,
+    pub(crate) summary: Summary,
     /// The encoded batch.
     pub(crate) encoded: Bytes,
 }
@@ -178,7 +179,7 @@ impl PartialEq for Batches {
 
 impl fmt::Debug for Batches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let commands: usize = self.0.batches.iter().map(|batch| batch.0.commands.len()).sum();
+        let commands: usize = self.0.batches.iter().map(|batch| batch.0.summary.commands).sum();
         write!(f, "{commands} commands, {} bytes", self.0.encoded.len())
     }
 }
@@ -252,5 +253,13 @@ pub(crate) fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(batches) => batches.0.encoded.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    }
+}
+
+/// Returns the batches of an entry.
+pub(crate) fn batches(entry: &Entry) -> &[Batch] {
+    match &entry.payload {
+        EntryPayload::Normal(batches) => &batches.0.batches,
+        EntryPayload::Blank | EntryPayload::Membership(_) => &[],
     }
 }

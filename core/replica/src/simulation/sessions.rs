@@ -100,12 +100,9 @@ impl Connection<'_> {
             number,
             group_end,
         });
-        let commands = writes
-            .clone()
-            .map(|write| (Caller::internal(), self.create(write).into()))
-            .collect();
+        let commands: Vec<_> = writes.clone().map(|write| self.create(write).into()).collect();
         let min_revision = checks::min_revision();
-        let results = match self.member.propose_in_order(commands).await {
+        let results = match self.member.propose_in_order(&Caller::internal(), &commands).await {
             Ok(results) => results,
             Err(error) => {
                 if !error.maybe_committed() {

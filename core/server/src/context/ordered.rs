@@ -50,8 +50,8 @@ impl Context {
             return Ok(Err(refusal));
         }
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
-            let group = self.validated_group(caller, commands).await?;
-            let applied = match self.member.propose_in_order(group).await {
+            let group = self.validated_group(commands).await?;
+            let applied = match self.member.propose_in_order(caller, &group).await {
                 Ok(applied) => applied,
                 Err(ProposeError::NoSpace) => return Ok(Err(CommandError::NoSpace)),
                 Err(ProposeError::TooLarge { .. }) => {
@@ -114,18 +114,11 @@ impl Context {
             .map_err(|_| CommandError::NoSpace))
     }
 
-    async fn validated_group(
-        &self,
-        caller: &Caller,
-        commands: &[Command],
-    ) -> Result<Vec<(Caller, Command)>, Status> {
+    async fn validated_group(&self, commands: &[Command]) -> Result<Vec<Command>, Status> {
         let state = self.member.state();
         let mut group = Vec::with_capacity(commands.len());
         for command in commands {
-            group.push((
-                caller.clone(),
-                self.validator.validated(&state, command.clone()).await?,
-            ));
+            group.push(self.validator.validated(&state, command.clone()).await?);
             if state.schema_revision() != 0 && group.len() < commands.len() {
                 // Each validation may occupy this thread for a millisecond.
                 tokio::task::yield_now().await;

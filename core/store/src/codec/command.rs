@@ -227,13 +227,27 @@ fn encode_compare(compare: &Compare, out: &mut Vec<u8>) {
 /// # Errors
 /// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_command(input: &Bytes) -> Result<(Caller, Command), DecodeError> {
-    let mut decoder = Decoder {
-        shared: input,
-        input: Input::new(input),
-    };
-    let decoded = decoder.command()?;
+    let mut caller = Caller::default();
+    let command = decode_command_in(input, input, &mut caller)?;
+    Ok((caller, command))
+}
+
+/// Like [`decode_command`], for one of many commands in `shared`. The function overwrites `caller` and reuses
+/// its strings, so a series of puts needs no allocation.
+///
+/// # Errors
+/// As [`decode_command`].
+///
+/// # Panics
+/// If `input` is not a part of `shared`.
+pub fn decode_command_in(shared: &Bytes, input: &[u8], caller: &mut Caller) -> Result<Command, DecodeError> {
+    let mut input = Input::new(input);
+    input.version()?;
+    input.caller_into(caller)?;
+    let mut decoder = Decoder { shared, input };
+    let command = decoder.body(false)?;
     decoder.input.end()?;
-    Ok(decoded)
+    Ok(command)
 }
 
 pub(super) struct Decoder<'a> {
@@ -243,12 +257,6 @@ pub(super) struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    fn command(&mut self) -> Result<(Caller, Command), DecodeError> {
-        self.input.version()?;
-        let caller = self.input.caller()?;
-        Ok((caller, self.body(false)?))
-    }
-
     fn body(&mut self, validated: bool) -> Result<Command, DecodeError> {
         Ok(match self.input.u8()? {
             KIND_PUT => Command::Put(self.put()?),
@@ -464,9 +472,7 @@ impl Decoder<'_> {
     }
 
     pub fn bytes(&mut self) -> Result<Bytes, DecodeError> {
-        let bytes = self.input.bytes()?;
-        let end = self.input.offset();
-        Ok(self.shared.slice(end - bytes.len()..end))
+        Ok(self.shared.slice_ref(self.input.bytes()?))
     }
 
     pub fn unknown<T>(&self, of: &'static str, found: u8) -> Result<T, DecodeError> {

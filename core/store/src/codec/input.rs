@@ -120,9 +120,13 @@ impl<'a> Input<'a> {
     }
 
     pub fn string(&mut self) -> Result<String, DecodeError> {
+        self.str().map(str::to_owned)
+    }
+
+    pub fn str(&mut self) -> Result<&'a str, DecodeError> {
         let bytes = self.bytes()?;
         match std::str::from_utf8(bytes) {
-            Ok(string) => Ok(string.to_owned()),
+            Ok(string) => Ok(string),
             Err(_) => self.fail(self.offset - bytes.len(), DecodeReason::NotUtf8),
         }
     }

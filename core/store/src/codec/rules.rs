@@ -62,6 +62,13 @@ pub(super) fn put_dead_letter(letter: &DeadLetter, out: &mut Vec<u8>) {
 
 impl Input<'_> {
     pub(super) fn caller(&mut self) -> Result<Caller, DecodeError> {
+        let mut caller = Caller::default();
+        self.caller_into(&mut caller)?;
+        Ok(caller)
+    }
+
+    /// Overwrites every field of `caller`, and reuses the memory of its strings.
+    pub(super) fn caller_into(&mut self, caller: &mut Caller) -> Result<(), DecodeError> {
         let [
             user,
             client,
@@ -72,23 +79,25 @@ impl Input<'_> {
             has_roles,
             internal,
         ] = self.flags()?;
-        let mut text = |is_given: bool| {
-            if is_given {
-                self.string().map(Some)
-            } else {
-                Ok(None)
+        let mut text = |is_given: bool, old: &mut Option<String>| {
+            if !is_given {
+                return Ok(None);
             }
+            let mut text = old.take().unwrap_or_default();
+            self.str()?.clone_into(&mut text);
+            Ok(Some(text))
         };
-        Ok(Caller {
-            user: text(user)?,
-            client: text(client)?,
-            address: text(address)?,
-            comment: text(comment)?,
-            local_user: text(local_user)?,
+        *caller = Caller {
+            user: text(user, &mut caller.user)?,
+            client: text(client, &mut caller.client)?,
+            address: text(address, &mut caller.address)?,
+            comment: text(comment, &mut caller.comment)?,
+            local_user: text(local_user, &mut caller.local_user)?,
             auth_revision: if has_revision { self.auth_revision()? } else { 0 },
             roles: has_roles.then(|| self.list(Input::string)).transpose()?,
             internal,
-        })
+        };
+        Ok(())
     }
 
     fn auth_revision(&mut self) -> Result<u64, DecodeError> {

@@ -1,6 +1,6 @@
 //! Commands that take long to apply.
 
-use cfgstore_store::Caller;
+use cfgstore_store::{Caller, Command, DeleteRange};
 
 use super::support::{CONNECTED, CUT, Cluster, put, wait_for, write};
 use crate::raft::applier::requests;
@@ -9,15 +9,20 @@ use crate::raft::applier::requests;
 async fn members_elect_and_append_while_a_command_is_applied() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
-    let propose = |member: usize, caller: Caller, key: &'static str| {
+    let propose = |member: usize, caller: Caller, command: Command| {
         let member = cluster.member(member).clone();
-        tokio::spawn(async move { member.propose(caller, put(key, "v")).await })
+        tokio::spawn(async move { member.propose(caller, command).await })
     };
     let caller = Caller {
         client: Some(requests::MEET.into()),
         ..Caller::default()
     };
-    let long = propose(old, caller, "long");
+    let range = DeleteRange {
+        key: "a".into(),
+        range_end: "z".into(),
+        prev_kv: false,
+    };
+    let long = propose(old, caller, Command::DeleteRange(range));
     wait_for("all members to be applying", || async {
         let mut members = cluster.running().map(|(_, member)| member.status());
         members
@@ -30,7 +35,7 @@ async fn members_elect_and_append_while_a_command_is_applied() {
     let new = cluster.leader_except(Some(old)).await;
     assert_ne!(new, old);
     let committed = cluster.member(new).status().committed_index;
-    let short = propose(new, Caller::default(), "short");
+    let short = propose(new, Caller::default(), put("short", "v"));
     wait_for("another write to be committed", || async {
         (cluster.member(new).status().committed_index > committed).then_some(())
     })

@@ -68,7 +68,7 @@ async fn a_follower_with_a_full_disk_forwards_deletes() {
         key: "old".into(),
         ..DeleteRange::default()
     });
-    while !cluster.member(full).0.space.is_short_for(&delete) {
+    while !cluster.member(full).0.space.is_short(delete.grows()) {
         write(cluster.member(leader), "k", &"v".repeat(5_000)).await;
     }
     // The follower may have no space for the entry, and then never sees the result.
