@@ -1,24 +1,29 @@
 //! Linearizable reads. One leadership confirmation serves all reads that were queued during the previous
-//! confirmation, both from local clients and from other members.
+//! confirmation, both from local clients and from other members. [`claim`] states when a read is confirmed.
+
+pub(crate) mod claim;
+mod witnesses;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
-use openraft::ReadPolicy;
-use openraft::errors::{LinearizableReadError, RaftError};
+use cfgstore_proto::cfgstore::peer::v1 as pb;
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 
+use crate::barrier::claim::Claim;
+use crate::barrier::witnesses::Witnesses;
 use crate::error::ReadError;
-use crate::leadership::Leadership;
+use crate::leadership::{Leader, Leadership};
 use crate::peer::convert;
-use crate::peer::leader;
+use crate::peer::leader::ReadIndexStream;
 use crate::peer::link::Peers;
 use crate::proposal::deliver::Deliver;
 use crate::raft::state_machine::Published;
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::LogId;
 use crate::stats::Counters;
 
 /// Maximum number of reads that wait for a confirmation.
@@ -47,6 +52,15 @@ pub(crate) struct Barrier {
     wake: Arc<Notify>,
 }
 
+/// Starts a round when it is dropped, so that a runtime that stops cannot lose the signal.
+struct StartRound(Arc<Notify>);
+
+impl Drop for StartRound {
+    fn drop(&mut self) {
+        self.0.notify_one();
+    }
+}
+
 /// Dependencies and settings of [`Barrier::run`].
 pub(crate) struct BarrierTask {
     pub(crate) leadership: Leadership,
@@ -67,9 +81,19 @@ impl Barrier {
 
     /// Queues a read. The receiver completes once the state contains every write that was acknowledged before
     /// this call. The read waits while there is no leader.
-    pub(crate) fn enqueue(&self) -> Result<oneshot::Receiver<Result<(), ReadError>>, ReadError> {
+    pub(crate) fn enqueue(
+        &self,
+        callers: &Deliver,
+    ) -> Result<oneshot::Receiver<Result<(), ReadError>>, ReadError> {
         let (sender, receiver) = oneshot::channel();
-        self.add(|waiting| waiting.waiters.push(sender))?;
+        let mut waiting = self.admit()?;
+        waiting.waiters.push(sender);
+        if waiting.waiters.len() == 1 {
+            drop(waiting);
+            // The callers' runtime first runs the tasks that are ready, so their reads join this round.
+            let start = StartRound(self.wake.clone());
+            callers.run(move || drop(start));
+        }
         Ok(receiver)
     }
 
@@ -77,25 +101,21 @@ impl Barrier {
     /// before this call. The request fails if this member is not the leader.
     pub(crate) fn read_index(&self) -> Result<oneshot::Receiver<Result<LogId, ReadError>>, ReadError> {
         let (sender, receiver) = oneshot::channel();
-        self.add(|waiting| waiting.index_replies.push(sender))?;
+        self.admit()?.index_replies.push(sender);
+        self.wake.notify_one();
         Ok(receiver)
     }
 
-    fn add(&self, add: impl FnOnce(&mut Waiting)) -> Result<(), ReadError> {
-        let mut waiting = self.lock();
+    /// Locks the queue if it accepts another request.
+    fn admit(&self) -> Result<MutexGuard<'_, Waiting>, ReadError> {
+        let waiting = self.lock();
         if waiting.closed {
             return Err(ReadError::ShuttingDown);
         }
         if waiting.waiters.len() + waiting.index_replies.len() >= MAX_WAITING {
             return Err(ReadError::TooManyRequests);
         }
-        add(&mut waiting);
-        let first = waiting.waiters.len() + waiting.index_replies.len() == 1;
-        drop(waiting);
-        if first {
-            self.wake.notify_one();
-        }
-        Ok(())
+        Ok(waiting)
     }
 
     /// Rejects new reads and fails the queued ones.
@@ -129,13 +149,16 @@ impl Barrier {
         }
         waiters.append(&mut waiting.waiters);
         waiting.waiters = waiters;
+        self.wake.notify_one();
     }
 
     /// Confirms reads until the task is dropped.
     pub(crate) async fn run(self, confirm: BarrierTask) {
         let rounds = Arc::new(Semaphore::new(MAX_ROUNDS));
+        let mut witnesses = Witnesses::new(confirm.peers.clone(), confirm.limit, confirm.backoff);
+        let mut stream = None;
         loop {
-            let wake = self.wake.notified();
+            self.wake.notified().await;
             let (waiters, index_replies) = {
                 let mut waiting = self.lock();
                 (
@@ -144,7 +167,6 @@ impl Barrier {
                 )
             };
             if waiters.is_empty() && index_replies.is_empty() {
-                wake.await;
                 continue;
             }
             let Ok(round) = rounds.clone().acquire_owned().await else {
@@ -152,12 +174,26 @@ impl Barrier {
             };
             let started = Instant::now();
             let leader = confirm.leadership.newest();
-            let confirmed = confirm.index(index_replies).await;
+            let confirmed = match leader {
+                Some(leader) if leader.id == confirm.leadership.own_id() => {
+                    let confirmed = confirm.own_index(leader, &mut witnesses).await;
+                    respond(index_replies, &confirmed);
+                    confirmed
+                }
+                Some(leader) => {
+                    respond(index_replies, &Err(no_leader(Some(leader))));
+                    confirm.leader_index(leader, &mut stream).await
+                }
+                None => {
+                    respond(index_replies, &Err(no_leader(None)));
+                    Err(no_leader(None))
+                }
+            };
             if started.elapsed() > SLOW {
                 confirm.counters.read_indexes_slow.fetch_add(1, Relaxed);
             }
             let index = match confirmed {
-                Ok(index) => index,
+                Ok(log_id) => log_id.index,
                 Err(error) => {
                     tracing::debug!(%error, "confirming reads failed; retrying");
                     confirm.counters.read_indexes_failed.fetch_add(1, Relaxed);
@@ -166,6 +202,9 @@ impl Barrier {
                     continue;
                 }
             };
+            if waiters.is_empty() {
+                continue;
+            }
             let mut applied = confirm.published.applied_index();
             if *applied.borrow() >= index {
                 confirm.deliver.run(move || respond(waiters, &Ok(())));
@@ -184,40 +223,57 @@ impl Barrier {
 }
 
 impl BarrierTask {
-    /// Obtains the read index and responds to the read index requests.
-    async fn index(&self, index_replies: Vec<IndexReply>) -> Result<u64, ReadError> {
+    /// Confirms the read index while this member is `leader`.
+    async fn own_index(&self, leader: Leader, witnesses: &mut Witnesses) -> Result<LogId, ReadError> {
+        let raft = self.leadership.raft();
+        let confirmed = async {
+            let mut progress = raft.metrics();
+            loop {
+                let committed = progress.borrow_watched().local_committed;
+                if let Some(claim) = Claim::make(raft).await? {
+                    witnesses.confirm(&claim).await;
+                    return Ok(claim.committed);
+                }
+                // The first entry of the term is not committed yet.
+                while progress.borrow_watched().local_committed == committed {
+                    progress.changed().await.map_err(|_| ReadError::ShuttingDown)?;
+                }
+            }
+        };
+        // A follower receives the error before its own call times out.
+        let limit = self.limit / 2;
+        tokio::select! {
+            biased;
+            confirmed = confirmed => return confirmed,
+            () = self.leadership.changed(Some(leader), limit) => {}
+        }
         match self.leadership.newest() {
-            Some(leader) if leader.id != self.leadership.own_id() => {
-                let error = ReadError::NoLeader {
-                    leader_id: Some(leader.id),
-                };
-                respond(index_replies, &Err(error));
-                self.leader_read_index(leader.id).await
-            }
-            // If no leader is known, the local Raft returns the matching error.
-            Some(_) | None => {
-                let linearizer = self
-                    .leadership
-                    .raft()
-                    .get_read_linearizer(ReadPolicy::ReadIndex)
-                    .await;
-                let confirmed = linearizer
-                    .map(|linearizer| *linearizer.read_log_id().log_id())
-                    .map_err(read_error);
-                respond(index_replies, &confirmed);
-                confirmed.map(|log_id| log_id.index)
-            }
+            newest if newest == Some(leader) => Err(ReadError::Unavailable {
+                reason: format!("no majority confirmed the leader within {limit:?}"),
+            }),
+            newest => Err(no_leader(newest)),
         }
     }
 
-    async fn leader_read_index(&self, leader: u64) -> Result<u64, ReadError> {
-        let response = leader::read_index(&self.peers, leader, self.limit);
+    /// Requests the read index from another member.
+    async fn leader_index(
+        &self,
+        leader: Leader,
+        stream: &mut Option<ReadIndexStream>,
+    ) -> Result<LogId, ReadError> {
+        let term = claim::current_term(self.leadership.raft()).await?;
+        if self.leadership.newest() != Some(leader) {
+            return Err(no_leader(self.leadership.newest()));
+        }
+        stream.take_if(|stream| stream.leader != leader);
+        let stream = stream.get_or_insert_with(|| ReadIndexStream::new(leader));
+        let response = stream.call(&self.peers, pb::ReadIndexRequest { term });
         let response = self.leadership.await_response(self.limit, response).await;
         let response = response.map_err(|status| ReadError::Unavailable {
             reason: status.message().to_owned(),
         })?;
         match response.index {
-            Some(log_id) => Ok(convert::to_log_id(log_id).index),
+            Some(log_id) => Ok(convert::to_log_id(log_id)),
             None => Err(ReadError::NoLeader {
                 leader_id: (response.leader != 0).then_some(response.leader),
             }),
@@ -232,16 +288,8 @@ fn respond<T: Clone>(waiters: Vec<oneshot::Sender<Result<T, ReadError>>>, result
     }
 }
 
-fn read_error(error: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>) -> ReadError {
-    match error {
-        RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => ReadError::NoLeader {
-            leader_id: forward.leader_id,
-        },
-        RaftError::APIError(LinearizableReadError::QuorumNotEnough(error)) => ReadError::Unavailable {
-            reason: error.to_string(),
-        },
-        RaftError::Fatal(fatal) => ReadError::Unavailable {
-            reason: fatal.to_string(),
-        },
+fn no_leader(newest: Option<Leader>) -> ReadError {
+    ReadError::NoLeader {
+        leader_id: newest.map(|leader| leader.id),
     }
 }

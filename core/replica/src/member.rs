@@ -25,6 +25,7 @@ use crate::membership::forward::Changes;
 use crate::membership::publish::MembershipStatus;
 use crate::membership::{self, Change};
 use crate::peer::notices::Notices;
+use crate::proposal::deliver::Deliver;
 use crate::proposal::queue::{Origin, Proposer, Response};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
@@ -75,6 +76,7 @@ pub(crate) struct Inner {
     pub(crate) published: Published,
     pub(crate) proposer: Proposer,
     pub(crate) barrier: Barrier,
+    pub(crate) deliver: Deliver,
     pub(crate) maintenance: Maintenance,
     pub(crate) tasks: std::sync::Mutex<Vec<JoinHandle<()>>>,
     /// Result of the shutdown. The mutex makes a second caller wait for the first.
@@ -244,7 +246,7 @@ impl Member {
     /// Waits until [`Member::state`] holds every write that any client saw acknowledged before this call
     /// (Raft's ReadIndex). Concurrent calls share one round.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
-        let receiver = self.0.barrier.enqueue()?;
+        let receiver = self.0.barrier.enqueue(&self.0.deliver)?;
         self.await_response(receiver).await
     }
 

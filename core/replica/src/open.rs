@@ -405,6 +405,7 @@ impl Parts {
             published: self.published.clone(),
             proposer: self.proposer.clone(),
             barrier: services.lease_service.barrier.clone(),
+            deliver: self.deliver.clone(),
             maintenance,
             tasks: Default::default(),
             ended: tokio::sync::Mutex::new(None),

@@ -33,17 +33,13 @@ pub(super) async fn handle_refusals(
 
 /// Aborts the process if Raft stops because of a broken invariant or a storage failure.
 pub(super) async fn watch_raft(raft: Raft, fatal: FatalHook) {
-    let mut receiver = raft.metrics();
-    loop {
-        let state = receiver.borrow_watched().running_state.clone();
-        match state {
-            Ok(()) => {}
-            Err(Fatal::Stopped) => return,
-            Err(error) => return fatal.call(&format!("Raft cannot continue: {error}")),
-        }
-        if receiver.changed().await.is_err() {
-            return;
-        }
+    // This channel closes when Raft stops. Unlike the full metrics, it does not change with every message.
+    let mut changes = raft.server_metrics();
+    while changes.changed().await.is_ok() {}
+    let state = raft.metrics().borrow_watched().running_state.clone();
+    match state {
+        Ok(()) | Err(Fatal::Stopped) => {}
+        Err(error) => fatal.call(&format!("Raft cannot continue: {error}")),
     }
 }
 

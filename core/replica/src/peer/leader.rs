@@ -9,9 +9,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::leadership::Leader;
+use crate::peer::exchange::Exchange;
 use crate::peer::link::{Link, MAX_MESSAGE_BYTES, Peer, Peers};
 use crate::peer::traffic::PeerChannel;
 
@@ -43,7 +44,41 @@ pub(crate) async fn read_index(
     limit: Duration,
 ) -> Result<pb::ReadIndexResponse, Status> {
     let send = |mut client: Client, request| async move { client.read_index(request).await };
-    call(peers, to, limit, pb::ReadIndexRequest {}, send).await
+    call(peers, to, limit, pb::ReadIndexRequest::default(), send).await
+}
+
+/// A stream of read index requests to one leader.
+pub(crate) struct ReadIndexStream {
+    pub(crate) leader: Leader,
+    /// `None` if the leader's version has no such stream.
+    exchange: Option<Exchange<pb::ReadIndexRequest, pb::ReadIndexResponse>>,
+}
+
+impl ReadIndexStream {
+    pub(crate) fn new(leader: Leader) -> Self {
+        Self {
+            leader,
+            exchange: Some(Exchange::new()),
+        }
+    }
+
+    /// Requests the read index, without a timeout.
+    pub(crate) async fn call(
+        &mut self,
+        peers: &Peers,
+        request: pb::ReadIndexRequest,
+    ) -> Result<pb::ReadIndexResponse, Status> {
+        if let Some(exchange) = &mut self.exchange {
+            let peer = peers.peer(self.leader.id, None);
+            let open = |channel, requests| async move { Client::new(channel).read_indexes(requests).await };
+            match exchange.call(peers, &peer, &peer.leader, request, open).await {
+                Err(status) if status.code() == Code::Unimplemented => self.exchange = None,
+                response => return response,
+            }
+        }
+        let send = |mut client: Client, request| async move { client.read_index(request).await };
+        Box::pin(call_on(peers, self.leader.id, |peer| &peer.leader, request, send)).await
+    }
 }
 
 /// Calls member `to` on the given connection, without a timeout.

@@ -8,11 +8,12 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::leader_server;
 use cfgstore_proto::cfgstore::peer::v1::refusal::Reason;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::barrier::claim::Claim;
 use crate::error::ReadError;
 use crate::leadership::Leader;
 use crate::lease::requests::LeaseOperation;
@@ -27,7 +28,7 @@ use crate::raft::codec;
 const MAX_LEASES: usize = 1 << 20;
 
 pub(crate) struct LeaderService {
-    services: Services,
+    services: Arc<Services>,
     streams: Streams,
 }
 
@@ -53,7 +54,7 @@ impl Streams {
 impl LeaderService {
     pub(crate) fn new(services: Services) -> Self {
         Self {
-            services,
+            services: Arc::new(services),
             streams: Streams::default(),
         }
     }
@@ -79,6 +80,36 @@ fn refuse(refusals: &Refusals, sequence: u64, reason: Reason, leader: u64) {
 }
 
 impl Services {
+    async fn read_index(
+        &self,
+        from: u64,
+        request: pb::ReadIndexRequest,
+    ) -> Result<pb::ReadIndexResponse, Status> {
+        let confirmed = async {
+            match Claim::make(&self.raft).await? {
+                Some(claim) if claim.holds_with(from, request.term) => Ok(claim.committed),
+                Some(_) | None => {
+                    let round = self.lease_service.barrier.read_index()?;
+                    round.await.map_err(|_| ReadError::ShuttingDown)?
+                }
+            }
+        };
+        match confirmed.await {
+            Ok(log_id) => {
+                self.peers.note_awaited(from, log_id.index);
+                Ok(pb::ReadIndexResponse {
+                    index: Some(convert::from_log_id(&log_id)),
+                    leader: self.identity.owner.member_id,
+                })
+            }
+            Err(ReadError::NoLeader { leader_id }) => Ok(pb::ReadIndexResponse {
+                index: None,
+                leader: leader_id.unwrap_or(0),
+            }),
+            Err(error) => Err(unavailable(&error)),
+        }
+    }
+
     /// Validates a member's proposal and offers it to the appender.
     fn propose(&self, from: u64, request: pb::ProposeRequest, refusals: &Refusals) {
         let sequence = request.sequence;
@@ -144,28 +175,24 @@ impl leader_server::Leader for LeaderService {
 
     async fn read_index(
         &self,
-        _request: Request<pb::ReadIndexRequest>,
+        request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
-        let receiver = self
-            .services
-            .lease_service
-            .barrier
-            .read_index()
-            .map_err(|error| unavailable(&error))?;
-        let response = receiver
-            .await
-            .map_err(|_| unavailable(&ReadError::ShuttingDown))?;
-        Ok(Response::new(match response {
-            Ok(log_id) => pb::ReadIndexResponse {
-                index: Some(convert::from_log_id(&log_id)),
-                leader: self.services.identity.owner.member_id,
-            },
-            Err(ReadError::NoLeader { leader_id }) => pb::ReadIndexResponse {
-                index: None,
-                leader: leader_id.unwrap_or(0),
-            },
-            Err(error) => return Err(unavailable(&error)),
-        }))
+        let response = self.services.read_index(caller(&request)?, request.into_inner());
+        response.await.map(Response::new)
+    }
+
+    type ReadIndexesStream = Pin<Box<dyn Stream<Item = Result<pb::ReadIndexResponse, Status>> + Send>>;
+
+    async fn read_indexes(
+        &self,
+        request: Request<Streaming<pb::ReadIndexRequest>>,
+    ) -> Result<Response<Self::ReadIndexesStream>, Status> {
+        let (from, services) = (caller(&request)?, self.services.clone());
+        let responses = request.into_inner().then(move |request| {
+            let services = services.clone();
+            async move { services.read_index(from, request?).await }
+        });
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn renew_leases(

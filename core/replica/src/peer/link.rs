@@ -21,6 +21,7 @@ use crate::identity::Identity;
 use crate::peer::handshake::{self, LoggedOnce, Refused};
 use crate::peer::traffic::PeerChannel;
 use crate::platform;
+use crate::raft::commit_notice::Awaited;
 use crate::raft::state_machine::Published;
 use crate::raft::types::MemberNode;
 use crate::stats::{Counters, PeerCounters};
@@ -58,13 +59,14 @@ struct Shared {
 
 /// One other member.
 pub(crate) struct Peer {
-    id: u64,
+    pub(crate) id: u64,
+    pub(crate) awaited: Arc<Awaited>,
     /// Whether the last heartbeat or vote request failed to reach the peer.
     unreachable: AtomicBool,
     pub(crate) counters: Arc<PeerCounters>,
     /// URLs from Raft's membership, which may be newer than the applied membership.
     urls: Mutex<Vec<String>>,
-    /// Heartbeats and votes.
+    /// Heartbeats, votes and confirmations of leadership.
     pub(crate) raft: Link,
     /// Log entries.
     pub(crate) log: Link,
@@ -164,6 +166,7 @@ impl Peers {
             .or_insert_with(|| {
                 Arc::new(Peer {
                     id,
+                    awaited: Arc::default(),
                     counters: self.0.counters.peer(id),
                     urls: Mutex::default(),
                     unreachable: AtomicBool::new(false),
@@ -181,6 +184,13 @@ impl Peers {
             peer.urls.lock().ignore_poison().clone_from(&node.peer_urls);
         }
         peer
+    }
+
+    /// Records that member `id` waits for the commit of the entry at `index`.
+    pub(crate) fn note_awaited(&self, id: u64, index: u64) {
+        if let Some(peer) = self.0.peers.lock().ignore_poison().get(&id) {
+            peer.awaited.raise(index);
+        }
     }
 
     /// Creates a request to `peer` with the handshake metadata.

@@ -3,6 +3,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod convert;
+pub(crate) mod exchange;
 pub(crate) mod handshake;
 pub(crate) mod leader;
 pub(crate) mod leader_service;

@@ -3,6 +3,7 @@
 
 pub(crate) mod applier;
 pub(crate) mod codec;
+pub(crate) mod commit_notice;
 pub(crate) mod log_store;
 pub(crate) mod network;
 pub(crate) mod state_machine;

@@ -28,6 +28,7 @@ use tonic::{Status, Streaming};
 use crate::peer::convert;
 use crate::peer::link::{MAX_MESSAGE_BYTES, Peer, Peers};
 use crate::peer::traffic::PeerChannel;
+use crate::raft::commit_notice::DeferNotices;
 use crate::raft::types::{self, LogId, MemberNode, TypeConfig};
 use crate::snapshot::SnapshotFile;
 use crate::snapshot::transfer;
@@ -244,7 +245,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         } else {
             let pipeline = Pipeline {
                 network: this,
-                input: Some(input),
+                input: Some(DeferNotices::new(input, this.peer.id, this.peer.awaited.clone())),
                 kept_from: this.kept_from.clone(),
                 held_back: None,
                 call: None,

@@ -123,3 +123,39 @@ fn a_leader_that_refuses_only_one_follower_stays() {
         }
     });
 }
+
+/// Returns whether a read on `host` is confirmed within `limit_ms`.
+fn reads_within(world: &mut World, host: usize, limit_ms: u64) -> bool {
+    let member = world.hosts[host].member().unwrap();
+    let (sender, result) = mpsc::channel();
+    world.hosts[host].spawn(async move {
+        let _ = sender.send(member.read_barrier().await);
+    });
+    world.run(world.now_ms + limit_ms);
+    result.try_recv() == Ok(Ok(()))
+}
+
+#[test]
+fn a_late_response_does_not_confirm_a_later_read() {
+    scenario(|world| {
+        let leader = world.leader().unwrap();
+        let slow = (leader + 1) % FIRST;
+        faults::links(world, 1_000, |link| link.latency_ms = 300, |from, _| from == slow);
+        assert!(reads_within(world, leader, 100));
+        faults::links(world, 1_000, faults::cut, |from, _| from == leader);
+        assert!(!reads_within(world, leader, 800));
+    });
+}
+
+#[test]
+fn reads_continue_when_either_follower_stalls() {
+    scenario(|world| {
+        let leader = world.leader().unwrap();
+        for stalled in (0..FIRST).filter(|host| *host != leader) {
+            world.hosts[stalled].paused_until_ms = world.now_ms + 300;
+            for host in (0..FIRST).filter(|host| *host != stalled) {
+                assert!(reads_within(world, host, 150));
+            }
+        }
+    });
+}
