@@ -9,7 +9,7 @@
 //! - `flags`, `config`: the command line and the settings.
 //! - `server`, `context`: startup, shutdown and the state that the services share.
 //! - `net`, `role`: sockets, connections and their limits.
-//! - `rpc`: the table of RPC properties.
+//! - `grpc`, `rpc`: the gRPC protocol, and the table of RPC properties.
 //! - `auth`, `audit`: logins, the identity of callers, and the audit log.
 //! - `service`, `watch`: the gRPC services.
 //! - `zookeeper`: sessions, requests and watches of ZooKeeper's clients.
@@ -29,6 +29,7 @@ mod context;
 pub mod embedded;
 mod errors;
 mod flags;
+mod grpc;
 mod hooks;
 mod host;
 mod http;

@@ -126,13 +126,17 @@ pub(crate) static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.ZooKeeper/List", Root).retryable(),
 ];
 
-/// Applies to paths without a row. A member, even a learner, responds to these with `Unimplemented`. It
-/// requires the root role, so that a method whose row is missing is not open to others.
-static UNKNOWN: Rpc = rpc("", Root).on_learners();
+/// Applies to the paths without a row that an agent forwards. A member responds to them with `Unimplemented`.
+static UNKNOWN: Rpc = rpc("", Root);
+
+/// Returns the index in [`RPCS`] of the RPC with the given gRPC path.
+pub(crate) fn row_of(path: &str) -> Option<usize> {
+    RPCS.iter().position(|rpc| rpc.path == path)
+}
 
 /// Returns the properties of the RPC with the given gRPC path.
 pub(crate) fn properties(path: &str) -> &'static Rpc {
-    RPCS.iter().find(|rpc| rpc.path == path).unwrap_or(&UNKNOWN)
+    row_of(path).map_or(&UNKNOWN, |row| &RPCS[row])
 }
 
 /// Returns whether an agent forwards calls of `path`. The members may be newer than the agent, so this

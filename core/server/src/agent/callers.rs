@@ -10,7 +10,7 @@ use cfgstore_store::Caller;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::watch;
 use tonic::Status;
-use tonic::codegen::http::{Extensions, HeaderMap, HeaderValue};
+use tonic::codegen::http::{HeaderMap, HeaderValue};
 
 use super::rights::Standing;
 use crate::audit::{AuditLog, Event};
@@ -43,17 +43,11 @@ impl Callers {
     }
 
     /// Sets the headers that identify the caller to the members, or refuses the call.
-    pub fn admit(
-        &self,
-        path: &str,
-        extensions: &Extensions,
-        headers: &mut HeaderMap,
-    ) -> Result<Admission, Status> {
+    pub fn admit(&self, path: &str, peer: &Peer, headers: &mut HeaderMap) -> Result<Admission, Status> {
         self.note_call();
         headers.remove(ROLES);
         headers.remove(LOCAL_USER);
-        let peer = extensions.get::<Peer>();
-        let rule = match peer.and_then(|peer| peer.local.as_ref()) {
+        let rule = match &peer.local {
             Some(LocalAccess::Owner | LocalAccess::Group) => return Ok(Admission::Unconditional),
             _ if path == AUTHENTICATE => return Ok(Admission::Unconditional),
             Some(LocalAccess::Rule(rule)) => Some(rule),
@@ -62,7 +56,7 @@ impl Callers {
         let refuse = |reason: &str| {
             let caller = Caller {
                 local_user: rule.map(|rule| rule.name.clone()),
-                address: peer.and_then(|peer| peer.address.as_deref()).map(str::to_owned),
+                address: peer.address.as_deref().map(str::to_owned),
                 ..Caller::default()
             };
             let status = Status::permission_denied(reason);

@@ -7,21 +7,24 @@ use std::time::Duration;
 
 use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, Lock, LockOptions, Range, WatchOptions};
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::agent_server;
 use futures_util::future::Either;
+use tonic::Status;
 use tonic::codegen::http::HeaderMap;
-use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::{Admission, Callers, TOKEN_HEADERS};
 use super::remote_source::{Shared, SyncState};
 use super::rights::Standing;
 use crate::errors;
+use crate::grpc::Streaming;
 use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
-use crate::net::caller;
+use crate::net::caller::Peer;
 use crate::service::session;
 use crate::stop::Stop;
+
+pub(super) const STATUS: &str = "/cfgstore.v1.Agent/Status";
+pub(super) const HOLD: &str = "/cfgstore.v1.Agent/Hold";
 
 #[derive(Clone)]
 pub(super) struct Holds {
@@ -33,16 +36,13 @@ pub(super) struct Holds {
     pub shared: Shared,
 }
 
-#[tonic::async_trait]
-impl agent_server::Agent for Holds {
-    async fn status(
-        &self,
-        request: Request<pb::StatusRequest>,
-    ) -> Result<Response<pb::StatusResponse>, Status> {
+/// The gRPC methods.
+impl Holds {
+    pub fn status(&self, peer: &Peer) -> pb::StatusResponse {
         self.callers.note_call();
         // A reader asks for the status when it has waited for a revision.
         self.shared.catch_up.notify_one();
-        let access = caller::peer_of(&request).local.unwrap_or(LocalAccess::Refused);
+        let access = peer.local.clone().unwrap_or(LocalAccess::Refused);
         let mut status = self.mirror.status(&self.data_dir, &access);
         match &*self.shared.sync_state.borrow() {
             _ if access == LocalAccess::Refused => {}
@@ -52,25 +52,22 @@ impl agent_server::Agent for Holds {
             }
             SyncState::Failed(reason) | SyncState::Refused(reason) => status.last_error = reason.clone(),
         }
-        Ok(Response::new(status))
+        status
     }
 
-    type HoldStream = HoldResponses;
-
-    async fn hold(
+    pub fn hold(
         &self,
-        request: Request<Streaming<pb::HoldRequest>>,
-    ) -> Result<Response<Self::HoldStream>, Status> {
-        let sent: &HeaderMap = request.metadata().as_ref();
+        sent: &HeaderMap,
+        requests: Streaming<pb::HoldRequest>,
+        peer: &Peer,
+    ) -> Result<HoldResponses, Status> {
         let tokens = sent
             .iter()
             .filter(|(name, _)| TOKEN_HEADERS.contains(&name.as_str()));
         let mut identity = tokens
             .map(|(name, token)| (name.clone(), token.clone()))
             .collect();
-        let admission = self
-            .callers
-            .admit("/cfgstore.v1.Agent/Hold", request.extensions(), &mut identity)?;
+        let admission = self.callers.admit(HOLD, peer, &mut identity)?;
         let holder = RemoteHolder {
             holds: Holds {
                 client: self.client.with_metadata(identity),
@@ -79,11 +76,7 @@ impl agent_server::Agent for Holds {
             admission,
             lock: None,
         };
-        Ok(hold::serve(
-            request.into_inner(),
-            holder,
-            self.mirror.metrics().clone(),
-        ))
+        Ok(hold::serve(requests, holder, self.mirror.metrics().clone()).into_inner())
     }
 }
 

@@ -25,25 +25,24 @@ mod proxy;
 mod remote_source;
 mod reporter;
 mod rights;
+mod services;
 mod stored_copy;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
-use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tonic::service::Routes;
 
 pub use config::AgentConfig;
 pub(crate) use monitor::Monitor;
 
+use crate::grpc;
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
-use crate::http::{self, HttpService};
-use crate::metrics::{CallMetricsLayer, Pushing, Registry};
+use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
 use crate::net::routes::{Listeners, Serving};
 use crate::role::Role;
@@ -55,6 +54,7 @@ use holds::Holds;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
 use reporter::Reporting;
+use services::Services;
 
 /// A running agent. It runs on the tokio runtime that started it.
 ///
@@ -115,9 +115,9 @@ impl Agent {
 
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
         let started =
-            Agent::services(&config, &monitor).and_then(|routes| listeners.publish().map(|()| routes));
-        let routes = match started {
-            Ok(routes) => routes,
+            Agent::services(&config, &monitor).and_then(|services| listeners.publish().map(|()| services));
+        let services = match started {
+            Ok(services) => services,
             Err(error) => {
                 reporting.finish().await;
                 mirror_thread.stop().await;
@@ -125,13 +125,12 @@ impl Agent {
             }
         };
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
-        let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, |arrivals| {
-            tonic::transport::Server::builder()
-                .layer(CallMetricsLayer(monitor.calls.clone()))
-                .layer(tracer.clone())
-                .add_routes(routes)
-                .serve_with_incoming_shutdown(arrivals, monitor.stop.stopped())
-        });
+        let grpc = grpc::Server {
+            calls: monitor.calls.clone(),
+            tracer: tracer.clone(),
+            backend: Box::new(services),
+        };
+        let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, grpc);
         Ok(Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
@@ -157,7 +156,7 @@ impl Agent {
         })
     }
 
-    fn services(config: &AgentConfig, monitor: &Arc<Monitor>) -> Result<Routes, StartError> {
+    fn services(config: &AgentConfig, monitor: &Arc<Monitor>) -> Result<Services, StartError> {
         let Monitor {
             stop, mirror, shared, ..
         } = &**monitor;
@@ -184,11 +183,7 @@ impl Agent {
             stop: stop.clone(),
             request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
         };
-        let mut own = Routes::builder();
-        own.add_service(AgentServer::new(holds));
-        let routes = own.routes().into_axum_router().fallback_service(proxy);
-        let page = HttpService::for_monitoring(Role::Agent(monitor.clone()));
-        Ok(routes.route_service(http::METRICS, page).into())
+        Ok(Services { holds, proxy })
     }
 
     /// The data directory.

@@ -1,11 +1,7 @@
 //! Forwards the calls of local processes to the members without decoding the requests.
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use cfgstore_client::upstream::Forwarder;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use futures_util::FutureExt;
@@ -15,18 +11,16 @@ use tokio::sync::Notify;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::codegen::http::{HeaderMap, Request, Response};
-use tonic::codegen::{Body as HttpBody, StdError};
-use tower::Service;
+use tonic::codegen::http::{HeaderMap, Response, request};
 
 use super::callers::Callers;
 use crate::errors;
 use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
+use crate::net::caller::Peer;
 use crate::net::interruptible::Interruptible;
 use crate::net::request_body::Counted;
 use crate::rpc;
-use crate::service::CALL_TIMEOUT;
 use crate::stop::Stop;
 
 /// Maximum size of a forwarded request: the highest valid `--max-request-bytes` plus the gRPC overhead.
@@ -36,7 +30,6 @@ const MAX_REQUEST_BYTES: usize = (256 << 20) + (512 << 10);
 pub(super) const MAX_PENDING_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
 /// Handles every call that the agent does not serve itself.
-#[derive(Clone)]
 pub(super) struct Proxy {
     pub forwarder: Forwarder,
     pub callers: Callers,
@@ -47,32 +40,13 @@ pub(super) struct Proxy {
     pub request_budget: MemoryBudget,
 }
 
-impl<B> Service<Request<B>> for Proxy
-where
-    B: HttpBody<Data = Bytes> + Send + 'static,
-    B::Error: Into<StdError>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let proxy = self.clone();
-        Box::pin(async move { Ok(proxy.forward(request).await) })
-    }
-}
-
 impl Proxy {
-    async fn forward<B>(self, request: Request<B>) -> Response<Body>
-    where
-        B: HttpBody<Data = Bytes> + Send + 'static,
-        B::Error: Into<StdError>,
-    {
-        let (mut head, body) = request.into_parts();
+    pub async fn forward(
+        &self,
+        head: &mut request::Parts,
+        body: Body,
+        peer: &Peer,
+    ) -> Result<Response<Body>, Status> {
         let path = match head.uri.path_and_query() {
             Some(path) if rpc::is_forwarded(path.path()) => path,
             _ => {
@@ -81,16 +55,10 @@ impl Proxy {
                      directly",
                     head.uri.path()
                 );
-                return Status::unimplemented(text).into_http();
+                return Err(Status::unimplemented(text));
             }
         };
-        let admission = match self
-            .callers
-            .admit(path.path(), &head.extensions, &mut head.headers)
-        {
-            Ok(admission) => admission,
-            Err(status) => return status.into_http(),
-        };
+        let admission = self.callers.admit(path.path(), peer, &mut head.headers)?;
         if rpc::properties(path.path()).long_running {
             let (stopped, expiry) = (self.stop.stopped(), self.callers.expiry(admission));
             // Open watches must not delay the shutdown.
@@ -103,15 +71,11 @@ impl Proxy {
             .boxed();
             let response = tokio::select! {
                 response = self.forwarder.stream((path, &head.headers), body) => response,
-                status = &mut interrupt => return status.into_http(),
+                status = &mut interrupt => return Err(status),
             };
-            return response.map(|body| Body::new(Interruptible::new(body, Some(interrupt))));
+            return Ok(response.map(|body| Body::new(Interruptible::new(body, Some(interrupt)))));
         }
-        let response = self.unary(path, &head.headers, Body::new(body));
-        match tokio::time::timeout(CALL_TIMEOUT, response).await {
-            Ok(response) => response,
-            Err(_) => errors::call_timed_out(CALL_TIMEOUT).into_http(),
-        }
+        Ok(self.unary(path, &head.headers, body).await)
     }
 
     /// Forwards a call with one request message and one response message.

@@ -3,11 +3,12 @@
 use std::sync::{Arc, OnceLock};
 
 use cfgstore_store::{Caller, KeyRange};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::audit::{AuditLog, Event};
 use crate::errors;
-use crate::rpc::{self, Needs, Rpc};
+use crate::grpc::Request;
+use crate::rpc::{Needs, Rpc};
 
 /// Number of bytes of a key that the audit log shows.
 const SHOWN_KEY_BYTES: usize = 200;
@@ -38,10 +39,9 @@ impl Call {
         })
     }
 
-    /// Returns the call of a request. A request that did not pass the gate is anonymous.
+    /// Returns the call of a request.
     pub fn of<T>(request: &Request<T>) -> Arc<Call> {
-        let call = request.extensions().get().cloned();
-        call.unwrap_or_else(|| Call::new(rpc::properties(""), Caller::default(), None))
+        request.call.clone()
     }
 
     /// Names the keys for the audit line of a refusal. Frequent calls do this only after a failed check.
@@ -73,7 +73,7 @@ impl Call {
 
 /// Marks a call as administrative, and names its object for the audit log. The text must contain no secret.
 pub(crate) fn describe<T>(request: &Request<T>, object: impl FnOnce(&T) -> String) {
-    Call::of(request).object.get_or_init(|| object(request.get_ref()));
+    request.call.object.get_or_init(|| object(request.get_ref()));
 }
 
 /// Describes a key range for the audit log.

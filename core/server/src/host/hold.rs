@@ -2,25 +2,24 @@
 //! connected.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use futures_util::{Stream, StreamExt};
+use futures_util::StreamExt;
 use pb::hold_request::Request as HoldRequest;
 use pb::hold_response::Response as HoldResponse;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status, Streaming};
+use tonic::{Response, Status};
 
 use super::metrics::HostMetrics;
 use crate::errors;
+use crate::grpc::Streaming;
 use crate::trace;
 
-pub(crate) type HoldResponses =
-    Pin<Box<dyn Stream<Item = Result<pb::HoldResponse, Status>> + Send + 'static>>;
+pub(crate) type HoldResponses = Streaming<pb::HoldResponse>;
 
 /// The reason why a client stopped holding or waiting for a lock.
 pub(crate) enum HoldEnd {
@@ -110,7 +109,7 @@ impl HoldStream {
     }
 
     /// Sends the final response.
-    async fn end(self, end: HoldEnd) {
+    async fn end(mut self, end: HoldEnd) {
         let response = match end {
             HoldEnd::Disconnected => return,
             HoldEnd::Released => Ok(HoldResponse::Released(pb::Released {})),
@@ -121,7 +120,7 @@ impl HoldStream {
         self.respond(response).await;
     }
 
-    async fn respond(&self, response: Result<HoldResponse, Status>) {
+    async fn respond(&mut self, response: Result<HoldResponse, Status>) {
         let response = response.map(|response| pb::HoldResponse {
             response: Some(response),
         });
@@ -180,14 +179,9 @@ impl HoldStream {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use futures_util::stream;
-    use http_body::Frame;
-    use http_body_util::StreamBody;
-    use prost::Message;
     use tokio::sync::oneshot;
-    use tonic::codec::{DecodeBuf, Decoder};
 
     use super::*;
 
@@ -204,17 +198,6 @@ mod tests {
         }
     }
 
-    struct RequestDecoder;
-
-    impl Decoder for RequestDecoder {
-        type Item = pb::HoldRequest;
-        type Error = Status;
-
-        fn decode(&mut self, source: &mut DecodeBuf<'_>) -> Result<Option<pb::HoldRequest>, Status> {
-            Ok(pb::HoldRequest::decode(source).ok())
-        }
-    }
-
     fn hold(end: HoldEnd) -> (HoldResponses, oneshot::Sender<()>) {
         let acquire = pb::Acquire {
             name: "l".into(),
@@ -223,10 +206,7 @@ mod tests {
         let message = pb::HoldRequest {
             request: Some(HoldRequest::Acquire(acquire)),
         };
-        let message = message.encode_to_vec();
-        let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
-        let requests = stream::iter([Ok::<_, Infallible>(Frame::data(bytes::Bytes::from(framed)))]);
-        let requests = Streaming::new_request(RequestDecoder, StreamBody::new(requests), None, None);
+        let requests = stream::iter([Ok(message)]).boxed();
         let (release, on_release) = oneshot::channel();
         (
             serve(requests, FakeHolder(end, on_release), Arc::default()).into_inner(),

@@ -10,30 +10,24 @@ mod metrics;
 mod response;
 mod vars;
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context as TaskContext, Poll};
 
-use futures_util::FutureExt;
 use tonic::body::Body;
 use tonic::codegen::http::header::CONNECTION;
-use tonic::codegen::http::{HeaderValue, Method, Request, Response, StatusCode, request};
-use tonic::codegen::{Body as HttpBody, Bytes, StdError};
-use tower::Service;
+use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, request};
 
 use crate::context::Context;
+use crate::grpc;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
 use crate::role::Role;
 pub(crate) use access::refuse_origin;
 use gateway::Gateway;
-pub(crate) use gateway::GrpcStack;
 pub(crate) use health::{Check, Kind};
 pub(crate) use metrics::UnreadPages;
 use response::{json, not_get, text};
 
-pub(crate) const METRICS: &str = "/metrics";
+const METRICS: &str = "/metrics";
 
 /// etcd's response to a client of the gateway that may expect its certificate to identify it.
 const COMMON_NAME_IGNORED: &str =
@@ -55,9 +49,9 @@ pub(crate) fn too_many_connections() -> Response<Body> {
 }
 
 /// Returns the response for a request beyond the stream limit of its address.
-pub(crate) fn too_many_streams<B>(request: &Request<B>) -> Response<Body> {
+pub(crate) fn too_many_streams(headers: &HeaderMap) -> Response<Body> {
     let status = crate::errors::too_many_requests();
-    match is_grpc(request) {
+    match grpc::is_grpc(headers) {
         true => status.into_http(),
         false => text(StatusCode::TOO_MANY_REQUESTS, format!("{}\n", status.message())),
     }
@@ -70,8 +64,7 @@ pub(crate) fn close_after(response: &mut Response<Body>) {
         .insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
-/// Handles HTTP requests. It is also a tower service, because over HTTP/2 it is the fallback of the gRPC
-/// router.
+/// Handles HTTP requests.
 #[derive(Clone)]
 pub(crate) struct HttpService(Arc<Inner>);
 
@@ -83,7 +76,7 @@ struct Inner {
 
 impl HttpService {
     /// Creates a service with all endpoints. The gateway calls `grpc`.
-    pub fn new(ctx: Arc<Context>, request_budget: MemoryBudget, grpc: GrpcStack) -> HttpService {
+    pub fn new(ctx: Arc<Context>, request_budget: MemoryBudget, grpc: Arc<grpc::Server>) -> HttpService {
         let gateway = Some(Gateway::new(grpc, request_budget, &ctx));
         HttpService(Arc::new(Inner {
             role: Role::Member(ctx),
@@ -97,11 +90,7 @@ impl HttpService {
     }
 
     /// Handles one request. Errors are returned as HTTP responses.
-    pub async fn respond<B>(&self, request: Request<B>) -> Response<Body>
-    where
-        B: HttpBody<Data = Bytes> + Send + 'static,
-        B::Error: Into<StdError>,
-    {
+    pub async fn respond(&self, request: Request<Body>) -> Response<Body> {
         let (mut head, body) = request.into_parts();
         let config = self.0.role.config();
         if let Some(refusal) =
@@ -113,7 +102,7 @@ impl HttpService {
             response::empty(StatusCode::OK)
         } else {
             access::rename_old_path(&mut head);
-            self.0.route(&head, Body::new(body)).await
+            self.0.route(&head, body).await
         };
         access::allow_origin(&head, &config.cors, response.headers_mut());
         response
@@ -155,33 +144,4 @@ impl Inner {
             _ => not_found(),
         }
     }
-}
-
-impl<B> Service<Request<B>> for HttpService
-where
-    B: HttpBody<Data = Bytes> + Send + 'static,
-    B::Error: Into<StdError>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut TaskContext<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        // A call of an unknown gRPC service needs a gRPC status, not an HTTP error.
-        if is_grpc(&request) {
-            let unimplemented = tonic::Status::unimplemented("").into_http();
-            return std::future::ready(Ok(unimplemented)).boxed();
-        }
-        let service = self.clone();
-        async move { Ok(service.respond(request).await) }.boxed()
-    }
-}
-
-fn is_grpc<B>(request: &Request<B>) -> bool {
-    let content_type = request.headers().get("content-type");
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }

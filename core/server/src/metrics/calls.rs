@@ -1,19 +1,16 @@
 //! Counts calls by method and status code.
 //!
-//! Each call costs a binary search, two clock readings and a few atomic increments. Only streams allocate.
+//! Each call costs two clock readings and a few atomic increments. Only streams allocate.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use cfgstore_replica::{Histogram, Recorder};
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, Request, Response};
+use tonic::codegen::http::{HeaderMap, Response};
 use tonic::{Code, Status};
-use tower::{Layer, Service};
 
 use super::body::{Received, Sent};
 use crate::rpc;
@@ -50,7 +47,7 @@ pub(super) const CODE_NAMES: [&str; 17] = [
 /// The counters of every method that clients can call.
 #[derive(Debug)]
 pub(crate) struct Calls {
-    /// Sorted by path.
+    /// In the order of [`rpc::RPCS`].
     methods: Vec<Counts>,
 }
 
@@ -88,7 +85,7 @@ impl Calls {
                 failed: Recorder::new(&BOUNDS_SECS),
             })
             .collect();
-        methods.sort_by(|a, b| a.path.cmp(&b.path));
+        methods.sort_by_cached_key(|counts| rpc::row_of(&counts.path));
         Calls { methods }
     }
 
@@ -98,13 +95,28 @@ impl Calls {
 
     /// Returns the counters of the method with the given path.
     pub fn of(&self, path: &str) -> Option<&Counts> {
-        self.find(path).map(|at| &self.methods[at])
+        rpc::row_of(path).map(|at| &self.methods[at])
     }
 
-    fn find(&self, path: &str) -> Option<usize> {
-        self.methods
-            .binary_search_by(|counts| counts.path.as_str().cmp(path))
-            .ok()
+    /// Counts a call of the method in row `at` of [`rpc::RPCS`], and the messages in its request.
+    pub fn start(self: &Arc<Calls>, at: usize, request: &mut Body) -> Running {
+        let counts = &self.methods[at];
+        counts.started.fetch_add(1, Relaxed);
+        if counts.client_streams {
+            *request = Body::new(Received::new(std::mem::take(request), self.clone(), at));
+        } else {
+            self.count_received(at, 1);
+        }
+        Running {
+            calls: self.clone(),
+            at,
+            since: Instant::now(),
+            outcome: Code::Cancelled,
+        }
+    }
+
+    pub(super) fn count_received(&self, at: usize, messages: u64) {
+        self.methods[at].received.fetch_add(messages, Relaxed);
     }
 }
 
@@ -161,7 +173,7 @@ impl Counts {
 
 /// A call that has started. It counts as cancelled when it is dropped before its outcome is known.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(crate) struct Running {
     calls: Arc<Calls>,
     at: usize,
     since: Instant,
@@ -171,6 +183,22 @@ pub(super) struct Running {
 impl Running {
     pub fn counts(&self) -> &Counts {
         &self.calls.methods[self.at]
+    }
+
+    /// Records the outcome of the call now or, for a stream, when the response ends.
+    pub fn end_with(self, response: &mut Response<Body>) {
+        // An error response has no message, so its code is in the headers.
+        match code_in(response.headers()) {
+            Some(code) => self.end(code),
+            None if self.counts().server_streams => {
+                let body = response.body_mut();
+                *body = Body::new(Sent::new(std::mem::take(body), self));
+            }
+            None => {
+                self.counts().sent.fetch_add(1, Relaxed);
+                self.end(Code::Ok);
+            }
+        }
     }
 
     /// Records that the call ended with `code`.
@@ -197,114 +225,4 @@ impl Drop for Running {
 pub(super) fn code_in(headers: &HeaderMap) -> Option<Code> {
     let code = headers.get(Status::GRPC_STATUS)?;
     Some(Code::from_bytes(code.as_bytes()))
-}
-
-/// A layer that counts calls.
-#[derive(Clone, Debug)]
-pub(crate) struct CallMetricsLayer(pub Arc<Calls>);
-
-/// A service whose calls are counted.
-#[derive(Clone, Debug)]
-pub(crate) struct CallMetrics<S> {
-    inner: S,
-    calls: Arc<Calls>,
-}
-
-impl<S> Layer<S> for CallMetricsLayer {
-    type Service = CallMetrics<S>;
-
-    fn layer(&self, inner: S) -> CallMetrics<S> {
-        CallMetrics {
-            inner,
-            calls: self.0.clone(),
-        }
-    }
-}
-
-impl<S> Service<Request<Body>> for CallMetrics<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-    S::Future: Unpin,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Counted<S::Future>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some(at) = self.calls.find(request.uri().path()) else {
-            return Counted {
-                inner: self.inner.call(request),
-                running: None,
-            };
-        };
-        let counts = &self.calls.methods[at];
-        counts.started.fetch_add(1, Relaxed);
-        let request = if counts.client_streams {
-            request.map(|body| Body::new(Received::new(body, self.calls.clone(), at)))
-        } else {
-            counts.received.fetch_add(1, Relaxed);
-            request
-        };
-        Counted {
-            inner: self.inner.call(request),
-            running: Some(Running {
-                calls: self.calls.clone(),
-                at,
-                since: Instant::now(),
-                outcome: Code::Cancelled,
-            }),
-        }
-    }
-}
-
-/// The future of a counted call.
-#[derive(Debug)]
-pub(crate) struct Counted<F> {
-    inner: F,
-    running: Option<Running>,
-}
-
-impl<F, E> Future for Counted<F>
-where
-    F: Future<Output = Result<Response<Body>, E>> + Unpin,
-{
-    type Output = F::Output;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let result = ready!(Pin::new(&mut self.inner).poll(cx));
-        let Some(running) = self.running.take() else {
-            return Poll::Ready(result);
-        };
-        Poll::Ready(match result {
-            Err(error) => {
-                running.end(Code::Internal);
-                Err(error)
-            }
-            // An error response has no message, so its code is in the headers.
-            Ok(response) => match code_in(response.headers()) {
-                Some(code) => {
-                    running.end(code);
-                    Ok(response)
-                }
-                None if running.counts().server_streams => {
-                    Ok(response.map(|body| Body::new(Sent::new(body, running))))
-                }
-                None => {
-                    running.counts().sent.fetch_add(1, Relaxed);
-                    running.end(Code::Ok);
-                    Ok(response)
-                }
-            },
-        })
-    }
-}
-
-impl Calls {
-    pub(super) fn count_received(&self, at: usize, messages: u64) {
-        self.methods[at].received.fetch_add(messages, Relaxed);
-    }
 }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-pub(crate) use calls::{CallMetrics, CallMetricsLayer, Calls};
+pub(crate) use calls::Calls;
 pub(crate) use collect::prefixes::count as count_prefixes;
 pub use config::MetricsConfig;
 pub(crate) use etcd::grpc::calls as write_calls;

@@ -14,15 +14,16 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tonic::transport::server::Connected;
+use tonic::body::Body;
 
 use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
+use crate::net::endpoint::Endpoint;
+use crate::net::http2;
 use crate::net::listen::Acceptor;
 use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
@@ -35,15 +36,12 @@ const REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of the head of an HTTP/1 request.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
-/// Capacity of the channel that passes HTTP/2 connections to the gRPC server, which receives them
-/// immediately.
-pub(crate) const ARRIVALS: usize = 64;
 
 /// The services available on one listening socket.
 #[derive(Clone)]
-pub(crate) struct ListenerServices {
-    /// Passes HTTP/2 connections to the gRPC server. If `None`, they are closed.
-    pub http2: Option<mpsc::Sender<Result<Connection, Infallible>>>,
+pub(super) struct ListenerServices {
+    /// Serves HTTP/2 connections. If `None`, they are closed.
+    pub http2: Option<Arc<Endpoint>>,
     /// Serves HTTP/1 connections. If `None`, they are closed.
     pub http1: Option<HttpService>,
     /// Limits the number of open connections.
@@ -79,8 +77,8 @@ impl ListenerServices {
     }
 }
 
-/// Accepts connections until the server stops, and then waits for the remaining HTTP/1 requests.
-pub(crate) async fn serve(acceptor: Acceptor, services: ListenerServices) {
+/// Accepts connections until the server stops, and then waits for the remaining requests.
+pub(super) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     let mut open = JoinSet::new();
     let mut stopped = pin!(services.role.stop().stopped());
     loop {
@@ -122,13 +120,14 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
         return;
     };
     match (protocol, services.http2, services.http1) {
-        // Sending fails only during shutdown.
-        (Protocol::Http2, Some(grpc), _) => {
+        (Protocol::Http2, Some(endpoint), _) => {
             let connection = match &services.role {
                 Role::Member(ctx) => connection.batch_writes(ctx.metrics.traffic.clone()),
                 Role::Agent(_) => connection,
             };
-            drop(grpc.send(Ok(connection)).await);
+            if let Err(error) = http2::serve(connection, &endpoint).await {
+                tracing::debug!(%error, "a connection over HTTP/2 ended");
+            }
         }
         (Protocol::Http1, _, Some(service)) => {
             serve_http1(connection, service, head_timeout, &services.role).await;
@@ -180,7 +179,7 @@ async fn refuse_http2(connection: &mut Connection) {
 async fn serve_http1(connection: Connection, service: HttpService, head_timeout: Duration, role: &Role) {
     let connection = connection.with_write_timeout(role.config().unread_response_timeout);
     let (slot, server) = (connection.slot().clone(), role.clone());
-    let peer = connection.connect_info();
+    let peer = connection.peer();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
         let (service, slot, server) = (service.clone(), slot.clone(), server.clone());
@@ -196,7 +195,7 @@ async fn serve_http1(connection: Connection, service: HttpService, head_timeout:
                     return Ok(http::too_many_connections());
                 }
             }
-            let mut response = service.respond(request).await;
+            let mut response = service.respond(request.map(Body::new)).await;
             if came_to_reserve && !slot.is_reserve() {
                 // This connection has the short timeout of the reserve. Make the client reconnect to get the
                 // normal one.

@@ -7,20 +7,19 @@ use std::sync::Arc;
 
 use cfgstore_store::Caller;
 use tokio::sync::Semaphore;
-use tonic::Request;
-use tonic::codegen::http::HeaderMap;
+use tonic::codegen::http::{HeaderMap, HeaderName};
 
-use crate::auth::Call;
+use crate::grpc::Request;
 use crate::host::rules::LocalAccess;
 use crate::http::UnreadPages;
 use crate::net::budget::ConnectionBytes;
 use crate::watch::WaitingBytes;
 
 /// Metadata key for the client's self-reported name. The server does not verify it.
-pub(crate) const CLIENT_NAME: &str = "cfgstore-client-name";
+pub(crate) const CLIENT_NAME: HeaderName = HeaderName::from_static("cfgstore-client-name");
 
 /// Metadata key for the client's comment on a write.
-pub(crate) const COMMENT: &str = "cfgstore-comment";
+pub(crate) const COMMENT: HeaderName = HeaderName::from_static("cfgstore-comment");
 
 /// Maximum length of a client name, which is written to the log with every change.
 const MAX_CLIENT_NAME_BYTES: usize = 128;
@@ -51,19 +50,14 @@ pub(crate) struct Peer {
     pub pages: UnreadPages,
 }
 
-/// Returns the state of the request's connection, or a fresh state if the request carries no connection.
-pub(crate) fn peer_of<T>(request: &Request<T>) -> Peer {
-    request.extensions().get::<Peer>().cloned().unwrap_or_default()
-}
-
 /// Returns the caller that the gate established for a request.
 pub(crate) fn of<T>(request: &Request<T>) -> Caller {
-    Call::of(request).caller.clone()
+    request.call.caller.clone()
 }
 
 /// Returns what is known about a caller before authentication.
 pub(crate) fn anonymous(headers: &HeaderMap, peer: &Peer) -> Caller {
-    let header = |name, max_bytes| text(headers.get::<&str>(name)?.as_bytes(), max_bytes);
+    let header = |name, max_bytes| text(headers.get::<HeaderName>(name)?.as_bytes(), max_bytes);
     Caller {
         client: header(CLIENT_NAME, MAX_CLIENT_NAME_BYTES),
         address: peer.address.as_deref().map(str::to_owned),
@@ -84,7 +78,7 @@ pub(crate) fn text(value: &[u8], max_bytes: usize) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn with(name: &'static str, value: &str) -> Caller {
+    fn with(name: HeaderName, value: &str) -> Caller {
         let mut headers = HeaderMap::new();
         headers.insert(name, value.parse().unwrap());
         anonymous(&headers, &Peer::default())
@@ -92,7 +86,6 @@ mod tests {
 
     #[test]
     fn only_valid_client_names_are_accepted() {
-        assert_eq!(of(&Request::new(())), Caller::default());
         assert_eq!(with(CLIENT_NAME, "php-fpm").client.as_deref(), Some("php-fpm"));
         let encoded = with(CLIENT_NAME, "J%C3%BCrgen 100%");
         assert_eq!(encoded.client.as_deref(), Some("Jürgen 100%"));

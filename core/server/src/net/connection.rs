@@ -13,13 +13,13 @@ use cfgstore_tls::{Alpn, ServerTls, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
-use tonic::transport::server::Connected;
 
 use crate::host::rules::Rules;
 use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
 use crate::net::header_timeout::HeaderTimeout;
+use crate::net::http2::LastRead;
 use crate::net::local_stream::LocalStream;
 use crate::net::outgoing::Outgoing;
 use crate::net::per_address::{AddressLimits, Admitted};
@@ -41,6 +41,8 @@ pub(crate) struct Connection {
     outgoing: Option<Outgoing>,
     /// Byte counters. Set once the client is known to use HTTP/2.
     traffic: Option<Arc<Traffic>>,
+    /// Set by [`Connection::track_reads`].
+    last_read: Option<LastRead>,
     peer: Peer,
     /// The local process at the other end and its id, until it is identified.
     process: Option<(Process, i32)>,
@@ -107,6 +109,7 @@ impl Connection {
             filter: Some(Box::default()),
             outgoing: None,
             traffic: None,
+            last_read: None,
             write_timeout: None,
             peer: Peer {
                 address,
@@ -211,6 +214,16 @@ impl Connection {
         }
     }
 
+    /// Starts to record when the client last sent something.
+    pub fn track_reads(&mut self) -> LastRead {
+        self.last_read.insert(LastRead::now()).clone()
+    }
+
+    /// Returns the state that the calls on this connection share.
+    pub fn peer(&self) -> Peer {
+        self.peer.clone()
+    }
+
     pub fn slot(&self) -> &Arc<Slot> {
         &self.slot
     }
@@ -258,14 +271,6 @@ fn secured(peer: &mut Peer, stream: Stream<impl ReadHalf + WriteHalf + 'static>,
     Socket::of_halves(tokio::io::split(stream))
 }
 
-impl Connected for Connection {
-    type ConnectInfo = Peer;
-
-    fn connect_info(&self) -> Peer {
-        self.peer.clone()
-    }
-}
-
 impl Filtered {
     /// Reads once and feeds the filter. Returns `false` at the end of the stream; bytes still in the filter
     /// then belong to an incomplete frame.
@@ -304,6 +309,9 @@ impl AsyncRead for Connection {
         let this = self.get_mut();
         let before = buf.filled().len();
         ready!(this.poll_read_filtered(cx, buf))?;
+        if let Some(last_read) = &this.last_read {
+            last_read.update();
+        }
         if let Some(traffic) = &this.traffic {
             traffic
                 .received
@@ -343,6 +351,8 @@ impl AsyncWrite for Connection {
         let this = self.get_mut();
         let written = match (&mut this.outgoing, &mut this.socket.writing) {
             (Some(outgoing), _) => outgoing.poll_write(cx, bufs),
+            // The kernel handles `send` faster than `writev`.
+            (None, Some(socket)) if bufs.len() == 1 => Pin::new(socket).poll_write(cx, &bufs[0]),
             (None, Some(socket)) => Pin::new(socket).poll_write_vectored(cx, bufs),
             (None, None) => broken_pipe(),
         };
@@ -351,7 +361,8 @@ impl AsyncWrite for Connection {
     }
 
     fn is_write_vectored(&self) -> bool {
-        true
+        // Without vectored writes, the HTTP/2 library passes small responses to the buffer in fewer steps.
+        self.outgoing.is_none()
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -12,7 +12,7 @@ use crate::net::framing::trailers;
 
 /// Forwards a body until `interrupt` completes, and then ends with the status that it returned.
 pub(crate) struct Interruptible<B> {
-    /// `None` after the interruption, and for a response without a body.
+    /// `None` after the interruption.
     body: Option<B>,
     interrupt: Option<BoxFuture<'static, Status>>,
 }
@@ -22,15 +22,6 @@ impl<B> Interruptible<B> {
         Interruptible {
             body: Some(body),
             interrupt,
-        }
-    }
-}
-
-impl<B> Default for Interruptible<B> {
-    fn default() -> Interruptible<B> {
-        Interruptible {
-            body: None,
-            interrupt: None,
         }
     }
 }

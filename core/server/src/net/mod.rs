@@ -7,7 +7,8 @@
 //! 2. [`accept`] applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1
 //!    or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a header that some gRPC
 //!    clients get wrong, and [`header_timeout`] ends connections that stall.
-//! 3. [`routes`] decides which services are available on which socket, and [`streams`] admits each call.
+//! 3. [`routes`] decides which services are available on which socket. [`http2`] runs the streams of a
+//!    connection, and the [`endpoint`] admits each of them.
 //! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
 //! 5. [`outgoing`] combines the responses of a connection into few system calls.
 //!
@@ -18,14 +19,15 @@ mod authority;
 pub(crate) mod budget;
 pub(crate) mod caller;
 pub(crate) mod connection;
+mod endpoint;
 pub(crate) mod framing;
 mod header_timeout;
+mod http2;
 pub(crate) mod interruptible;
 pub(crate) mod listen;
 mod local_stream;
 pub(crate) mod open_files;
 mod outgoing;
-pub(crate) mod oversize;
 mod per_address;
 mod per_user;
 pub(crate) mod port;
@@ -33,5 +35,4 @@ pub(crate) mod request_body;
 pub(crate) mod routes;
 pub(crate) mod slots;
 mod socket;
-mod streams;
 mod zookeeper;

@@ -1,35 +1,28 @@
 //! Connects each socket of a server to the services that it offers.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_tls::ServerTls;
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::service::Routes;
-use tower::Layer;
 
 use crate::config::{Config, ListenAddress};
 use crate::context::Context;
+use crate::grpc;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
 use crate::http::HttpService;
-use crate::metrics::CallMetricsLayer;
-use crate::net::accept::{ARRIVALS, ListenerServices, serve};
+use crate::net::accept::{ListenerServices, serve};
 use crate::net::budget::MemoryBudget;
-use crate::net::connection::Connection;
+use crate::net::endpoint::Endpoint;
 use crate::net::listen::{Listener, UnixSocket};
 use crate::net::open_files;
-use crate::net::oversize::OversizeLayer;
 use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
-use crate::net::streams::AdmissionLayer;
 use crate::net::zookeeper::ZooKeeperPort;
 use crate::role::Role;
-use crate::service;
+use crate::service::Gate;
 use crate::start_error::StartError;
 
 /// Maximum number of connections to the addresses for metrics and health checks.
@@ -104,21 +97,18 @@ impl Serving {
             ConnectionSlots::new(max_connections),
         );
         let client_addresses = AddressLimits::new(&ctx.config, max_connections);
-        // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
-        // acknowledge pings between calls, so they would lose their connections and locks.
-        let tcp = serving.handlers(ctx, mirror, false, Some(ctx.config.grpc_keepalive_interval));
-        let unix = serving.handlers(ctx, mirror, true, None);
+        let (tcp, unix) = (endpoint(ctx, mirror, false), endpoint(ctx, mirror, true));
         let split = !listeners.http.is_empty();
         let role = Role::Member(ctx.clone());
         for (ports, http2, http1) in [(listeners.clients, true, !split), (listeners.http, false, true)] {
             for port in ports {
-                let (handlers, slots) = match port.listener {
+                let (endpoint, slots) = match port.listener {
                     Listener::Tcp(_) => (&tcp, &tcp_slots),
                     Listener::Unix(_) => (&unix, &unix_slots),
                 };
                 let services = ListenerServices {
-                    http2: http2.then(|| handlers.grpc.clone()),
-                    http1: http1.then(|| handlers.http.clone()),
+                    http2: http2.then(|| endpoint.clone()),
+                    http1: http1.then(|| endpoint.http.clone()),
                     ..ListenerServices::for_monitoring(&role, slots, &client_addresses)
                 };
                 serving.open(port, listeners.tls.as_ref(), services);
@@ -147,20 +137,20 @@ impl Serving {
         serving
     }
 
-    /// Starts serving the sockets of an agent. `grpc` turns the HTTP/2 connections into its gRPC server.
-    pub fn start_agent<F>(role: &Role, listeners: Listeners, grpc: impl FnOnce(Arrivals) -> F) -> Serving
-    where
-        F: Future<Output = Result<(), tonic::transport::Error>> + Send + 'static,
-    {
+    /// Starts serving the sockets of an agent.
+    pub fn start_agent(role: &Role, listeners: Listeners, grpc: grpc::Server) -> Serving {
         let mut serving = Serving::default();
         let max_connections = open_files::max_connections(role.config().max_connections);
         let slots = ConnectionSlots::without_reserve(max_connections);
         let addresses = AddressLimits::new(role.config(), max_connections);
-        let (http2, arrivals) = mpsc::channel(ARRIVALS);
-        serving.spawn_grpc(grpc(Arrivals::new(arrivals)));
+        let endpoint = Arc::new(Endpoint {
+            role: role.clone(),
+            grpc: Arc::new(grpc),
+            http: HttpService::for_monitoring(role.clone()),
+        });
         for port in listeners.clients {
             let services = ListenerServices {
-                http2: Some(http2.clone()),
+                http2: Some(endpoint.clone()),
                 ..ListenerServices::for_monitoring(role, &slots, &addresses)
             };
             serving.open(port, None, services);
@@ -192,50 +182,6 @@ impl Serving {
         self.tasks.spawn(serve(acceptor, services));
     }
 
-    fn spawn_grpc(
-        &mut self,
-        server: impl Future<Output = Result<(), tonic::transport::Error>> + Send + 'static,
-    ) {
-        self.tasks.spawn(async {
-            if let Err(error) = server.await {
-                tracing::warn!(%error, "the gRPC server failed");
-            }
-        });
-    }
-
-    /// Starts a gRPC server for either local or remote clients.
-    fn handlers(
-        &mut self,
-        ctx: &Arc<Context>,
-        mirror: &Mirror,
-        local: bool,
-        ping_interval: Option<Duration>,
-    ) -> Handlers {
-        // Local and remote clients have separate budgets, so neither group can starve the other.
-        let request_budget = MemoryBudget::new(ctx.config.max_pending_bytes());
-        let routes = service::routes(ctx, &request_budget, mirror, local);
-        let count = CallMetricsLayer(ctx.metrics.calls.clone());
-        let http = HttpService::new(
-            ctx.clone(),
-            request_budget,
-            count.layer(ctx.tracer.layer(OversizeLayer.layer(routes.clone()))),
-        );
-        let with_http = Routes::from(routes.into_axum_router().fallback_service(http.clone())).prepare();
-        let (grpc, arrivals) = mpsc::channel(ARRIVALS);
-        let server = tonic::transport::Server::builder()
-            .max_concurrent_streams(ctx.config.max_concurrent_streams)
-            .http2_keepalive_interval(ping_interval)
-            .http2_keepalive_timeout(ping_interval.map(|_| ctx.config.grpc_keepalive_timeout))
-            .layer(count)
-            .layer(ctx.tracer.clone())
-            .layer(OversizeLayer)
-            .layer(AdmissionLayer(ctx.clone()))
-            .add_routes(with_http)
-            .serve_with_incoming_shutdown(Arrivals::new(arrivals), ctx.stop.stopped());
-        self.spawn_grpc(server);
-        Handlers { grpc, http }
-    }
-
     /// Waits up to `grace` for the calls in flight, and then aborts them.
     pub async fn finish(&mut self, grace: Duration) {
         if tokio::time::timeout(grace, self.ended()).await.is_err() {
@@ -253,11 +199,18 @@ impl Serving {
     }
 }
 
-/// The gRPC and HTTP handlers for either local or remote clients.
-struct Handlers {
-    grpc: mpsc::Sender<Result<Connection, Infallible>>,
-    http: HttpService,
+/// Creates a member's services for either local or remote clients.
+fn endpoint(ctx: &Arc<Context>, mirror: &Mirror, local: bool) -> Arc<Endpoint> {
+    // Local and remote clients have separate budgets, so neither group can starve the other.
+    let request_budget = MemoryBudget::new(ctx.config.max_pending_bytes());
+    let grpc = Arc::new(grpc::Server {
+        calls: ctx.metrics.calls.clone(),
+        tracer: ctx.tracer.clone(),
+        backend: Box::new(Gate::new(ctx, request_budget.clone(), mirror, local)),
+    });
+    Arc::new(Endpoint {
+        role: Role::Member(ctx.clone()),
+        http: HttpService::new(ctx.clone(), request_budget, grpc.clone()),
+        grpc,
+    })
 }
-
-/// The HTTP/2 connections that the accept loops pass to a gRPC server.
-pub(crate) type Arrivals = ReceiverStream<Result<Connection, Infallible>>;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::access_server;
 use cfgstore_store::{Auth, AuthError, Caller};
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{self, StreamExt};
 use tokio::sync::watch;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::{Request, Streaming};
 
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
@@ -19,14 +19,12 @@ const MAX_ROLES_BYTES: usize = 64 << 10;
 
 pub(super) struct AccessService(pub Arc<Context>);
 
-#[tonic::async_trait]
-impl access_server::Access for AccessService {
-    type WatchStream = BoxStream<'static, Result<pb::WatchAccessResponse, Status>>;
-
-    async fn watch(
+/// The gRPC methods.
+impl AccessService {
+    pub async fn watch(
         &self,
         request: Request<pb::WatchAccessRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    ) -> Result<Response<Streaming<pb::WatchAccessResponse>>, Status> {
         let call = Call::of(&request);
         let mut roles = request.into_inner().roles;
         if roles.len() > MAX_ROLES || roles.iter().map(String::len).sum::<usize>() > MAX_ROLES_BYTES {

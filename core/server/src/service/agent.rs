@@ -4,19 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::agent_server;
 use cfgstore_replica::ReadError;
 use cfgstore_store::Outcome;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Response, Status};
 
 use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::{Request, Streaming};
 use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
-use crate::net::caller;
 use crate::service::kv::mismatch;
 use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::session;
@@ -28,13 +27,13 @@ pub(super) struct AgentService {
     pub local: bool,
 }
 
-#[tonic::async_trait]
-impl agent_server::Agent for AgentService {
-    async fn status(
+/// The gRPC methods.
+impl AgentService {
+    pub async fn status(
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
-        let access = match caller::peer_of(&request).local.unwrap_or(LocalAccess::Group) {
+        let access = match request.peer.local.clone().unwrap_or(LocalAccess::Group) {
             LocalAccess::Group if self.ctx.member.state().auth().is_enabled() => LocalAccess::Refused,
             access => access,
         };
@@ -58,12 +57,10 @@ impl agent_server::Agent for AgentService {
         Ok(Response::new(status))
     }
 
-    type HoldStream = HoldResponses;
-
-    async fn hold(
+    pub async fn hold(
         &self,
         request: Request<Streaming<pb::HoldRequest>>,
-    ) -> Result<Response<Self::HoldStream>, Status> {
+    ) -> Result<Response<HoldResponses>, Status> {
         let holder = MemberHolder {
             ctx: self.ctx.clone(),
             call: Call::of(&request),

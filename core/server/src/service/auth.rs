@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use cfgstore_proto::authpb::{self, permission::Type};
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_proto::etcdserverpb::auth_server;
 use cfgstore_store::{
     Access, AuthCommand, AuthError, Command, KeyRange, Permission, PermissionKind, ROOT, Secret,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use super::bounded;
 use crate::auth::{self, Call, keys_text};
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::Request;
 use crate::net::caller;
 
 pub(super) struct Auth(pub Arc<Context>);
@@ -83,9 +83,9 @@ fn to_wire(permission: &Permission) -> authpb::Permission {
     }
 }
 
-#[tonic::async_trait]
-impl auth_server::Auth for Auth {
-    async fn auth_enable(
+/// The gRPC methods.
+impl Auth {
+    pub async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
@@ -93,7 +93,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
-    async fn auth_disable(
+    pub async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
@@ -101,7 +101,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
-    async fn auth_status(
+    pub async fn auth_status(
         &self,
         _: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
@@ -114,7 +114,7 @@ impl auth_server::Auth for Auth {
         }))
     }
 
-    async fn authenticate(
+    pub async fn authenticate(
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
@@ -125,7 +125,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 
-    async fn user_add(
+    pub async fn user_add(
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
@@ -147,7 +147,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
-    async fn user_get(
+    pub async fn user_get(
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
@@ -170,7 +170,7 @@ impl auth_server::Auth for Auth {
         }))
     }
 
-    async fn user_list(
+    pub async fn user_list(
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
@@ -181,7 +181,7 @@ impl auth_server::Auth for Auth {
         }))
     }
 
-    async fn user_delete(
+    pub async fn user_delete(
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
@@ -190,7 +190,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
-    async fn user_change_password(
+    pub async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
@@ -210,7 +210,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
-    async fn user_grant_role(
+    pub async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
@@ -221,7 +221,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
-    async fn user_revoke_role(
+    pub async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
@@ -232,7 +232,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
-    async fn role_add(
+    pub async fn role_add(
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
@@ -241,7 +241,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
-    async fn role_get(
+    pub async fn role_get(
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
@@ -270,7 +270,7 @@ impl auth_server::Auth for Auth {
         bounded(pb::AuthRoleGetResponse { header, perm }, true)
     }
 
-    async fn role_list(
+    pub async fn role_list(
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
@@ -281,7 +281,7 @@ impl auth_server::Auth for Auth {
         }))
     }
 
-    async fn role_delete(
+    pub async fn role_delete(
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
@@ -290,7 +290,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
-    async fn role_grant_permission(
+    pub async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
@@ -302,7 +302,7 @@ impl auth_server::Auth for Auth {
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }
 
-    async fn role_revoke_permission(
+    pub async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use cfgstore_client::ANCESTORS_HEADER;
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_proto::etcdserverpb::cluster_server;
 use cfgstore_replica::MemberInfo;
 use tonic::codegen::http::Uri;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::auth;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::Request;
 use crate::net::caller;
 
 pub(super) struct Cluster(pub Arc<Context>);
@@ -96,9 +96,9 @@ fn is_peer_url(url: &str) -> bool {
     has_scheme && has_port && no_user && uri.path() == "/" && !url.ends_with('/') && uri.query().is_none()
 }
 
-#[tonic::async_trait]
-impl cluster_server::Cluster for Cluster {
-    async fn member_list(
+/// The gRPC methods.
+impl Cluster {
+    pub async fn member_list(
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
@@ -118,7 +118,7 @@ impl cluster_server::Cluster for Cluster {
         Ok(response)
     }
 
-    async fn member_add(
+    pub async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
@@ -139,7 +139,7 @@ impl cluster_server::Cluster for Cluster {
         }))
     }
 
-    async fn member_remove(
+    pub async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
@@ -156,7 +156,7 @@ impl cluster_server::Cluster for Cluster {
         }))
     }
 
-    async fn member_update(
+    pub async fn member_update(
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
@@ -177,7 +177,7 @@ impl cluster_server::Cluster for Cluster {
         }))
     }
 
-    async fn member_promote(
+    pub async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {

@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_proto::v3electionpb as pb;
-use cfgstore_proto::v3electionpb::election_server;
 use cfgstore_store::{
     Access, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Txn,
     TxnOp,
 };
 use tokio::sync::oneshot;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use super::observe::{self, Observed};
 use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done};
 use crate::errors;
+use crate::grpc::Request;
 use crate::net::caller;
 use crate::service::convert;
 use crate::service::lock_queue;
@@ -81,9 +81,9 @@ async fn proclaim(
     }
 }
 
-#[tonic::async_trait]
-impl election_server::Election for Elections {
-    async fn campaign(
+/// The gRPC methods.
+impl Elections {
+    pub async fn campaign(
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
@@ -110,7 +110,7 @@ impl election_server::Election for Elections {
             .map_err(errors::without_code)
     }
 
-    async fn proclaim(
+    pub async fn proclaim(
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
@@ -127,7 +127,7 @@ impl election_server::Election for Elections {
         Ok(Response::new(pb::ProclaimResponse { header: Some(header) }))
     }
 
-    async fn leader(
+    pub async fn leader(
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
@@ -147,9 +147,7 @@ impl election_server::Election for Elections {
         }))
     }
 
-    type ObserveStream = Observed;
-
-    async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Observed>, Status> {
+    pub async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Observed>, Status> {
         self.0.linearizable().await?;
         let (start, end) = lock_queue::range_of(&request.get_ref().name);
         let guard = Guard::for_reading(&self.0, Call::of(&request), &start, &end)
@@ -159,7 +157,7 @@ impl election_server::Election for Elections {
         Ok(Response::new(guard.stream(leaders)))
     }
 
-    async fn resign(
+    pub async fn resign(
         &self,
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {

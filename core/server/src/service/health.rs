@@ -2,16 +2,15 @@
 //! it responds.
 
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use cfgstore_proto::grpc::health::v1 as pb;
-use cfgstore_proto::grpc::health::v1::health_server;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use pb::health_check_response::ServingStatus;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::context::Context;
+use crate::grpc::{Request, Streaming};
 
 pub(super) struct Health(pub Arc<Context>);
 
@@ -21,9 +20,9 @@ fn response(status: ServingStatus) -> pb::HealthCheckResponse {
     }
 }
 
-#[tonic::async_trait]
-impl health_server::Health for Health {
-    async fn check(
+/// The gRPC methods.
+impl Health {
+    pub async fn check(
         &self,
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<pb::HealthCheckResponse>, Status> {
@@ -34,7 +33,7 @@ impl health_server::Health for Health {
         }
     }
 
-    async fn list(
+    pub async fn list(
         &self,
         _: Request<pb::HealthListRequest>,
     ) -> Result<Response<pb::HealthListResponse>, Status> {
@@ -42,12 +41,10 @@ impl health_server::Health for Health {
         Ok(Response::new(pb::HealthListResponse { statuses }))
     }
 
-    type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::HealthCheckResponse, Status>> + Send>>;
-
-    async fn watch(
+    pub async fn watch(
         &self,
         request: Request<pb::HealthCheckRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    ) -> Result<Response<Streaming<pb::HealthCheckResponse>>, Status> {
         let (now, then) = if request.get_ref().service.is_empty() {
             (ServingStatus::Serving, ServingStatus::NotServing)
         } else {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::zoo_keeper_server;
 use cfgstore_store::tree::{
     AclEntry, Id, Import, ImportedNode, NodeView, Stat, TreeCommand, TreeError, TreeView, is_valid_path,
 };
 use cfgstore_store::{CommandError, State};
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::context::Context;
+use crate::grpc::Request;
 use crate::net::caller;
 use crate::{auth, errors};
 
@@ -22,9 +22,9 @@ const PAGE_BYTES: usize = 512 << 10;
 
 pub(super) struct ImportService(pub Arc<Context>);
 
-#[tonic::async_trait]
-impl zoo_keeper_server::ZooKeeper for ImportService {
-    async fn import(
+/// The gRPC methods.
+impl ImportService {
+    pub async fn import(
         &self,
         request: Request<pb::ImportNodesRequest>,
     ) -> Result<Response<pb::ImportNodesResponse>, Status> {
@@ -65,7 +65,7 @@ impl zoo_keeper_server::ZooKeeper for ImportService {
         Ok(Response::new(pb::ImportNodesResponse { conflict }))
     }
 
-    async fn list(
+    pub async fn list(
         &self,
         request: Request<pb::ListNodesRequest>,
     ) -> Result<Response<pb::ListNodesResponse>, Status> {

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_proto::etcdserverpb::kv_server;
-use cfgstore_store::{Caller, Command, KeyRange, Outcome, Txn, TxnOp};
+use cfgstore_store::{Command, KeyRange, Outcome, Txn, TxnOp};
 use prost::Message;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use super::range_stream::{self, RangeStream};
 use super::{INLINE_KEYS, bounded, build_write_response, jobs};
 use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
+use crate::grpc::Request;
 use crate::host::mirror::Mirror;
 use crate::net::caller;
 use crate::service::convert;
@@ -25,10 +25,10 @@ pub(super) struct Kv {
 
 impl Kv {
     /// Proposes an authorized write and waits until it is applied and, for local clients, mirrored.
-    async fn write(&self, caller: Caller, command: Command) -> Result<Done, Status> {
+    async fn write(&self, call: &Call, command: Command) -> Result<Done, Status> {
         let done = self
             .ctx
-            .propose_authorized(self.ctx.limits(), caller, command)
+            .propose_authorized(self.ctx.limits(), call.caller.clone(), command)
             .await?;
         if let Some(mirror) = &self.mirror {
             mirror.wait_for_write(&done.header).await;
@@ -36,8 +36,8 @@ impl Kv {
         Ok(done)
     }
 
-    async fn authorize(&self, call: &Call, caller: &Caller, command: &Command) -> Result<(), Status> {
-        let result = self.ctx.authorize(caller, command).await;
+    async fn authorize(&self, call: &Call, command: &Command) -> Result<(), Status> {
+        let result = self.ctx.authorize(&call.caller, command).await;
         result.inspect_err(|_| match command {
             Command::Put(put) => call.name_keys([KeyRange::Single(&put.key)]),
             Command::DeleteRange(delete) => call.name_keys([KeyRange::new(&delete.key, &delete.range_end)]),
@@ -54,12 +54,7 @@ impl Kv {
     }
 
     /// Executes a read-only transaction on this member's state.
-    async fn read_txn(
-        &self,
-        call: &Call,
-        caller: &Caller,
-        txn: Txn,
-    ) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn read_txn(&self, call: &Call, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
         let command = Command::Txn(txn);
         cfgstore_store::check(&command, &self.ctx.limits()).map_err(errors::of_command)?;
         let Command::Txn(txn) = command else {
@@ -68,7 +63,7 @@ impl Kv {
         let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
         state
-            .authorize_txn(caller, &txn)
+            .authorize_txn(&call.caller, &txn)
             .inspect_err(|_| call.name_keys(keys_of(&txn)))
             .map_err(errors::of_auth)?;
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
@@ -79,14 +74,9 @@ impl Kv {
         .await
     }
 
-    async fn write_txn(
-        &self,
-        call: &Call,
-        caller: Caller,
-        txn: Txn,
-    ) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn write_txn(&self, call: &Call, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
         let command = Command::Txn(txn);
-        self.authorize(call, &caller, &command).await?;
+        self.authorize(call, &command).await?;
         let Command::Txn(txn) = command else {
             unreachable!("the command was built as a transaction above")
         };
@@ -100,7 +90,7 @@ impl Kv {
         let state = self.ctx.member.state();
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
         drop(state);
-        let Done { outcome, header } = self.write(caller, Command::Txn(txn)).await?;
+        let Done { outcome, header } = self.write(call, Command::Txn(txn)).await?;
         let Outcome::Txn(outcome) = outcome else {
             return Err(mismatch(&outcome));
         };
@@ -115,7 +105,8 @@ impl Kv {
         read: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         if is_long {
-            self.ctx.short_work.run(read).await?
+            // Boxing keeps this step out of the future of every read.
+            Box::pin(self.ctx.short_work.run(read)).await?
         } else {
             read()
         }
@@ -164,11 +155,13 @@ pub(crate) fn mismatch(outcome: &Outcome) -> Status {
     Status::internal("cfgstore: the outcome does not match the command")
 }
 
-#[tonic::async_trait]
-impl kv_server::Kv for Kv {
-    async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let call = Call::of(&request);
-        let request = request.into_inner();
+/// The gRPC methods.
+impl Kv {
+    pub async fn range(
+        &self,
+        request: Request<pb::RangeRequest>,
+    ) -> Result<Response<pb::RangeResponse>, Status> {
+        let (call, request) = (request.call, request.message);
         if request.key.is_empty() {
             return Err(errors::empty_key());
         }
@@ -191,14 +184,11 @@ impl kv_server::Kv for Kv {
         .await
     }
 
-    type RangeStreamStream = RangeStream;
-
-    async fn range_stream(
+    pub async fn range_stream(
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
-        let call = Call::of(&request);
-        let request = request.into_inner();
+        let (call, request) = (request.call, request.message);
         if request.key.is_empty() {
             return Err(errors::empty_key());
         }
@@ -221,31 +211,29 @@ impl kv_server::Kv for Kv {
         Ok(Response::new(guard.stream(pieces)))
     }
 
-    async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let (call, caller) = (Call::of(&request), caller::of(&request));
-        let request = request.into_inner();
+    pub async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+        let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         let cost = PUT_COST_BYTES + request.key.len() + request.value.len();
         let command = Command::Put(convert::put(request));
-        self.authorize(&call, &caller, &command).await?;
+        self.authorize(&call, &command).await?;
         self.ctx.check_quota(cost).await?;
-        let Done { outcome, header } = self.write(caller, command).await?;
+        let Done { outcome, header } = self.write(&call, command).await?;
         match outcome {
             Outcome::Put(outcome) => Ok(Response::new(convert::put_response(header, &outcome))),
             other => Err(mismatch(&other)),
         }
     }
 
-    async fn delete_range(
+    pub async fn delete_range(
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let (call, caller) = (Call::of(&request), caller::of(&request));
-        let request = request.into_inner();
+        let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         let command = Command::DeleteRange(convert::delete_range(request));
-        self.authorize(&call, &caller, &command).await?;
-        let Done { outcome, header } = self.write(caller, command).await?;
+        self.authorize(&call, &command).await?;
+        let Done { outcome, header } = self.write(&call, command).await?;
         let Outcome::DeleteRange(outcome) = outcome else {
             return Err(mismatch(&outcome));
         };
@@ -254,23 +242,22 @@ impl kv_server::Kv for Kv {
         build_write_response(&self.ctx, keys, response).await
     }
 
-    async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let (call, caller) = (Call::of(&request), caller::of(&request));
-        let request = request.into_inner();
+    pub async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+        let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         // Clients verify a token with an empty transaction, which as in etcd needs no leader.
         let serializable = is_serializable(&request) || request == pb::TxnRequest::default();
         let txn = convert::txn(request)?;
         if !txn.is_read_only() {
-            return self.write_txn(&call, caller, txn).await;
+            return self.write_txn(&call, txn).await;
         }
         if !serializable {
             self.ctx.linearizable().await?;
         }
-        self.read_txn(&call, &caller, txn).await
+        self.read_txn(&call, txn).await
     }
 
-    async fn compact(
+    pub async fn compact(
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {

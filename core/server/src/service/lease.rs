@@ -1,19 +1,18 @@
 //! etcd's Lease service.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_proto::etcdserverpb::lease_server;
 use cfgstore_store::{Command, Key, LeaseRevoke, Outcome};
-use futures_util::{Stream, StreamExt, stream};
-use tonic::{Request, Response, Status, Streaming};
+use futures_util::{StreamExt, stream};
+use tonic::{Response, Status};
 
 use super::bounded;
 use crate::auth::{self, Call};
 use crate::context::{Context, Done};
 use crate::errors;
+use crate::grpc::{Request, Streaming};
 use crate::net::caller;
 use crate::service::kv::mismatch;
 use crate::service::session;
@@ -24,13 +23,15 @@ pub(super) struct Leases(pub Arc<Context>);
 struct Renewals {
     ctx: Arc<Context>,
     call: Arc<Call>,
-    requests: Streaming<pb::LeaseKeepAliveRequest>,
 }
 
 impl Renewals {
-    async fn next(&mut self) -> Option<Result<pb::LeaseKeepAliveResponse, Status>> {
+    async fn next(
+        &self,
+        requests: &mut Streaming<pb::LeaseKeepAliveRequest>,
+    ) -> Option<Result<pb::LeaseKeepAliveResponse, Status>> {
         let request = tokio::select! {
-            request = self.requests.next() => request?,
+            request = requests.next() => request?,
             () = self.ctx.stop.stopped() => return Some(Err(errors::stopped())),
         };
         match request {
@@ -75,9 +76,9 @@ impl Renewals {
     }
 }
 
-#[tonic::async_trait]
-impl lease_server::Lease for Leases {
-    async fn lease_grant(
+/// The gRPC methods.
+impl Leases {
+    pub async fn lease_grant(
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
@@ -95,7 +96,7 @@ impl lease_server::Lease for Leases {
         }
     }
 
-    async fn lease_revoke(
+    pub async fn lease_revoke(
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
@@ -107,29 +108,25 @@ impl lease_server::Lease for Leases {
         Ok(Response::new(pb::LeaseRevokeResponse { header: Some(header) }))
     }
 
-    type LeaseKeepAliveStream =
-        Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send + 'static>>;
-
-    async fn lease_keep_alive(
+    pub async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+    ) -> Result<Response<Streaming<pb::LeaseKeepAliveResponse>>, Status> {
         let renewals = Renewals {
             ctx: self.0.clone(),
             call: Call::of(&request),
-            requests: request.into_inner(),
         };
-        let responses = stream::unfold(Some(renewals), |renewals| async move {
-            let mut renewals = renewals?;
-            let response = renewals.next().await?;
+        let responses = stream::unfold(Some((renewals, request.into_inner())), |open| async move {
+            let (renewals, mut requests) = open?;
+            let response = renewals.next(&mut requests).await?;
             // An error ends the stream.
-            let rest = response.is_ok().then_some(renewals);
+            let rest = response.is_ok().then_some((renewals, requests));
             Some((response, rest))
         });
         Ok(Response::new(Box::pin(responses)))
     }
 
-    async fn lease_time_to_live(
+    pub async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
@@ -170,7 +167,7 @@ impl lease_server::Lease for Leases {
         self.0.short_work.run(list).await?
     }
 
-    async fn lease_leases(
+    pub async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use cfgstore_proto::v3lockpb as pb;
-use cfgstore_proto::v3lockpb::lock_server;
 use cfgstore_store::{Caller, Command, DeleteRange};
 use tokio::sync::oneshot;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::auth::{Call, Guard};
 use crate::context::{Context, Done};
 use crate::errors;
+use crate::grpc::Request;
 use crate::net::caller;
 use crate::service::lock_queue;
 use crate::service::session;
@@ -18,9 +18,12 @@ use crate::trace;
 
 pub(super) struct Locks(pub Arc<Context>);
 
-#[tonic::async_trait]
-impl lock_server::Lock for Locks {
-    async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
+/// The gRPC methods.
+impl Locks {
+    pub async fn lock(
+        &self,
+        request: Request<pb::LockRequest>,
+    ) -> Result<Response<pb::LockResponse>, Status> {
         let (call, caller) = (Call::of(&request), caller::of(&request));
         let pb::LockRequest { name, lease } = request.into_inner();
         let guard = lock_queue::guard(&self.0, call, &name, lease)
@@ -47,7 +50,7 @@ impl lock_server::Lock for Locks {
             .map_err(errors::without_code)
     }
 
-    async fn unlock(
+    pub async fn unlock(
         &self,
         request: Request<pb::UnlockRequest>,
     ) -> Result<Response<pb::UnlockResponse>, Status> {

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use cfgstore_etcd_snapshot::STORAGE_VERSION;
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_proto::etcdserverpb::maintenance_server;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};
-use futures_util::stream::BoxStream;
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use super::snapshot;
 use crate::auth::{self, Call, Guard};
 use crate::context::{Context, Done};
 use crate::errors;
+use crate::grpc::{Request, Streaming};
 use crate::net::caller;
 use crate::service::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 use crate::service::kv::mismatch;
@@ -88,9 +87,12 @@ impl Maintenance {
     }
 }
 
-#[tonic::async_trait]
-impl maintenance_server::Maintenance for Maintenance {
-    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+/// The gRPC methods.
+impl Maintenance {
+    pub async fn status(
+        &self,
+        _: Request<pb::StatusRequest>,
+    ) -> Result<Response<pb::StatusResponse>, Status> {
         let status = self.0.member.status();
         let mut errors = Vec::new();
         if status.leader_id.is_none() {
@@ -127,7 +129,10 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(response)
     }
 
-    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+    pub async fn alarm(
+        &self,
+        request: Request<pb::AlarmRequest>,
+    ) -> Result<Response<pb::AlarmResponse>, Status> {
         let caller = caller::of(&request);
         if request.get_ref().action != i32::from(AlarmAction::Get) {
             auth::describe(&request, |request| {
@@ -190,7 +195,7 @@ impl maintenance_server::Maintenance for Maintenance {
 
     /// Does nothing, because no file becomes fragmented. The log frees its space when a snapshot covers it,
     /// and the checkpoint is rebuilt automatically when it grows too large.
-    async fn defragment(
+    pub async fn defragment(
         &self,
         _: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
@@ -200,7 +205,10 @@ impl maintenance_server::Maintenance for Maintenance {
 
     /// Hashes the state in cfgstore's own encoding. The result is comparable between members, but not with
     /// etcd.
-    async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+    pub async fn hash(
+        &self,
+        request: Request<pb::HashRequest>,
+    ) -> Result<Response<pb::HashResponse>, Status> {
         let state = self.0.serializable_as_root(&caller::of(&request)).await?;
         let header = self.0.header(state.revision());
         let hash = self.0.long_work.run_cancellable(move |call| {
@@ -240,7 +248,7 @@ impl maintenance_server::Maintenance for Maintenance {
         }))
     }
 
-    async fn hash_kv(
+    pub async fn hash_kv(
         &self,
         request: Request<pb::HashKvRequest>,
     ) -> Result<Response<pb::HashKvResponse>, Status> {
@@ -260,17 +268,15 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(hash_response(header, hash)))
     }
 
-    type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
-
-    async fn snapshot(
+    pub async fn snapshot(
         &self,
         request: Request<pb::SnapshotRequest>,
-    ) -> Result<Response<Self::SnapshotStream>, Status> {
+    ) -> Result<Response<Streaming<pb::SnapshotResponse>>, Status> {
         let guard = Guard::new(&self.0, Call::of(&request), |access| access.check_root()).await?;
         Ok(snapshot::start(&self.0).await?.map(|pieces| guard.stream(pieces)))
     }
 
-    async fn move_leader(
+    pub async fn move_leader(
         &self,
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
@@ -291,7 +297,7 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }
 
-    async fn downgrade(
+    pub async fn downgrade(
         &self,
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {

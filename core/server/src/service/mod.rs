@@ -1,8 +1,8 @@
 //! The gRPC services of a member.
 //!
-//! Every call first passes the [`gate`]. Its service then uses [`convert`] to build a store command, and
-//! either reads the member's state or proposes the command through the [`Context`], which runs schema
-//! [`validation`]. [`unread`] limits the responses that clients do not read.
+//! Every call first passes the [`gate`], which finds its function among the [`methods`]. Its service then uses
+//! [`convert`] to build a store command, and either reads the member's state or proposes the command through the
+//! [`Context`], which runs schema [`validation`]. [`unread`] limits the responses that clients do not read.
 //!
 //! Each service has one module, and Watch is in [`crate::watch`]. Locks and elections share [`lock_queue`]
 //! and [`session`].
@@ -13,7 +13,6 @@ mod auth;
 mod cluster;
 pub(crate) mod convert;
 mod election;
-mod encoding;
 mod gate;
 pub(crate) mod hash_kv;
 mod health;
@@ -26,6 +25,7 @@ mod lease;
 mod lock;
 mod lock_queue;
 mod maintenance;
+mod methods;
 mod notifications;
 mod observe;
 mod range_stream;
@@ -35,37 +35,16 @@ mod snapshot;
 mod unread;
 pub(crate) mod validation;
 
-use std::sync::Arc;
-
-use cfgstore_proto::cfgstore::v1::access_server::AccessServer;
-use cfgstore_proto::cfgstore::v1::agent_server::AgentServer;
-use cfgstore_proto::cfgstore::v1::history_server::HistoryServer;
-use cfgstore_proto::cfgstore::v1::hosts_server::HostsServer;
-use cfgstore_proto::cfgstore::v1::notifications_server::NotificationsServer;
-use cfgstore_proto::cfgstore::v1::schemas_server::SchemasServer;
-use cfgstore_proto::cfgstore::v1::zoo_keeper_server::ZooKeeperServer;
-use cfgstore_proto::etcdserverpb::auth_server::AuthServer;
-use cfgstore_proto::etcdserverpb::cluster_server::ClusterServer;
-use cfgstore_proto::etcdserverpb::kv_server::KvServer;
-use cfgstore_proto::etcdserverpb::lease_server::LeaseServer;
-use cfgstore_proto::etcdserverpb::maintenance_server::MaintenanceServer;
-use cfgstore_proto::grpc::health::v1::health_server::HealthServer;
-use cfgstore_proto::v3electionpb::election_server::ElectionServer;
-use cfgstore_proto::v3lockpb::lock_server::LockServer;
 use prost::Message;
-use tonic::service::Routes;
 use tonic::{Response, Status};
 
-pub(crate) use gate::CALL_TIMEOUT;
+pub(crate) use gate::Gate;
 pub(crate) use hosts::{Hosts, share_roster};
 pub(crate) use kv::mismatch;
 pub(crate) use maintenance::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use unread::LargeMessage;
 
 use crate::context::Context;
-use crate::host::mirror::Mirror;
-use crate::net::budget::MemoryBudget;
-use crate::watch::WatchService;
 
 /// Maximum size of a single response message.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
@@ -101,65 +80,4 @@ fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status
         response.extensions_mut().insert(large);
     }
     Ok(response)
-}
-
-/// Returns the router with all services, for either local or remote clients. Unknown methods return
-/// `Unimplemented`.
-pub(crate) fn routes(
-    ctx: &Arc<Context>,
-    request_budget: &MemoryBudget,
-    mirror: &Mirror,
-    local: bool,
-) -> Routes {
-    let limit = ctx.config.max_wire_bytes();
-    let kv = kv::Kv {
-        ctx: ctx.clone(),
-        mirror: local.then(|| mirror.clone()),
-    };
-    let history = history::HistoryService {
-        ctx: ctx.clone(),
-        mirror: kv.mirror.clone(),
-    };
-    let agent = agent::AgentService {
-        ctx: ctx.clone(),
-        mirror: mirror.clone(),
-        local,
-    };
-    let hosts = hosts::HostsService {
-        ctx: ctx.clone(),
-        mirror: mirror.clone(),
-    };
-    let mut routes = Routes::builder();
-    routes
-        .add_service(KvServer::new(kv).max_decoding_message_size(limit))
-        .add_service(WatchService(ctx.clone()))
-        .add_service(LeaseServer::new(lease::Leases(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(LockServer::new(lock::Locks(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(
-            MaintenanceServer::new(maintenance::Maintenance(ctx.clone())).max_decoding_message_size(limit),
-        )
-        .add_service(ClusterServer::new(cluster::Cluster(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(ElectionServer::new(election::Elections(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(HistoryServer::new(history).max_decoding_message_size(limit))
-        .add_service(AuthServer::new(auth::Auth(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(
-            NotificationsServer::new(notifications::Notifications(ctx.clone()))
-                .max_decoding_message_size(limit),
-        )
-        .add_service(AccessServer::new(access::AccessService(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(HostsServer::new(hosts).max_decoding_message_size(hosts::MAX_MESSAGE_BYTES))
-        .add_service(HealthServer::new(health::Health(ctx.clone())))
-        .add_service(SchemasServer::new(schemas::SchemaService(ctx.clone())).max_decoding_message_size(limit))
-        .add_service(
-            ZooKeeperServer::new(import::ImportService(ctx.clone())).max_decoding_message_size(limit),
-        )
-        .add_service(AgentServer::new(agent).max_decoding_message_size(limit));
-    routes
-        .routes()
-        .into_axum_router()
-        .layer(gate::GateLayer {
-            ctx: ctx.clone(),
-            request_budget: request_budget.clone(),
-        })
-        .into()
 }

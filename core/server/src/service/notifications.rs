@@ -9,15 +9,15 @@ use cfgstore_notify::{Email, Failure, Kind, Rule, Slack, Target, Webhook};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
 use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
-use cfgstore_proto::cfgstore::v1::notifications_server;
 use cfgstore_store::{
     Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification,
 };
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::auth;
 use crate::context::Context;
+use crate::grpc::Request;
 use crate::net::caller;
 use crate::tasks::notify;
 
@@ -28,9 +28,9 @@ const MAX_MESSAGES_PER_LETTER: usize = 1_000;
 
 pub(super) struct Notifications(pub Arc<Context>);
 
-#[tonic::async_trait]
-impl notifications_server::Notifications for Notifications {
-    async fn set(
+/// The gRPC methods.
+impl Notifications {
+    pub async fn set(
         &self,
         request: Request<pb::SetNotificationRequest>,
     ) -> Result<Response<pb::SetNotificationResponse>, Status> {
@@ -52,7 +52,7 @@ impl notifications_server::Notifications for Notifications {
         Ok(Response::new(pb::SetNotificationResponse {}))
     }
 
-    async fn remove(
+    pub async fn remove(
         &self,
         request: Request<pb::RemoveNotificationRequest>,
     ) -> Result<Response<pb::RemoveNotificationResponse>, Status> {
@@ -64,7 +64,7 @@ impl notifications_server::Notifications for Notifications {
         Ok(Response::new(pb::RemoveNotificationResponse {}))
     }
 
-    async fn list(
+    pub async fn list(
         &self,
         request: Request<pb::ListNotificationsRequest>,
     ) -> Result<Response<pb::ListNotificationsResponse>, Status> {
@@ -92,7 +92,7 @@ impl notifications_server::Notifications for Notifications {
         Ok(Response::new(pb::ListNotificationsResponse { notifications }))
     }
 
-    async fn dead_letters(
+    pub async fn dead_letters(
         &self,
         request: Request<pb::DeadLettersRequest>,
     ) -> Result<Response<pb::DeadLettersResponse>, Status> {
@@ -120,7 +120,7 @@ impl notifications_server::Notifications for Notifications {
     }
 
     /// Any member can resend, because dead letters need no ordering relative to the leader's deliveries.
-    async fn retry_dead_letters(
+    pub async fn retry_dead_letters(
         &self,
         request: Request<pb::RetryDeadLettersRequest>,
     ) -> Result<Response<pb::RetryDeadLettersResponse>, Status> {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::RESERVED_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::schemas_server;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::auth;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
+use crate::grpc::Request;
 use crate::net::caller;
 use crate::service::validation;
 use crate::workers::Cancellation;
@@ -21,7 +21,7 @@ pub(super) struct SchemaService(pub Arc<Context>);
 
 impl SchemaService {
     /// Binds a schema to a pattern, unless existing values violate it.
-    async fn bind(
+    async fn bind_schema(
         &self,
         caller: cfgstore_store::Caller,
         schema: pb::Schema,
@@ -89,9 +89,9 @@ impl SchemaService {
     }
 }
 
-#[tonic::async_trait]
-impl schemas_server::Schemas for SchemaService {
-    async fn bind(
+/// The gRPC methods.
+impl SchemaService {
+    pub async fn bind(
         &self,
         request: Request<pb::BindSchemaRequest>,
     ) -> Result<Response<pb::BindSchemaResponse>, Status> {
@@ -100,11 +100,11 @@ impl schemas_server::Schemas for SchemaService {
         let schema = schema.ok_or_else(|| invalid("no schema is given"))?;
         let mode = if dry_run { "dry run for " } else { "" };
         auth::describe(&request, |_| format!("{mode}pattern {}", schema.pattern));
-        self.bind(caller, schema, dry_run).await?;
+        self.bind_schema(caller, schema, dry_run).await?;
         Ok(Response::new(pb::BindSchemaResponse {}))
     }
 
-    async fn unbind(
+    pub async fn unbind(
         &self,
         request: Request<pb::UnbindSchemaRequest>,
     ) -> Result<Response<pb::UnbindSchemaResponse>, Status> {
@@ -120,7 +120,7 @@ impl schemas_server::Schemas for SchemaService {
         Ok(Response::new(pb::UnbindSchemaResponse {}))
     }
 
-    async fn list(
+    pub async fn list(
         &self,
         request: Request<pb::ListSchemasRequest>,
     ) -> Result<Response<pb::ListSchemasResponse>, Status> {
@@ -145,7 +145,7 @@ impl schemas_server::Schemas for SchemaService {
         self.0.short_work.run(list).await?
     }
 
-    async fn check(
+    pub async fn check(
         &self,
         request: Request<pb::CheckValueRequest>,
     ) -> Result<Response<pb::CheckValueResponse>, Status> {

@@ -1,12 +1,12 @@
 //! Distributed tracing: each sampled call becomes a span below the span of its caller.
 //!
-//! The [`layer`] reads a call's trace context and starts its [`span`]. While the call runs, its context is the
+//! The trace context of a [`call`] decides whether it has a [`span`]. While the call runs, its context is the
 //! current one of the client core, so an agent's calls to the members and the [`log`] lines carry it. Finished
 //! spans wait in a [`queue`] for the collector.
 //!
 //! A span never contains a key, a value, a user or an error message.
 
-mod layer;
+mod call;
 mod log;
 mod messages;
 mod method;
@@ -19,7 +19,6 @@ use std::time::Instant;
 
 use cfgstore_client::trace::{self, TraceContext};
 
-pub(crate) use layer::Traced;
 pub use log::WithTraceIds;
 pub(crate) use messages::SpanKind;
 use method::Method;
@@ -33,7 +32,7 @@ tokio::task_local! {
     static EVENTS: Option<Events>;
 }
 
-/// Creates the spans of one member or agent. It is also the layer that does so.
+/// Creates the spans of one member or agent.
 #[derive(Clone, Debug)]
 pub(crate) struct Tracer(Option<Arc<Recorder>>);
 

@@ -12,7 +12,6 @@ use cfgstore_store::tree::{Id, MAX_IDS};
 use cfgstore_store::{Auth, AuthError, Caller, State};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use tonic::Code;
-use tonic::transport::server::Connected;
 
 use crate::audit::Event;
 use crate::context::Context;
@@ -48,7 +47,7 @@ pub(crate) enum AuthFailure {
 impl Identity {
     /// Returns the identity before any login. `subject` is that of a verified certificate.
     pub fn new(ctx: &Context, connection: &Connection, subject: Option<String>) -> Identity {
-        let (peer, ip) = (connection.connect_info(), connection.ip());
+        let (peer, ip) = (connection.peer(), connection.ip());
         // A certificate never falls back to the default user, or deleting its user could widen its rights.
         let user = peer
             .common_name

@@ -19,6 +19,7 @@ mod hash_kv;
 mod history;
 mod hooks;
 mod http;
+mod http2;
 mod http_client;
 mod kv;
 mod leaderless;

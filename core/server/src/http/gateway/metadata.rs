@@ -21,8 +21,8 @@ pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
         }
     }
     for name in [CLIENT_NAME, COMMENT] {
-        if let Some(value) = headers.get(name) {
-            metadata.insert(HeaderName::from_static(name), value.clone());
+        if let Some(value) = headers.get(&name) {
+            metadata.insert(name, value.clone());
         }
     }
     for name in [header::AUTHORIZATION, ROLES, LOCAL_USER, TRACEPARENT, TRACESTATE] {

@@ -4,6 +4,7 @@
 //! then calls the same services as gRPC clients do. The format is that of etcd 3.5 (grpc-gateway v1), plus
 //! the `code` field of 3.6. 64-bit numbers are strings, bytes are base64, and default values are omitted.
 
+mod channel;
 mod codec;
 mod error;
 mod messages;
@@ -22,25 +23,20 @@ use tonic::client::Grpc;
 use tonic::codegen::Bytes;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{Method, Response, StatusCode, request};
-use tonic::service::Routes;
 use tonic::{Code, Status};
 
 use super::response::{json, text};
 use crate::auth;
 use crate::context::Context;
-use crate::metrics::CallMetrics;
+use crate::grpc;
 use crate::net::budget::{MemoryBudget, Share};
 use crate::net::caller::Peer;
-use crate::net::oversize::Oversize;
 use crate::net::request_body::Counted;
 use crate::rpc;
-use crate::trace::Traced;
 use crate::workers::Workers;
+use channel::Channel;
 use codec::RawCodec;
 use error::{refusal, too_large};
-
-/// The gRPC services with all the layers that a client's call passes.
-pub(crate) type GrpcStack = CallMetrics<Traced<Oversize<Routes>>>;
 
 /// How long one message of a request may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,7 +48,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Gateway {
     ctx: Arc<Context>,
-    grpc: GrpcStack,
+    grpc: Channel,
     calls: HashMap<String, Call>,
     max_body_bytes: usize,
     workers: Workers,
@@ -67,10 +63,10 @@ struct Call {
 }
 
 impl Gateway {
-    pub fn new(grpc: GrpcStack, request_budget: MemoryBudget, ctx: &Arc<Context>) -> Gateway {
+    pub fn new(grpc: Arc<grpc::Server>, request_budget: MemoryBudget, ctx: &Arc<Context>) -> Gateway {
         Gateway {
             ctx: ctx.clone(),
-            grpc,
+            grpc: Channel(grpc),
             calls: paths::calls(),
             // Allow for base64 encoding and field names.
             max_body_bytes: 2 * ctx.config.max_wire_bytes(),
@@ -110,7 +106,7 @@ impl Gateway {
 
     async fn unary(
         &self,
-        mut grpc: Grpc<GrpcStack>,
+        mut grpc: Grpc<Channel>,
         call: &Call,
         head: &request::Parts,
         body: Body,

@@ -17,7 +17,7 @@ use tonic::{Status, Streaming};
 use super::codec::RawCodec;
 use super::error::{http_status, refusal, stream_error};
 use super::values::Values;
-use super::{BODY_TIMEOUT, Call, Gateway, GrpcStack, discard, messages, with_head};
+use super::{BODY_TIMEOUT, Call, Channel, Gateway, discard, messages, with_head};
 use crate::http::response;
 use crate::net::budget::Share;
 use crate::workers::Workers;
@@ -26,7 +26,7 @@ use crate::workers::Workers;
 /// earlier error gets its HTTP status.
 pub(super) async fn respond(
     gateway: &Gateway,
-    mut grpc: Grpc<GrpcStack>,
+    mut grpc: Grpc<Channel>,
     call: &Call,
     head: &request::Parts,
     body: Body,

@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::history_server;
 use cfgstore_store::{
     Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
     SetRetention, State, prefix_range_end,
 };
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::{MAX_RESPONSE_BYTES, bounded};
 use crate::auth::{self, Call, Guard};
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::Request;
 use crate::host::mirror::Mirror;
 use crate::net::caller;
 use changes::ChangeStream;
@@ -161,11 +161,12 @@ impl HistoryService {
     }
 }
 
-#[tonic::async_trait]
-impl history_server::History for HistoryService {
-    type ChangesStream = ChangeStream;
-
-    async fn changes(&self, request: Request<pb::ChangesRequest>) -> Result<Response<ChangeStream>, Status> {
+/// The gRPC methods.
+impl HistoryService {
+    pub async fn changes(
+        &self,
+        request: Request<pb::ChangesRequest>,
+    ) -> Result<Response<ChangeStream>, Status> {
         let call = Call::of(&request);
         let request = request.into_inner();
         if request.key.is_empty() {
@@ -182,7 +183,7 @@ impl history_server::History for HistoryService {
         Ok(response.map(|changes| guard.stream(changes)))
     }
 
-    async fn at(&self, request: Request<pb::AtRequest>) -> Result<Response<pb::AtResponse>, Status> {
+    pub async fn at(&self, request: Request<pb::AtRequest>) -> Result<Response<pb::AtResponse>, Status> {
         let caller = caller::of(&request);
         let pb::AtRequest {
             key,
@@ -206,7 +207,10 @@ impl history_server::History for HistoryService {
         self.ctx.short_work.run(read).await?
     }
 
-    async fn apply(&self, request: Request<pb::ApplyRequest>) -> Result<Response<pb::ApplyResponse>, Status> {
+    pub async fn apply(
+        &self,
+        request: Request<pb::ApplyRequest>,
+    ) -> Result<Response<pb::ApplyResponse>, Status> {
         let caller = caller::of(&request);
         let request = request.into_inner();
         if request.entries.len() > MAX_ENTRIES {
@@ -226,7 +230,7 @@ impl history_server::History for HistoryService {
         response.await
     }
 
-    async fn rollback(
+    pub async fn rollback(
         &self,
         request: Request<pb::RollbackRequest>,
     ) -> Result<Response<pb::ApplyResponse>, Status> {
@@ -243,7 +247,7 @@ impl history_server::History for HistoryService {
         response.await
     }
 
-    async fn set_retention(
+    pub async fn set_retention(
         &self,
         request: Request<pb::SetRetentionRequest>,
     ) -> Result<Response<pb::SetRetentionResponse>, Status> {
@@ -270,7 +274,7 @@ impl history_server::History for HistoryService {
         Ok(Response::new(pb::SetRetentionResponse {}))
     }
 
-    async fn list_retention(
+    pub async fn list_retention(
         &self,
         request: Request<pb::ListRetentionRequest>,
     ) -> Result<Response<pb::ListRetentionResponse>, Status> {

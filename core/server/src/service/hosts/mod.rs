@@ -13,16 +13,16 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::hosts_server;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::{Notify, watch};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Response, Status};
 
 use crate::auth::{self, Call, Guard};
 use crate::config::Config;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::{Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::host::report::HostIdentity;
 use availability::Availability;
@@ -82,14 +82,12 @@ pub(super) struct HostsService {
     pub mirror: Mirror,
 }
 
-#[tonic::async_trait]
-impl hosts_server::Hosts for HostsService {
-    type ReportStream = BoxStream<'static, Result<pb::ReportPrompt, Status>>;
-
-    async fn report(
+/// The gRPC methods.
+impl HostsService {
+    pub async fn report(
         &self,
         request: Request<Streaming<pb::HostReport>>,
-    ) -> Result<Response<Self::ReportStream>, Status> {
+    ) -> Result<Response<Streaming<pb::ReportPrompt>>, Status> {
         let call = Call::of(&request);
         // A process under a local access rule must not speak for its agent.
         if call.caller.roles.is_some() {
@@ -110,7 +108,7 @@ impl hosts_server::Hosts for HostsService {
         Ok(Response::new(guard.stream(prompts.boxed())))
     }
 
-    async fn list(
+    pub async fn list(
         &self,
         request: Request<pb::ListHostsRequest>,
     ) -> Result<Response<pb::HostsResponse>, Status> {
@@ -118,7 +116,7 @@ impl hosts_server::Hosts for HostsService {
         self.respond(|entry| Some(entry.report.clone())).await
     }
 
-    async fn check(
+    pub async fn check(
         &self,
         request: Request<pb::CheckHostsRequest>,
     ) -> Result<Response<pb::HostsResponse>, Status> {
@@ -213,7 +211,7 @@ impl Session {
     /// Records one report, and returns whether more may follow.
     async fn receive(&mut self) -> Result<bool, Status> {
         let report = tokio::select! {
-            report = self.reports.message() => report?,
+            report = self.reports.try_next() => report?,
             () = self.ctx.stop.stopped() => return Err(errors::stopped()),
         };
         let Some(report) = report else { return Ok(false) };

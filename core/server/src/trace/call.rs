@@ -5,71 +5,60 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use cfgstore_client::trace::{self, TraceContext};
-use futures_util::future::{BoxFuture, Either};
-use futures_util::{FutureExt, TryFutureExt};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use hyper::{Request, Response, Uri};
+use hyper::http::request;
+use hyper::{Response, Uri};
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower::{Layer, Service};
 
 use super::{Span, Tracer};
 
-/// A service whose calls are traced.
-#[derive(Clone, Debug)]
-pub(crate) struct Traced<S> {
-    inner: S,
-    tracer: Tracer,
+/// A call that is part of a trace. Its parts are boxed, so that they do not enlarge the futures of other calls.
+pub(crate) struct Traced {
+    context: Box<TraceContext>,
+    span: Option<Box<Span>>,
 }
 
-impl<S> Layer<S> for Tracer {
-    type Service = Traced<S>;
-
-    fn layer(&self, inner: S) -> Traced<S> {
-        Traced {
-            inner,
-            tracer: self.clone(),
-        }
-    }
-}
-
-impl<S> Service<Request<Body>> for Traced<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error: 'static, Future: Send + 'static>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, S::Error>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let parent = TraceContext::from_headers(request.headers());
-        let mut span = self.tracer.span(request.uri().path(), parent.as_ref());
-        let (context, events) = match (&mut span, parent) {
-            (None, None) => return Either::Left(self.inner.call(request)),
-            (None, Some(parent)) => (parent, None),
-            (Some(span), _) => {
-                span.set_server(request.uri());
-                (span.record.context.clone(), Some(span.record.events.clone()))
+impl Tracer {
+    /// Starts to trace a call, if it has a trace context or is sampled.
+    pub fn trace(&self, head: &request::Parts) -> Option<Traced> {
+        let parent = TraceContext::from_headers(&head.headers);
+        let mut span = self.span(head.uri.path(), parent.as_ref()).map(Box::new);
+        let context = match &mut span {
+            None => parent?,
+            Some(span) => {
+                span.set_server(&head.uri);
+                span.record.context.clone()
             }
         };
-        let response = trace::within(Some(context.clone()), || {
+        trace::within(Some(context.clone()), || {
             tracing::debug!(
-                call = request.uri().path(),
+                call = head.uri.path(),
                 sampled = context.is_sampled(),
                 tracestate = context.state(),
                 "received a call that is part of a trace"
             );
-            self.inner.call(request)
         });
-        let response = super::scope(Some(context), events, response).map_ok(|response| match span {
-            Some(span) => end_with(response, span),
-            None => response,
-        });
-        Either::Right(response.boxed())
+        Some(Traced {
+            context: Box::new(context),
+            span,
+        })
+    }
+}
+
+impl Traced {
+    /// Runs `call` in the trace context.
+    pub fn run(self, call: BoxFuture<'_, Response<Body>>) -> BoxFuture<'_, Response<Body>> {
+        let Traced { context, span } = self;
+        let events = span.as_ref().map(|span| span.record.events.clone());
+        Box::pin(
+            super::scope(Some(*context), events, call).map(|response| match span {
+                Some(span) => end_with(response, *span),
+                None => response,
+            }),
+        )
     }
 }
 

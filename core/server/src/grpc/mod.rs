@@ -1,0 +1,79 @@
+//! The server side of gRPC, for members and agents.
+//!
+//! The [`Server`] counts and traces each call and applies its [`deadline`]. Its [`Backend`] reads the messages of
+//! the [`request`] and builds the [`response`]. Only decoding and encoding depend on a message's type, so the rest
+//! is compiled once for all methods. Compression is not supported.
+
+mod deadline;
+pub(crate) mod request;
+pub(crate) mod response;
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::header::CONTENT_TYPE;
+use tonic::codegen::http::request::Parts;
+use tonic::codegen::http::{HeaderMap, Response};
+
+use crate::metrics::Calls;
+use crate::net::caller::Peer;
+use crate::rpc::RPCS;
+use crate::trace::Tracer;
+pub(crate) use deadline::CALL_TIMEOUT;
+use deadline::Deadline;
+pub(crate) use request::{Request, Streaming};
+
+/// Completes when a call has failed or its response can start.
+pub(crate) type Responding<'a> = BoxFuture<'a, Result<Response<Body>, Status>>;
+
+/// The services of a member or an agent.
+pub(crate) trait Backend: Send + Sync {
+    /// Serves a call. `row` is the method's index in [`RPCS`], or `None` for an unknown method.
+    fn call<'a>(
+        &'a self,
+        row: Option<usize>,
+        head: &'a mut Parts,
+        body: Body,
+        peer: &'a Arc<Peer>,
+    ) -> Responding<'a>;
+}
+
+/// The entry point of all calls, whether they come from a connection or from the JSON gateway.
+pub(crate) struct Server {
+    pub calls: Arc<Calls>,
+    pub tracer: Tracer,
+    pub backend: Box<dyn Backend>,
+}
+
+impl Server {
+    /// Serves a call like [`Backend::call`]. Dropping the future or the response cancels the call.
+    pub async fn call(
+        &self,
+        row: Option<usize>,
+        head: &mut Parts,
+        mut body: Body,
+        peer: &Arc<Peer>,
+    ) -> Response<Body> {
+        let running = row.map(|row| self.calls.start(row, &mut body));
+        let trace = self.tracer.trace(head);
+        let deadline = Deadline::of(&head.headers, row.is_some_and(|row| RPCS[row].long_running));
+        let responding = self.backend.call(row, head, body, peer);
+        let mut response = match trace {
+            None => deadline.limit(responding).await,
+            Some(trace) => trace.run(deadline.limit(responding).boxed()).await,
+        };
+        if let Some(running) = running {
+            running.end_with(&mut response);
+        }
+        response
+    }
+}
+
+/// Returns whether a request or a response has gRPC's content type.
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}

@@ -1,0 +1,232 @@
+//! Reads the messages of a request.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use http_body::Body;
+use prost::Message;
+use tonic::codegen::StdError;
+use tonic::codegen::http::{HeaderMap, HeaderName};
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
+
+use crate::auth::Call;
+use crate::net::caller::Peer;
+use crate::net::framing::HEAD_BYTES;
+
+static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+
+/// The messages of one direction of a call.
+pub(crate) type Streaming<T> = BoxStream<'static, Result<T, Status>>;
+
+/// A request that has passed the gate of a member.
+pub(crate) struct Request<T> {
+    pub message: T,
+    pub call: Arc<Call>,
+    pub peer: Arc<Peer>,
+}
+
+impl<T> Request<T> {
+    pub fn get_ref(&self) -> &T {
+        &self.message
+    }
+
+    pub fn into_inner(self) -> T {
+        self.message
+    }
+}
+
+/// Decodes a message, whose keys and values then share its buffer.
+pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+    M::decode(message).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Decodes each message of a stream.
+pub(crate) fn decode_each<M: Message + Default + 'static>(messages: Streaming<Bytes>) -> Streaming<M> {
+    messages.map(|message| decode(message?)).boxed()
+}
+
+/// Splits a body into messages. Each gets a buffer of its exact size, so that a key that outlives its call does not
+/// keep the connection's buffer in memory.
+pub(crate) struct Reader<B> {
+    body: B,
+    max_message_bytes: usize,
+    /// Received bytes that are not part of `head` or `message` yet.
+    chunk: Bytes,
+    head: [u8; HEAD_BYTES],
+    head_bytes: usize,
+    message: Vec<u8>,
+}
+
+impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Reader<B> {
+    /// Fails if the headers announce compressed messages.
+    pub fn new(headers: &HeaderMap, body: B, max_message_bytes: usize) -> Result<Reader<B>, Status> {
+        if let Some(encoding) = headers.get(&GRPC_ENCODING).filter(|name| *name != "identity") {
+            let text = format!("cfgstore: the encoding {encoding:?} is not supported; turn off compression");
+            let mut status = Status::unimplemented(text);
+            let supported = MetadataValue::from_static("identity");
+            status.metadata_mut().insert("grpc-accept-encoding", supported);
+            return Err(status);
+        }
+        Ok(Reader {
+            body,
+            max_message_bytes,
+            chunk: Bytes::new(),
+            head: [0; HEAD_BYTES],
+            head_bytes: 0,
+            message: Vec::new(),
+        })
+    }
+
+    /// Reads a request that consists of one message, up to its end.
+    pub async fn single(&mut self) -> Result<Bytes, Status> {
+        if let Some(message) = poll_fn(|cx| self.poll_message(cx)).await?
+            && poll_fn(|cx| self.poll_message(cx)).await?.is_none()
+        {
+            return Ok(message);
+        }
+        Err(Status::internal(
+            "cfgstore: the request must have exactly one message",
+        ))
+    }
+
+    /// Returns all messages. A cancellation by the client ends them without an error.
+    pub fn into_stream(self) -> Streaming<Bytes> {
+        let mut open = Some(self);
+        Box::pin(stream::poll_fn(move |cx| {
+            let Some(reader) = &mut open else {
+                return Poll::Ready(None);
+            };
+            let last = match ready!(reader.poll_message(cx)) {
+                Ok(Some(message)) => return Poll::Ready(Some(Ok(message))),
+                Err(status) if status.code() != Code::Cancelled => Some(Err(status)),
+                Ok(None) | Err(_) => None,
+            };
+            open = None;
+            Poll::Ready(last)
+        }))
+    }
+
+    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
+        loop {
+            if !self.chunk.is_empty()
+                && let Some(message) = self.consume_chunk()?
+            {
+                return Poll::Ready(Ok(Some(message)));
+            }
+            // Even an empty chunk refers to the connection's buffer.
+            self.chunk = Bytes::new();
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+                Some(Ok(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
+                Some(Err(error)) => return Poll::Ready(Err(Status::from_error(error.into()))),
+                None if self.head_bytes == 0 => return Poll::Ready(Ok(None)),
+                None => {
+                    return Poll::Ready(Err(Status::internal(
+                        "cfgstore: the request ends inside a message",
+                    )));
+                }
+            }
+        }
+    }
+
+    /// Consumes the chunk up to the end of the current message, and returns the message if it is complete.
+    fn consume_chunk(&mut self) -> Result<Option<Bytes>, Status> {
+        let count = (HEAD_BYTES - self.head_bytes).min(self.chunk.len());
+        self.chunk
+            .copy_to_slice(&mut self.head[self.head_bytes..][..count]);
+        self.head_bytes += count;
+        if self.head_bytes < HEAD_BYTES {
+            return Ok(None);
+        }
+        let missing = message_bytes(self.head, self.max_message_bytes)? - self.message.len();
+        let count = missing.min(self.chunk.len());
+        if count > self.message.spare_capacity_mut().len() {
+            // The buffer grows with the received bytes, because only those are charged to a budget.
+            self.message
+                .reserve_exact(self.message.len().clamp(count, missing));
+        }
+        self.message.extend_from_slice(&self.chunk[..count]);
+        self.chunk.advance(count);
+        if count < missing {
+            return Ok(None);
+        }
+        self.head_bytes = 0;
+        Ok(Some(std::mem::take(&mut self.message).into()))
+    }
+}
+
+/// Checks the prefix of a message and returns the length in it.
+fn message_bytes([flag, length @ ..]: [u8; HEAD_BYTES], limit: usize) -> Result<usize, Status> {
+    let length = u32::from_be_bytes(length) as usize;
+    if flag != 0 {
+        return Err(Status::internal(format!(
+            "cfgstore: a message has the compression flag {flag}, but the request names no encoding"
+        )));
+    }
+    if length > limit {
+        // Clients of etcd recognize this text of grpc-go.
+        return Err(Status::resource_exhausted(format!(
+            "grpc: received message larger than max ({length} vs. {limit})"
+        )));
+    }
+    Ok(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body::Frame;
+    use http_body_util::StreamBody;
+
+    use super::*;
+
+    const LIMIT: usize = 300;
+
+    fn reader(body: &[u8], chunk_bytes: usize) -> Reader<tonic::body::Body> {
+        let frame = |chunk| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(chunk)));
+        let frames = stream::iter(Vec::from_iter(body.chunks(chunk_bytes).map(frame)));
+        Reader::new(
+            &HeaderMap::new(),
+            tonic::body::Body::new(StreamBody::new(frames)),
+            LIMIT,
+        )
+        .unwrap()
+    }
+
+    #[tokio::test]
+    async fn messages_get_exact_buffers_however_they_are_cut() {
+        let sent = [0, 7, LIMIT, 1, 0].map(|length| Vec::from_iter((0..length).map(|byte| byte as u8)));
+        let framed = |message: &Vec<u8>| [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
+        let body = sent.each_ref().map(framed).concat();
+        for size in [1, 2, 3, 5, 6, 100, body.len()] {
+            let messages = reader(&body, size).into_stream();
+            let read: Vec<Vec<u8>> = messages.map(|message| message.unwrap().into()).collect().await;
+            assert_eq!(read, sent, "in chunks of {size}");
+            assert!(read.iter().all(|message| message.capacity() == message.len()));
+        }
+    }
+
+    #[tokio::test]
+    async fn malformed_requests_are_refused() {
+        for (body, text) in [
+            (&b""[..], "exactly one"),
+            (&[0; 10], "exactly one"),
+            (&[0; 7], "ends inside"),
+            (b"\0\0\0\x01\0a", "ends inside"),
+            (b"\x01\0\0\0\0", "compression flag 1"),
+            (b"\0\0\0\x01\x2d", "larger than max (301 vs. 300)"),
+        ] {
+            let mut reader = reader(body, 100);
+            let status = reader.single().await.unwrap_err();
+            assert!(status.message().contains(text), "{status}");
+            assert!(reader.message.capacity() <= body.len());
+        }
+        let headers = HeaderMap::from_iter([(GRPC_ENCODING.clone(), "gzip".parse().unwrap())]);
+        let refusal = Reader::new(&headers, tonic::body::Body::empty(), LIMIT).err();
+        assert_eq!(refusal.unwrap().code(), Code::Unimplemented);
+    }
+}

@@ -1,0 +1,49 @@
+//! Admits the requests of HTTP/2 connections, and passes them to the gRPC server or the HTTP endpoints.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::body::Body;
+use tonic::codegen::http::header::ORIGIN;
+use tonic::codegen::http::{Request, Response, request};
+
+use crate::http::{self, HttpService};
+use crate::net::caller::Peer;
+use crate::role::Role;
+use crate::{grpc, rpc};
+
+/// The services for either local or remote clients.
+pub(super) struct Endpoint {
+    pub role: Role,
+    pub grpc: Arc<grpc::Server>,
+    pub http: HttpService,
+}
+
+impl Endpoint {
+    /// Returns the response to a request, and the permit that counts its stream for the client's address.
+    pub async fn respond(
+        &self,
+        head: &mut request::Parts,
+        body: Body,
+        peer: &Arc<Peer>,
+    ) -> (Response<Body>, Option<OwnedSemaphorePermit>) {
+        // Over TLS a browser uses HTTP/2, so a page can post a gRPC message as if it were a form.
+        if head.headers.contains_key(ORIGIN)
+            && let Some(refusal) = http::refuse_origin(&head.headers, &self.role.config().cors)
+        {
+            return (refusal, None);
+        }
+        let Ok(permit) = peer.streams.clone().map(Semaphore::try_acquire_owned).transpose() else {
+            return (http::too_many_streams(&head.headers), None);
+        };
+        let row = rpc::row_of(head.uri.path());
+        // A call of an unknown method needs a gRPC status, not an HTTP error.
+        if row.is_some() || grpc::is_grpc(&head.headers) {
+            return (self.grpc.call(row, head, body, peer).await, permit);
+        }
+        head.extensions.insert(Peer::clone(peer));
+        // Boxing keeps this large future out of every gRPC call.
+        let response = Box::pin(self.http.respond(Request::from_parts(head.clone(), body)));
+        (response.await, permit)
+    }
+}

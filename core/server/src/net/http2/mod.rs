@@ -1,0 +1,91 @@
+//! Serves one HTTP/2 connection with the `h2` library.
+//!
+//! The connection's task works in rounds. It exchanges frames with the client, and then polls each of its
+//! [`streams`] that is new or was woken. The responses of a round therefore leave in one write, and a client cannot
+//! open or reset streams faster than they are processed.
+
+mod keepalive;
+mod receive;
+mod send;
+mod streams;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Poll, ready};
+
+use futures_util::FutureExt;
+use h2::Reason;
+use tokio::task::coop;
+use tonic::body::Body;
+
+use crate::net::connection::Connection;
+use crate::net::endpoint::Endpoint;
+pub(super) use keepalive::LastRead;
+use receive::RequestBody;
+use streams::Streams;
+
+/// The flow control window of the connection and of each stream.
+const WINDOW_BYTES: u32 = 1 << 20;
+/// Maximum size of the decoded headers of a request.
+const MAX_HEADER_BYTES: u32 = 16 << 10;
+/// A response pauses when this much of it waits for the socket, however large the client's window is.
+const MAX_UNSENT_BYTES: usize = 400 << 10;
+
+/// Serves requests until the connection ends, which cancels those in progress. When the server stops, the client
+/// is asked to open no further streams.
+pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Result<(), h2::Error> {
+    let config = endpoint.role.config();
+    let peer = &connection.peer().into();
+    // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
+    // acknowledge pings between calls, so they would lose their connections and locks.
+    let last_read = connection.ip().map(|_| connection.track_reads());
+    let mut http2 = h2::server::Builder::new()
+        .initial_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_header_list_size(MAX_HEADER_BYTES)
+        .max_send_buffer_size(MAX_UNSENT_BYTES)
+        .max_concurrent_streams(config.max_concurrent_streams)
+        .handshake(connection)
+        .await?;
+    let pinging = last_read.and_then(|last_read| Some((last_read, http2.ping_pong()?)));
+    let mut unresponsive = pin!(async {
+        match pinging {
+            Some((last_read, pings)) => keepalive::unresponsive(last_read, pings, config).await,
+            None => std::future::pending().await,
+        }
+    });
+    let mut stopped = pin!(endpoint.role.stop().stopped().fuse());
+    let mut streams = Streams::default();
+    poll_fn(|cx| {
+        loop {
+            ready!(streams.poll_round(cx));
+            // If the round has used up the task's turn, the socket would appear empty. Wait for the next turn.
+            drop(ready!(coop::poll_proceed(cx)));
+            if stopped.poll_unpin(cx).is_ready() {
+                http2.graceful_shutdown();
+            }
+            while let Poll::Ready(accepted) = http2.poll_accept(cx) {
+                let Some((request, mut sender)) = accepted.transpose()? else {
+                    return Poll::Ready(Ok(()));
+                };
+                let (mut head, body) = request.into_parts();
+                streams.add(Box::pin(async move {
+                    let response = pin!(endpoint.respond(&mut head, Body::new(RequestBody(body)), peer));
+                    if let Err(error) = send::respond(&mut sender, response).await {
+                        tracing::debug!(%error, "a stream ended before its response was complete");
+                    }
+                }));
+            }
+            if unresponsive.poll_unpin(cx).is_ready() {
+                // The socket may never accept the last frame, so there is only one attempt to write it.
+                http2.abrupt_shutdown(Reason::NO_ERROR);
+                let _ = http2.poll_closed(cx);
+                return Poll::Ready(Ok(()));
+            }
+            if !streams.start_round(cx) {
+                return Poll::Pending;
+            }
+        }
+    })
+    .await
+}

@@ -1,0 +1,98 @@
+//! Sends a response over HTTP/2, as fast as the client reads it.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use h2::server::SendResponse;
+use h2::{Reason, SendStream};
+use http_body::{Body as _, Frame};
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::body::Body;
+use tonic::codegen::http::header::{CONTENT_LENGTH, DATE};
+use tonic::codegen::http::{HeaderMap, Response};
+
+use crate::grpc;
+
+/// A response checks whether the client is reading each time it has queued this much. Most responses end
+/// before their first check.
+const UNCHECKED_BYTES: usize = 1_024;
+
+/// Waits for a response and sends it, holding its permit until then. Fails as soon as the client resets the stream.
+pub(super) async fn respond(
+    sender: &mut SendResponse<Bytes>,
+    mut response: Pin<&mut impl Future<Output = (Response<Body>, Option<OwnedSemaphorePermit>)>>,
+) -> Result<(), h2::Error> {
+    let (mut stream, mut body, _permit) = {
+        let (response, permit) =
+            poll_fn(|cx| unless_reset(response.as_mut().poll(cx), || sender.poll_reset(cx))).await?;
+        let (mut head, body) = response.into_parts();
+        if !grpc::is_grpc(&head.headers) {
+            add_http_headers(&mut head.headers, &body);
+        }
+        let is_empty = body.is_end_stream();
+        let stream = sender.send_response(Response::from_parts(head, ()), is_empty)?;
+        if is_empty {
+            return Ok(());
+        }
+        (stream, body, permit)
+    };
+    let mut unchecked_bytes = 0;
+    loop {
+        let next = poll_fn(|cx| unless_reset(Pin::new(&mut body).poll_frame(cx), || stream.poll_reset(cx)));
+        let data = match next.await?.map(|frame| frame.map(Frame::into_data)) {
+            Some(Ok(Ok(data))) => data,
+            Some(Ok(Err(last))) => return stream.send_trailers(last.into_trailers().unwrap_or_default()),
+            None => return stream.send_data(Bytes::new(), true),
+            Some(Err(error)) => {
+                let reason = reason_of(&error);
+                stream.send_reset(reason);
+                return Err(reason.into());
+            }
+        };
+        if unchecked_bytes >= UNCHECKED_BYTES {
+            stream.reserve_capacity(1);
+            poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
+            unchecked_bytes = 0;
+        }
+        unchecked_bytes += data.len();
+        stream.send_data(data, false)?;
+    }
+}
+
+/// Returns `polled`, or an error if it is pending and the stream was reset.
+fn unless_reset<T>(
+    polled: Poll<T>,
+    poll_reset: impl FnOnce() -> Poll<Result<Reason, h2::Error>>,
+) -> Poll<Result<T, h2::Error>> {
+    match polled {
+        Poll::Ready(value) => Poll::Ready(Ok(value)),
+        Poll::Pending => poll_reset().map(|reason| Err(reason?.into())),
+    }
+}
+
+/// Completes when the client's window and the send buffer have room beyond the queued data.
+fn poll_capacity(stream: &mut SendStream<Bytes>, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+    while stream.capacity() == 0 {
+        ready!(stream.poll_capacity(cx)).unwrap_or_else(|| Err(Reason::CANCEL.into()))?;
+    }
+    Poll::Ready(Ok(()))
+}
+
+/// Returns the reason with which a failed body resets its stream. An agent passes on the reason of the member.
+fn reason_of(error: &(dyn std::error::Error + 'static)) -> Reason {
+    std::iter::successors(Some(error), |error| error.source())
+        .find_map(|error| error.downcast_ref::<h2::Error>()?.reason())
+        .unwrap_or(Reason::INTERNAL_ERROR)
+}
+
+fn add_http_headers(headers: &mut HeaderMap, body: &Body) {
+    if let Ok(now) = httpdate::fmt_http_date(SystemTime::now()).try_into() {
+        headers.insert(DATE, now);
+    }
+    if let Some(length @ 1..) = body.size_hint().exact() {
+        headers.insert(CONTENT_LENGTH, length.into());
+    }
+}

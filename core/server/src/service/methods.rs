@@ -1,0 +1,244 @@
+//! Maps each RPC to the function that serves it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::Stream;
+use futures_util::future::BoxFuture;
+use prost::Message;
+use tonic::{Response, Status};
+
+use super::unread::LargeMessage;
+use super::{
+    access, agent, auth, cluster, election, health, history, hosts, import, kv, lease, lock, maintenance,
+    notifications, schemas,
+};
+use crate::auth::Call;
+use crate::config::Config;
+use crate::context::Context;
+use crate::grpc::request::{decode, decode_each};
+use crate::grpc::response::{ResponseBody, encode, encode_each};
+use crate::grpc::{Request, Streaming};
+use crate::host::mirror::Mirror;
+use crate::net::caller::Peer;
+use crate::rpc::Rpc;
+use crate::watch::WatchService;
+
+/// The services for either local or remote clients.
+pub(super) struct Services {
+    access: access::AccessService,
+    agent: agent::AgentService,
+    auth: auth::Auth,
+    cluster: cluster::Cluster,
+    elections: election::Elections,
+    health: health::Health,
+    history: history::HistoryService,
+    hosts: hosts::HostsService,
+    import: import::ImportService,
+    kv: kv::Kv,
+    leases: lease::Leases,
+    locks: lock::Locks,
+    maintenance: maintenance::Maintenance,
+    notifications: notifications::Notifications,
+    schemas: schemas::SchemaService,
+    watch: WatchService,
+}
+
+impl Services {
+    pub fn new(ctx: &Arc<Context>, mirror: &Mirror, local: bool) -> Services {
+        Services {
+            access: access::AccessService(ctx.clone()),
+            agent: agent::AgentService {
+                ctx: ctx.clone(),
+                mirror: mirror.clone(),
+                local,
+            },
+            auth: auth::Auth(ctx.clone()),
+            cluster: cluster::Cluster(ctx.clone()),
+            elections: election::Elections(ctx.clone()),
+            health: health::Health(ctx.clone()),
+            history: history::HistoryService {
+                ctx: ctx.clone(),
+                mirror: local.then(|| mirror.clone()),
+            },
+            hosts: hosts::HostsService {
+                ctx: ctx.clone(),
+                mirror: mirror.clone(),
+            },
+            import: import::ImportService(ctx.clone()),
+            kv: kv::Kv {
+                ctx: ctx.clone(),
+                mirror: local.then(|| mirror.clone()),
+            },
+            leases: lease::Leases(ctx.clone()),
+            locks: lock::Locks(ctx.clone()),
+            maintenance: maintenance::Maintenance(ctx.clone()),
+            notifications: notifications::Notifications(ctx.clone()),
+            schemas: schemas::SchemaService(ctx.clone()),
+            watch: WatchService(ctx.clone()),
+        }
+    }
+}
+
+/// A function that decodes a request, calls its service and encodes the response.
+#[derive(Clone, Copy)]
+pub(super) enum Method {
+    OneRequest(Serve<Bytes>),
+    RequestStream(Serve<Streaming<Bytes>>),
+}
+
+type Serve<T> = fn(&Services, T, Arc<Call>, Arc<Peer>) -> BoxFuture<'_, Result<Response<Content>, Status>>;
+
+/// The messages of a response.
+pub(super) enum Content {
+    Encoded(ResponseBody),
+    /// A message that must be encoded on a worker thread, once its memory is reserved.
+    Large(LargeMessage, Box<dyn FnOnce() -> Bytes + Send>),
+}
+
+fn single(response: Response<impl Message + 'static>) -> Response<Content> {
+    let large = response.extensions().get().copied();
+    response.map(|message| match large {
+        Some(large) => Content::Large(large, Box::new(move || encode(&message))),
+        None => Content::Encoded(ResponseBody::Single(Some(encode(&message)))),
+    })
+}
+
+fn stream(
+    response: Response<impl Stream<Item = Result<impl Message + 'static, Status>> + Send + 'static>,
+) -> Response<Content> {
+    encoded_stream(response.map(encode_each))
+}
+
+fn encoded_stream(response: Response<Streaming<Bytes>>) -> Response<Content> {
+    response.map(|messages| Content::Encoded(ResponseBody::Stream(messages)))
+}
+
+/// Builds a [`Method`] from a function of one of the [`Services`], the kind of its request, and the function above
+/// that converts its response.
+macro_rules! method {
+    ($service:ident.$function:ident, single => $convert:ident) => {
+        Method::OneRequest(method!($service.$function, input, decode(input)?, $convert))
+    };
+    ($service:ident.$function:ident, stream => $convert:ident) => {
+        Method::RequestStream(method!($service.$function, input, decode_each(input), $convert))
+    };
+    ($service:ident.$function:ident, $input:ident, $message:expr, $convert:ident) => {
+        |services, $input, call, peer| {
+            Box::pin(async move {
+                let request = Request {
+                    message: $message,
+                    call,
+                    peer,
+                };
+                services.$service.$function(request).await.map($convert)
+            })
+        }
+    };
+}
+
+/// Returns the method for a row of [`RPCS`](crate::rpc::RPCS).
+pub(super) fn of(rpc: &Rpc) -> Method {
+    match rpc.path {
+        "/etcdserverpb.KV/Range" => method!(kv.range, single => single),
+        "/etcdserverpb.KV/RangeStream" => method!(kv.range_stream, single => stream),
+        "/etcdserverpb.KV/Put" => method!(kv.put, single => single),
+        "/etcdserverpb.KV/DeleteRange" => method!(kv.delete_range, single => single),
+        "/etcdserverpb.KV/Txn" => method!(kv.txn, single => single),
+        "/etcdserverpb.KV/Compact" => method!(kv.compact, single => single),
+        "/etcdserverpb.Watch/Watch" => method!(watch.watch, stream => encoded_stream),
+        "/etcdserverpb.Lease/LeaseGrant" => method!(leases.lease_grant, single => single),
+        "/etcdserverpb.Lease/LeaseRevoke" => method!(leases.lease_revoke, single => single),
+        "/etcdserverpb.Lease/LeaseKeepAlive" => method!(leases.lease_keep_alive, stream => stream),
+        "/etcdserverpb.Lease/LeaseTimeToLive" => method!(leases.lease_time_to_live, single => single),
+        "/etcdserverpb.Lease/LeaseLeases" => method!(leases.lease_leases, single => single),
+        "/etcdserverpb.Cluster/MemberAdd" => method!(cluster.member_add, single => single),
+        "/etcdserverpb.Cluster/MemberRemove" => method!(cluster.member_remove, single => single),
+        "/etcdserverpb.Cluster/MemberUpdate" => method!(cluster.member_update, single => single),
+        "/etcdserverpb.Cluster/MemberList" => method!(cluster.member_list, single => single),
+        "/etcdserverpb.Cluster/MemberPromote" => method!(cluster.member_promote, single => single),
+        "/etcdserverpb.Maintenance/Alarm" => method!(maintenance.alarm, single => single),
+        "/etcdserverpb.Maintenance/Status" => method!(maintenance.status, single => single),
+        "/etcdserverpb.Maintenance/Defragment" => method!(maintenance.defragment, single => single),
+        "/etcdserverpb.Maintenance/Hash" => method!(maintenance.hash, single => single),
+        "/etcdserverpb.Maintenance/HashKV" => method!(maintenance.hash_kv, single => single),
+        "/etcdserverpb.Maintenance/Snapshot" => method!(maintenance.snapshot, single => stream),
+        "/etcdserverpb.Maintenance/MoveLeader" => method!(maintenance.move_leader, single => single),
+        "/etcdserverpb.Maintenance/Downgrade" => method!(maintenance.downgrade, single => single),
+        "/etcdserverpb.Auth/AuthEnable" => method!(auth.auth_enable, single => single),
+        "/etcdserverpb.Auth/AuthDisable" => method!(auth.auth_disable, single => single),
+        "/etcdserverpb.Auth/AuthStatus" => method!(auth.auth_status, single => single),
+        "/etcdserverpb.Auth/Authenticate" => method!(auth.authenticate, single => single),
+        "/etcdserverpb.Auth/UserAdd" => method!(auth.user_add, single => single),
+        "/etcdserverpb.Auth/UserGet" => method!(auth.user_get, single => single),
+        "/etcdserverpb.Auth/UserList" => method!(auth.user_list, single => single),
+        "/etcdserverpb.Auth/UserDelete" => method!(auth.user_delete, single => single),
+        "/etcdserverpb.Auth/UserChangePassword" => method!(auth.user_change_password, single => single),
+        "/etcdserverpb.Auth/UserGrantRole" => method!(auth.user_grant_role, single => single),
+        "/etcdserverpb.Auth/UserRevokeRole" => method!(auth.user_revoke_role, single => single),
+        "/etcdserverpb.Auth/RoleAdd" => method!(auth.role_add, single => single),
+        "/etcdserverpb.Auth/RoleGet" => method!(auth.role_get, single => single),
+        "/etcdserverpb.Auth/RoleList" => method!(auth.role_list, single => single),
+        "/etcdserverpb.Auth/RoleDelete" => method!(auth.role_delete, single => single),
+        "/etcdserverpb.Auth/RoleGrantPermission" => method!(auth.role_grant_permission, single => single),
+        "/etcdserverpb.Auth/RoleRevokePermission" => method!(auth.role_revoke_permission, single => single),
+        "/v3electionpb.Election/Campaign" => method!(elections.campaign, single => single),
+        "/v3electionpb.Election/Proclaim" => method!(elections.proclaim, single => single),
+        "/v3electionpb.Election/Leader" => method!(elections.leader, single => single),
+        "/v3electionpb.Election/Observe" => method!(elections.observe, single => stream),
+        "/v3electionpb.Election/Resign" => method!(elections.resign, single => single),
+        "/v3lockpb.Lock/Lock" => method!(locks.lock, single => single),
+        "/v3lockpb.Lock/Unlock" => method!(locks.unlock, single => single),
+        "/grpc.health.v1.Health/Check" => method!(health.check, single => single),
+        "/grpc.health.v1.Health/List" => method!(health.list, single => single),
+        "/grpc.health.v1.Health/Watch" => method!(health.watch, single => stream),
+        "/cfgstore.v1.Access/Watch" => method!(access.watch, single => stream),
+        "/cfgstore.v1.Agent/Status" => method!(agent.status, single => single),
+        "/cfgstore.v1.Agent/Hold" => method!(agent.hold, stream => stream),
+        "/cfgstore.v1.History/Changes" => method!(history.changes, single => stream),
+        "/cfgstore.v1.History/At" => method!(history.at, single => single),
+        "/cfgstore.v1.History/Apply" => method!(history.apply, single => single),
+        "/cfgstore.v1.History/Rollback" => method!(history.rollback, single => single),
+        "/cfgstore.v1.History/SetRetention" => method!(history.set_retention, single => single),
+        "/cfgstore.v1.History/ListRetention" => method!(history.list_retention, single => single),
+        "/cfgstore.v1.Hosts/Report" => method!(hosts.report, stream => stream),
+        "/cfgstore.v1.Hosts/List" => method!(hosts.list, single => single),
+        "/cfgstore.v1.Hosts/Check" => method!(hosts.check, single => single),
+        "/cfgstore.v1.Notifications/Set" => method!(notifications.set, single => single),
+        "/cfgstore.v1.Notifications/Remove" => method!(notifications.remove, single => single),
+        "/cfgstore.v1.Notifications/List" => method!(notifications.list, single => single),
+        "/cfgstore.v1.Notifications/DeadLetters" => method!(notifications.dead_letters, single => single),
+        "/cfgstore.v1.Notifications/RetryDeadLetters" => {
+            method!(notifications.retry_dead_letters, single => single)
+        }
+        "/cfgstore.v1.Schemas/Bind" => method!(schemas.bind, single => single),
+        "/cfgstore.v1.Schemas/Unbind" => method!(schemas.unbind, single => single),
+        "/cfgstore.v1.Schemas/List" => method!(schemas.list, single => single),
+        "/cfgstore.v1.Schemas/Check" => method!(schemas.check, single => single),
+        "/cfgstore.v1.ZooKeeper/Import" => method!(import.import, single => single),
+        "/cfgstore.v1.ZooKeeper/List" => method!(import.list, single => single),
+        path => unreachable!("{path} has a row but no method"),
+    }
+}
+
+/// Returns the maximum size of each message in a request.
+pub(super) fn max_message_bytes(rpc: &Rpc, config: &Config) -> usize {
+    match rpc.path.starts_with("/cfgstore.v1.Hosts/") {
+        true => hosts::MAX_MESSAGE_BYTES,
+        false => config.max_wire_bytes(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc;
+
+    #[test]
+    fn every_rpc_has_a_method_that_reads_its_kind_of_request() {
+        for (path, descriptor) in rpc::client_methods() {
+            let reads_stream = matches!(of(rpc::properties(&path)), Method::RequestStream(_));
+            assert_eq!(reads_stream, descriptor.is_client_streaming(), "{path}");
+        }
+    }
+}
