@@ -73,7 +73,7 @@ fn main() {
 async fn open(data: &Path, from: &str) -> Member {
     let started = Instant::now();
     let mut config = MemberConfig::new(data);
-    config.checkpoint_always_bytes = u64::MAX;
+    config.checkpoint_max_bytes = u64::MAX;
     let member = Member::open(config).await.expect("a member");
     println!("  opened from {from} in {:?}", started.elapsed());
     member

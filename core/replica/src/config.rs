@@ -65,14 +65,11 @@ pub struct MemberConfig {
     /// entries are read from disk. Entries that are not yet durable always stay in memory.
     pub entry_cache_bytes: usize,
 
-    /// Number of log entries after which the checkpoint is updated.
+    /// Number of log entries after which the checkpoint is updated, per started MiB of state.
     pub checkpoint_log_entries: u64,
-    /// Number of log bytes after which the checkpoint is updated. Both checkpoint limits grow with the state
-    /// once it reaches eight times this size.
-    pub checkpoint_log_bytes: u64,
-    /// Size of the state, with its change log, up to which the checkpoint is always updated. For a larger
-    /// state, an update is skipped if a start would be faster from the newest snapshot and the log.
-    pub checkpoint_always_bytes: u64,
+    /// Size of the state, with its history and change log, up to which a checkpoint is kept. sled needs a
+    /// multiple of this size in memory during an update. A larger state starts from its newest snapshot.
+    pub checkpoint_max_bytes: u64,
     /// Log growth after which a snapshot is written and older entries are purged. If the last snapshot is
     /// larger, its size is the threshold, which bounds write amplification. For a small state the threshold
     /// is lower: one segment or four times the last snapshot, whichever is larger.
@@ -128,8 +125,7 @@ impl MemberConfig {
             read_timeout_ms: 7_000,
             entry_cache_bytes: 8 << 20,
             checkpoint_log_entries: 20_000,
-            checkpoint_log_bytes: 16 << 20,
-            checkpoint_always_bytes: 4 << 20,
+            checkpoint_max_bytes: 4 << 20,
             snapshot_log_bytes: 64 << 20,
             max_log_bytes_for_followers: 256 << 20,
             election_timeout_min_ms: 1_000,
@@ -208,10 +204,9 @@ impl MemberConfig {
                 ),
             );
         }
-        if self.checkpoint_log_entries == 0 || self.checkpoint_log_bytes == 0 || self.snapshot_log_bytes == 0
-        {
+        if self.checkpoint_log_entries == 0 || self.snapshot_log_bytes == 0 {
             return refuse(
-                "checkpoint_log_entries, checkpoint_log_bytes, snapshot_log_bytes",
+                "checkpoint_log_entries, snapshot_log_bytes",
                 "must be at least 1".into(),
             );
         }

@@ -1,10 +1,12 @@
 //! Checkpoints, snapshots and log purges. A task decides when they are due, and a worker writes the files.
 
+mod worker;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, LogIdOptionExt, RaftMetrics};
@@ -12,48 +14,28 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::MemberConfig;
-use crate::checkpoint::{self, Checkpoint};
-use crate::open::restart::{Attached, Source, Start, is_snapshot_cheaper};
+use crate::checkpoint;
+use crate::open::restart::Start;
 use crate::platform;
 use crate::position::Position;
-use crate::progress::{self, Progress};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, Raft, TypeConfig};
-use crate::snapshot::{KEPT, SnapshotDir, SnapshotInfo};
+use crate::snapshot::{KEPT, SnapshotDir};
 use crate::space::DiskSpace;
 use crate::stats::Counters;
 use crate::status::DiskUsage;
+use worker::{Done, Job, Worker};
 
 /// How often free space is checked while nothing is written.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the checks run while the log grows by one segment.
+const CHECKS_PER_SEGMENT: u64 = 32;
+/// How long a shutdown waits before it abandons a snapshot. The log still has all that the snapshot covers.
+const SNAPSHOT_GRACE: Duration = Duration::from_secs(1);
 /// First and longest backoff after a failed snapshot.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_LAST: Duration = Duration::from_secs(60);
-
-enum Job {
-    /// Only updates the progress file.
-    Note(Position),
-    Work {
-        position: Position,
-        checkpoint: bool,
-        snapshot: bool,
-        /// Disk space is low, so the checkpoint and the older snapshot are removed.
-        is_tight: bool,
-        done: oneshot::Sender<Done>,
-    },
-    Close {
-        position: Position,
-        done: oneshot::Sender<Result<(), String>>,
-    },
-}
-
-/// Result of a [`Job::Work`].
-struct Done {
-    snapshot: Option<SnapshotInfo>,
-    /// Only one snapshot remains, and it has been verified.
-    is_only: bool,
-}
 
 /// Backoff after a failed snapshot.
 #[derive(Default)]
@@ -73,6 +55,7 @@ impl Retry {
 }
 
 struct Shared {
+    member_id: u64,
     data_dir: PathBuf,
     segment_size_bytes: u64,
     checkpoint_bytes: AtomicU64,
@@ -81,8 +64,7 @@ struct Shared {
     log: LogStore,
     counters: Arc<Counters>,
     checkpoint_log_entries: u64,
-    checkpoint_log_bytes: u64,
-    checkpoint_always_bytes: u64,
+    checkpoint_max_bytes: u64,
     snapshot_log_bytes: u64,
     max_log_bytes_for_followers: u64,
     /// The log is not retained for a follower that has not responded for this long.
@@ -111,42 +93,39 @@ impl Shared {
         space
     }
 
-    /// Returns whether to update the checkpoint to `position`. For a large state, sled needs much time and
-    /// memory, which are wasted if the next start prefers the snapshot.
-    fn is_checkpoint_useful(&self, position: &Position) -> bool {
-        let state = &position.state;
-        let bytes = state.size_bytes() + state.history_key_bytes() + state.change_log_bytes();
-        if bytes <= self.checkpoint_always_bytes {
-            return true;
-        }
-        let newest = self.snapshots.newest();
-        let after = newest.as_ref().map_or(0, |info| info.log_id.index + 1);
-        let snapshot = Source {
-            bytes: newest.map_or(0, |info| info.file.size_bytes),
-            log_entries: (position.index() + 1).saturating_sub(after),
-            log_bytes: self.log.writer().index().lock().bytes_from(after),
-        };
-        !is_snapshot_cheaper(
-            snapshot,
-            Source {
-                bytes,
-                ..Source::default()
-            },
-        )
-    }
-
     /// Returns the log growth after which a snapshot is due. It keeps the log of a small state short, and
     /// bounds write amplification for a large state.
     fn snapshot_due_after(&self, last_size_bytes: u64) -> u64 {
         let small = self.segment_size_bytes.max(4 * last_size_bytes);
-        self.snapshot_log_bytes.min(small).max(last_size_bytes)
+        let bytes = self.snapshot_log_bytes.min(small).max(last_size_bytes);
+        let membership = self.published.position().membership;
+        let ids = || membership.membership().nodes().map(|(id, _)| *id);
+        staggered(
+            bytes,
+            ids().filter(|id| *id < self.member_id).count(),
+            ids().count(),
+        )
     }
 }
 
-/// Returns the factor by which the checkpoint interval grows with the state. An update after a compaction
-/// reads the whole checkpoint, so the factor keeps those reads proportional to the writes.
-fn checkpoint_factor(state_bytes: u64, log_bytes: u64) -> u64 {
-    (state_bytes / log_bytes.saturating_mul(4).max(1)).max(1)
+/// Lowers a threshold by up to a quarter, according to the member's rank. The members then write their
+/// snapshots at different times, and a majority has an idle disk.
+fn staggered(bytes: u64, rank: usize, members: usize) -> u64 {
+    bytes - bytes / 4 / members.max(1) as u64 * rank as u64
+}
+
+/// Returns the number of entries between checkpoints. An update encodes the whole state, so the interval grows
+/// with the state and the cost per entry stays the same.
+fn checkpoint_interval(state_bytes: u64, entries_per_mib: u64) -> u64 {
+    entries_per_mib.saturating_mul(state_bytes.div_ceil(1 << 20).max(1))
+}
+
+/// The progress at which the scheduler checks again. A check makes a system call on Raft's thread, so it does
+/// not run for each entry.
+#[derive(Default)]
+struct NextCheck {
+    index: u64,
+    appended_bytes: u64,
 }
 
 /// Handle of the worker. Clones share it.
@@ -171,6 +150,7 @@ impl Maintenance {
         let after_snapshot = snapshots.newest().map_or(0, |info| info.log_id.index + 1);
         let log_bytes_at_start = log.writer().index().lock().bytes_from(after_snapshot);
         let shared = Arc::new(Shared {
+            member_id: start.owner.member_id,
             data_dir: config.data_dir.clone(),
             segment_size_bytes: config.segment_size_bytes,
             checkpoint_bytes: AtomicU64::new(0),
@@ -179,8 +159,7 @@ impl Maintenance {
             log,
             counters,
             checkpoint_log_entries: config.checkpoint_log_entries,
-            checkpoint_log_bytes: config.checkpoint_log_bytes,
-            checkpoint_always_bytes: config.checkpoint_always_bytes,
+            checkpoint_max_bytes: config.checkpoint_max_bytes,
             snapshot_log_bytes: config.snapshot_log_bytes,
             max_log_bytes_for_followers: config.max_log_bytes_for_followers,
             follower_timeout: Duration::from_millis(10 * config.election_timeout_max_ms),
@@ -218,7 +197,7 @@ impl Maintenance {
 
     /// Returns the snapshots, oldest first.
     #[cfg(test)]
-    pub(crate) fn snapshots(&self) -> Vec<SnapshotInfo> {
+    pub(crate) fn snapshots(&self) -> Vec<crate::snapshot::SnapshotInfo> {
         self.shared.snapshots.list()
     }
 
@@ -227,14 +206,27 @@ impl Maintenance {
         let shared = &self.shared;
         let mut applied = shared.published.applied_index();
         let mut checkpoint_index = *applied.borrow();
-        let mut checkpoint_bytes = 0;
+        let mut next = NextCheck::default();
+        let current_term = || raft.metrics().borrow_watched().current_term;
         let mut snapshot_bytes_base: Option<u64> = None;
         let mut retry = Retry::default();
         let mut noted_term = 0;
         self.purge(&raft, false).await;
         loop {
+            let progressed = async {
+                while applied.changed().await.is_ok() {
+                    let index = *applied.borrow();
+                    if index >= next.index
+                        || shared.log.appended_bytes() >= next.appended_bytes
+                        || current_term() != noted_term
+                    {
+                        return true;
+                    }
+                }
+                false
+            };
             // Other programs use the disk too, so free space can change while this member writes nothing.
-            if let Ok(Err(_)) = timeout(POLL_INTERVAL, applied.changed()).await {
+            if timeout(POLL_INTERVAL, progressed).await == Ok(false) {
                 return;
             }
             let index = *applied.borrow_and_update();
@@ -247,19 +239,31 @@ impl Maintenance {
             let is_tight = space.is_tight();
             let snapshots = shared.snapshots.list();
             let last_size = snapshots.last().map_or(0, |info| info.file.size_bytes);
-            let is_due = since_snapshot >= shared.snapshot_due_after(last_size)
-                || is_tight && since_snapshot >= shared.segment_size_bytes;
+            let until_snapshot = shared
+                .snapshot_due_after(last_size)
+                .saturating_sub(since_snapshot);
+            let is_due = until_snapshot == 0 || is_tight && since_snapshot >= shared.segment_size_bytes;
             let snapshot = is_due && space.fits_snapshot() && retry.is_due();
             let has_checkpoint = shared.checkpoint_bytes.load(Relaxed) > 0;
-            let state_bytes = shared.published.state().size_bytes();
-            let factor = checkpoint_factor(state_bytes, shared.checkpoint_log_bytes);
-            let checkpoint = (index.saturating_sub(checkpoint_index)
-                >= shared.checkpoint_log_entries.saturating_mul(factor)
-                || appended - checkpoint_bytes >= shared.checkpoint_log_bytes.saturating_mul(factor))
-                && !is_tight
-                && (has_checkpoint || space.is_ample());
+            let state_bytes = checkpoint::estimate_bytes(&shared.published.state());
+            let is_small = state_bytes <= shared.checkpoint_max_bytes;
+            let interval = checkpoint_interval(
+                state_bytes.min(shared.checkpoint_max_bytes),
+                shared.checkpoint_log_entries,
+            );
+            let step = if is_tight {
+                0
+            } else {
+                until_snapshot.min(shared.segment_size_bytes / CHECKS_PER_SEGMENT)
+            };
+            next = NextCheck {
+                index: checkpoint_index.saturating_add(interval),
+                appended_bytes: appended + step,
+            };
+            // For a large state, the job removes the checkpoint and updates the progress file.
+            let checkpoint = index >= next.index || snapshot && !is_small;
             let frees_space = is_tight && (has_checkpoint || snapshots.len() > 1);
-            let term = raft.metrics().borrow_watched().current_term;
+            let term = current_term();
             if !snapshot && !checkpoint && !frees_space {
                 if term != noted_term {
                     // This member may have voted in the new term. The next start must detect if the log lost
@@ -270,8 +274,9 @@ impl Maintenance {
                 continue;
             }
             noted_term = term;
-            checkpoint_index = index;
-            checkpoint_bytes = appended;
+            if checkpoint {
+                checkpoint_index = index;
+            }
             let position = shared.published.position();
             let (done, finished) = oneshot::channel();
             self.send(Job::Work {
@@ -347,9 +352,14 @@ impl Maintenance {
 
     /// Writes a final checkpoint and stops the worker.
     pub(crate) async fn close(&self, position: Position) -> Result<(), String> {
-        let (done, finished) = oneshot::channel();
+        let (done, mut finished) = oneshot::channel();
         self.send(Job::Close { position, done });
-        let result = finished.await;
+        let in_time = timeout(SNAPSHOT_GRACE, &mut finished).await;
+        self.shared.snapshots.close();
+        let result = match in_time {
+            Ok(result) => result,
+            Err(_) => finished.await,
+        };
         if !self.worker.ended().await {
             return Err("the checkpoint worker panicked".to_owned());
         }
@@ -410,179 +420,23 @@ fn purge_upto(
     }
 }
 
-/// State of the worker thread.
-struct Worker {
-    shared: Arc<Shared>,
-    start: Start,
-}
-
-impl Worker {
-    async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
-        self.measure();
-        while let Some(job) = jobs.recv().await {
-            match job {
-                Job::Note(position) => self.write_progress(&position),
-                Job::Work {
-                    position,
-                    checkpoint,
-                    snapshot,
-                    is_tight,
-                    done,
-                } => {
-                    if is_tight {
-                        self.remove_checkpoint("disk space is low");
-                    } else if checkpoint {
-                        // The error is already logged. No data is at risk, and the next job retries.
-                        let _ = self.checkpoint(&position);
-                    }
-                    self.write_progress(&position);
-                    let snapshot = if snapshot { self.snapshot(&position) } else { None };
-                    let is_only = is_tight && self.shared.snapshots.keep_newest();
-                    self.measure();
-                    let _ = done.send(Done { snapshot, is_only });
-                }
-                Job::Close { position, done } => {
-                    // A checkpoint that is closed is not worth opening at shutdown.
-                    let result = match self.start.checkpoint {
-                        Attached::Later => Ok(()),
-                        _ => self.checkpoint(&position),
-                    };
-                    self.write_progress(&position);
-                    if let Attached::Open(checkpoint) = std::mem::take(&mut self.start.checkpoint) {
-                        checkpoint.close();
-                    }
-                    let _ = done.send(result);
-                    return;
-                }
-            }
-        }
-    }
-
-    fn checkpoint(&mut self, position: &Position) -> Result<(), String> {
-        if !platform::has_checkpoints() {
-            return Ok(());
-        }
-        if !self.shared.is_checkpoint_useful(position) {
-            if self.is_checkpoint_obsolete() {
-                // It would otherwise keep its disk space, and values that were deleted long ago, forever.
-                self.remove_checkpoint("all snapshots are newer");
-            } else if matches!(self.start.checkpoint, Attached::Open(_)) {
-                // Dropping the checkpoint closes sled, which frees its cache and buffers.
-                self.start.checkpoint = Attached::Later;
-            }
-            return Ok(());
-        }
-        let dir = self.start.dir.clone();
-        let mut attempt = || {
-            let present = match std::mem::take(&mut self.start.checkpoint) {
-                Attached::Open(checkpoint) => Some(*checkpoint),
-                Attached::Later => Checkpoint::attach(&dir, self.start.owner, &position.state)?,
-                Attached::None => None,
-            };
-            let mut checkpoint = match present {
-                Some(checkpoint) => checkpoint,
-                None if self.shared.check_space().is_ample() => Checkpoint::create(&dir, self.start.owner)?,
-                None => return Ok(()),
-            };
-            // After a restart the state may be older than the checkpoint, and must catch up first.
-            if checkpoint.log_id().map(|log_id| log_id.index) <= position.log_id.map(|log_id| log_id.index) {
-                let started = Instant::now();
-                checkpoint.update(position)?;
-                self.shared.counters.checkpoint.record(started.elapsed());
-                self.start.progress.checkpoint = checkpoint.log_id();
-                self.start.progress.checkpoint_bytes = checkpoint.stored_bytes();
-            }
-            self.start.checkpoint = Attached::Open(Box::new(checkpoint));
-            Ok::<(), checkpoint::CheckpointError>(())
-        };
-        attempt().map_err(|error| {
-            // The failed attempt dropped the checkpoint, so the next attempt rebuilds it.
-            tracing::error!(%error, "writing the checkpoint failed; it will be rebuilt");
-            self.start.progress.checkpoint = None;
-            if error.is_out_of_space()
-                && let Err(error) = checkpoint::remove(&dir)
-            {
-                tracing::warn!(%error, "cannot remove the checkpoint to free space");
-            }
-            error.to_string()
-        })
-    }
-
-    /// Returns whether the checkpoint is older than the point up to which the log may be purged.
-    fn is_checkpoint_obsolete(&self) -> bool {
-        let snapshots = self.shared.snapshots.list();
-        let is_older = |index| snapshots.len() >= KEPT && index < snapshots[0].log_id.index;
-        self.start
-            .progress
-            .checkpoint
-            .is_some_and(|log_id| is_older(log_id.index))
-    }
-
-    /// Removes the checkpoint to free space. Startup does not depend on it.
-    fn remove_checkpoint(&mut self, reason: &str) {
-        if let Attached::Open(checkpoint) = std::mem::take(&mut self.start.checkpoint) {
-            checkpoint.close();
-        }
-        if self.shared.checkpoint_bytes.load(Relaxed) > 0 {
-            tracing::info!("{reason}: removing the checkpoint");
-            self.start.progress.checkpoint = None;
-            if let Err(error) = checkpoint::remove(&self.start.dir) {
-                tracing::warn!(%error, "cannot remove the checkpoint to free space");
-            }
-        }
-    }
-
-    /// Updates the progress file for the next start.
-    fn write_progress(&mut self, position: &Position) {
-        let progress = Progress {
-            applied: position.log_id,
-            next_frame: self.shared.log.writer().stats().next_sequence.load(Relaxed),
-            ..self.start.progress
-        };
-        let disk = self.shared.snapshots.disk();
-        match progress::write(disk, &self.shared.data_dir, &progress) {
-            Ok(()) => self.start.progress = progress,
-            Err(error) => {
-                tracing::warn!(%error, "cannot write the progress file; the next start may be slower")
-            }
-        }
-    }
-
-    fn snapshot(&self, position: &Position) -> Option<SnapshotInfo> {
-        let started = Instant::now();
-        match self.shared.snapshots.write(position) {
-            Ok(info) => {
-                self.shared.counters.snapshot_save.record(started.elapsed());
-                info
-            }
-            Err(error) => {
-                tracing::error!(%error, "writing a snapshot failed; the log is kept until one succeeds");
-                None
-            }
-        }
-    }
-
-    fn measure(&self) {
-        let bytes = checkpoint::disk_bytes(&self.start.dir);
-        self.shared.checkpoint_bytes.store(bytes, Relaxed);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_checkpoint_of_a_large_state_waits_for_more_log() {
-        let factor = |state_bytes: u64| checkpoint_factor(state_bytes, 16 << 20);
-        assert_eq!(factor(0), 1);
-        assert_eq!(factor(64 << 20), 1);
-        assert_eq!(factor(2 << 30), 32, "half a gigabyte of log");
-        assert_eq!(
-            checkpoint_factor(2 << 30, u64::MAX),
-            1,
-            "checkpoints are disabled"
-        );
+        assert_eq!(checkpoint_interval(0, 100), 100);
+        assert_eq!(checkpoint_interval(1 << 20, 100), 100);
+        assert_eq!(checkpoint_interval(4_000_000, 100), 400);
+        assert_eq!(checkpoint_interval(4_000_000, u64::MAX), u64::MAX);
+    }
+
+    #[test]
+    fn members_have_different_snapshot_thresholds() {
+        assert_eq!([0, 1, 2].map(|rank| staggered(1200, rank, 3)), [1200, 1100, 1000]);
+        assert_eq!(staggered(1200, 0, 0), 1200, "a joining member knows no members");
+        assert_eq!(staggered(1, 2, 3), 1);
     }
 
     #[test]

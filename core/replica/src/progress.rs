@@ -23,7 +23,7 @@ pub(crate) struct Progress {
     pub(crate) applied: Option<LogId>,
     /// Last entry in the checkpoint.
     pub(crate) checkpoint: Option<LogId>,
-    /// Bytes of keys and values in the checkpoint.
+    /// Size of the checkpoint's content.
     pub(crate) checkpoint_bytes: u64,
     /// Sequence number of the log's next frame: all before it were durable.
     pub(crate) next_frame: u64,

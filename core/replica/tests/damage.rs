@@ -256,8 +256,6 @@ async fn files_of_another_member_are_refused_or_ignored() {
 async fn a_directory_in_use_is_refused_untouched() {
     let (dir, expected) = purged().await;
     let data = dir.path().join("data");
-    // Without the progress file, the member loads the checkpoint and keeps it open.
-    fs::remove_file(data.join("progress")).unwrap();
     let member = Member::open(small(&data)).await.unwrap();
     let error = refusal(&data).await;
     assert!(matches!(error, OpenError::InUse(_)), "{error}");

@@ -66,10 +66,10 @@ async fn endless_overwrites_with_compaction_take_bounded_space() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_a_start_would_not_use_is_not_updated() {
+async fn only_a_small_state_has_a_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = MemberConfig::new(dir.path().join("data"));
-    config.checkpoint_always_bytes = 100_000;
+    config.checkpoint_max_bytes = 100_000;
     let mut expected = None;
     for (value_bytes, is_updated) in [(10, true), (200_000, false), (10, false)] {
         // Without the progress file, the start loads the checkpoint, however old it is.
@@ -80,5 +80,6 @@ async fn a_checkpoint_that_a_start_would_not_use_is_not_updated() {
         expected = Some(dump(&member.state()));
         member.shutdown().await.unwrap();
         assert_eq!(member.stats().checkpoint.count(), u64::from(is_updated));
+        assert_eq!(config.data_dir.join("checkpoint").exists(), is_updated);
     }
 }

@@ -1,34 +1,29 @@
-//! The checkpoint: a copy of the state in a sled database, updated incrementally in the background.
+//! The checkpoint: a recent copy of a small state in a sled database.
 //!
-//! It speeds up startup but is never the only copy, because the log is purged only up to a snapshot. After an
-//! error, a panic in sled or a wrong checksum, the checkpoint is quarantined and rebuilt. That can slow down
-//! a start but never loses data.
+//! It holds the encoding of a snapshot, cut into pages, and an update writes the pages that differ. sled's
+//! cache has no effective limit, so the size of the checkpoint is limited instead, and the database is open
+//! only while it is updated or loaded.
+//!
+//! The checkpoint speeds up startup but is never the only copy, because the log is purged only up to a
+//! snapshot. An error, a panic in sled or a wrong checksum can slow down a start but never loses data.
 
-mod changes;
 pub(crate) mod format;
-mod lists;
-mod load;
-mod pages;
 mod sled_db;
 
-use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use cfgstore_store::{StateHeader, codec};
+use cfgstore_store::State;
 use thiserror::Error;
 
-use crate::disk::is_out_of_space;
+use crate::disk::{SYNC_BYTES, is_out_of_space};
 use crate::position::Position;
-use crate::wal::format::LogId;
+use crate::snapshot::{self, Loaded, SnapshotError};
 use crate::wal::log::Owner;
-use format::{
-    ITEM_PREFIX_BYTES, MANIFEST_KEY, Manifest, PART_BYTES, item_hash, lease_key, put_item, record_key, seal,
-};
-use pages::Pages;
-use sled_db::{Changes, SledDb};
+use format::{MANIFEST_KEY, Manifest, PAGE_BYTES, page_key};
+use sled_db::SledDb;
 
-pub(crate) use load::load;
-pub(crate) use sled_db::{make_private, wait_unlocked};
+pub(crate) use sled_db::make_private;
 
 /// Why the checkpoint cannot be used.
 #[derive(Debug, Error)]
@@ -48,13 +43,17 @@ pub(crate) enum CheckpointError {
     Locked(PathBuf),
     #[error("the checkpoint was written by a newer version (format {0})")]
     Newer(u32),
+    #[error("the checkpoint was written by an older version")]
+    Older,
+    #[error(transparent)]
+    Content(#[from] SnapshotError),
     #[error("the checkpoint belongs to another member or cluster")]
     OtherMember,
     #[error("cannot {action} {}: {source}", .path.display())]
     Io {
         action: &'static str,
         path: PathBuf,
-        source: std::io::Error,
+        source: io::Error,
     },
 }
 
@@ -72,12 +71,12 @@ impl CheckpointError {
     }
 }
 
-/// Changes above this size are written as several batches, between two manifests.
-const BATCH_BYTES: usize = 4 << 20;
-/// sled's files never shrink. They are rebuilt when they exceed both this multiple of the live data and
+/// sled writes a page several times as its tree grows, so fewer bytes than usual are handed to it per sync.
+const PAGES_PER_SYNC: usize = SYNC_BYTES / 4 / PAGE_BYTES;
+/// sled's files never shrink. They are rebuilt when they exceed both this multiple of the content and
 /// `REBUILD_MIN_BYTES`.
 const REBUILD_FACTOR: u64 = 4;
-const REBUILD_MIN_BYTES: u64 = if cfg!(test) { 8 << 20 } else { 64 << 20 };
+const REBUILD_MIN_BYTES: u64 = 8 << 20;
 
 /// Returns the disk usage of the checkpoint and of its quarantined predecessor.
 pub(crate) fn disk_bytes(dir: &Path) -> u64 {
@@ -90,302 +89,98 @@ pub(crate) fn remove(dir: &Path) -> Result<(), CheckpointError> {
     sled_db::remove(dir)
 }
 
-/// An open checkpoint.
-pub(crate) struct Checkpoint {
-    dir: PathBuf,
-    owner: Owner,
-    db: SledDb,
-    /// `None` until the first update has succeeded.
-    stored: Option<Stored>,
+/// Estimates the size of a checkpoint in constant time. It leaves out leases and rules.
+pub(crate) fn estimate_bytes(state: &State) -> u64 {
+    state.size_bytes() + state.history_key_bytes() + state.change_log_bytes()
 }
 
-/// Summary of the state stored in sled.
-struct Stored {
-    state: StateHeader,
-    log_id: Option<LogId>,
-    leases: BTreeMap<i64, i64>,
-    /// Revision and sub-revision of each stored change, ascending. `None` if they have not been read yet.
-    changes: Option<Vec<(i64, u32)>>,
-    items: u64,
-    sum: u64,
-    /// Bytes of keys and values.
-    bytes: u64,
-}
-
-impl Checkpoint {
-    /// Creates an empty checkpoint. Anything that exists at `dir` is quarantined.
-    pub(crate) fn create(dir: &Path, owner: Owner) -> Result<Checkpoint, CheckpointError> {
-        sled_db::quarantine(dir)?;
-        let db = SledDb::open(dir)?;
-        Ok(Checkpoint {
-            dir: dir.to_owned(),
-            owner,
-            db,
-            stored: None,
-        })
+/// Returns the content of a checkpoint of `position`, or `None` if it would exceed `max_bytes`.
+pub(crate) fn encode(owner: Owner, position: &Position, max_bytes: u64) -> Option<Vec<u8>> {
+    let estimate = estimate_bytes(&position.state);
+    if estimate > max_bytes {
+        return None;
     }
-
-    /// Opens the checkpoint without loading it, or returns `None` if it does not exist. `state` is used to
-    /// estimate its size.
-    pub(crate) fn attach(
-        dir: &Path,
-        owner: Owner,
-        state: &cfgstore_store::State,
-    ) -> Result<Option<Checkpoint>, CheckpointError> {
-        load::attach(dir, owner, state)
-    }
-
-    /// Returns the last entry that the checkpoint covers.
-    pub(crate) fn log_id(&self) -> Option<LogId> {
-        self.stored.as_ref().and_then(|stored| stored.log_id)
-    }
-
-    /// Returns the size of the stored keys and values.
-    pub(crate) fn stored_bytes(&self) -> u64 {
-        self.stored.as_ref().map_or(0, |stored| stored.bytes)
-    }
-
-    /// Returns the bytes on disk.
-    pub(crate) fn disk_bytes(&self) -> u64 {
-        sled_db::directory_bytes(&self.dir)
-    }
-
-    /// Durably updates the checkpoint to `position`. Blocks. After an error, the checkpoint must be
-    /// recreated.
-    pub(crate) fn update(&mut self, position: &Position) -> Result<(), CheckpointError> {
-        if self
-            .stored
-            .as_ref()
-            .is_some_and(|stored| stored.log_id == position.log_id)
-        {
-            return Ok(());
+    let mut content = Vec::with_capacity(estimate as usize);
+    let encoded = snapshot::encode(owner.group_id, position, &mut |bytes| {
+        if (content.len() + bytes.len()) as u64 > max_bytes {
+            return Err(io::ErrorKind::FileTooLarge.into());
         }
-        if self.is_bloated() {
-            tracing::info!(
-                bytes = self.disk_bytes(),
-                "the checkpoint is much larger than its contents; rebuilding it"
-            );
-            self.db.close();
-            sled_db::remove(&self.dir)?;
-            self.db = SledDb::open(&self.dir)?;
-            self.stored = None;
-        }
-        let mut writer = Update::new(&self.db, self.owner, self.stored.take(), position);
-        writer.leases()?;
-        writer.remove_compacted()?;
-        writer.add_records()?;
-        writer.rules()?;
-        writer.changes()?;
-        writer.nodes()?;
-        let stored = writer.finish()?;
-        self.db.sync()?;
-        self.stored = Some(stored);
+        content.extend_from_slice(bytes);
         Ok(())
-    }
+    });
+    encoded.ok().map(|_| content)
+}
 
-    fn is_bloated(&self) -> bool {
-        let Some(stored) = &self.stored else { return false };
-        let disk = self.disk_bytes();
-        disk > REBUILD_MIN_BYTES && disk > REBUILD_FACTOR * stored.bytes
+/// Durably stores the result of [`encode`]. A database that cannot be updated is quarantined and rebuilt.
+/// Blocks.
+pub(crate) fn write(dir: &Path, owner: Owner, content: &[u8]) -> Result<(), CheckpointError> {
+    if sled_db::directory_bytes(dir) > REBUILD_MIN_BYTES.max(REBUILD_FACTOR * content.len() as u64) {
+        sled_db::remove(dir)?;
     }
+    match update(dir, owner, content) {
+        Err(CheckpointError::Older) => sled_db::remove(dir)?,
+        Err(error) if !error.is_out_of_space() => {
+            tracing::warn!(%error, "the checkpoint cannot be updated; rebuilding it");
+            sled_db::quarantine(dir)?;
+        }
+        result => return result.map(drop),
+    }
+    update(dir, owner, content).map(drop)
+}
 
-    /// Closes sled.
-    pub(crate) fn close(mut self) {
-        self.db.close();
+/// Writes the pages that differ and returns their number.
+fn update(dir: &Path, owner: Owner, content: &[u8]) -> Result<usize, CheckpointError> {
+    let db = SledDb::open(dir)?;
+    if read_manifest(&db, owner)?.is_some() {
+        // sled recovers a prefix of its writes, so an interrupted update leaves no manifest.
+        db.remove(MANIFEST_KEY)?;
+    }
+    let mut written = 0;
+    for (number, page) in content.chunks(PAGE_BYTES).enumerate() {
+        if db.replace(&page_key(number), page)? {
+            written += 1;
+            if written % PAGES_PER_SYNC == 0 {
+                db.write_back()?;
+            }
+        }
+    }
+    for item in db.items_from(&page_key(content.len().div_ceil(PAGE_BYTES))) {
+        db.remove(&item?.0)?;
+    }
+    db.replace(MANIFEST_KEY, &Manifest::of(owner, content).encode())?;
+    db.sync()?;
+    Ok(written)
+}
+
+fn read_manifest(db: &SledDb, owner: Owner) -> Result<Option<Manifest>, CheckpointError> {
+    let value = db.get(MANIFEST_KEY)?;
+    match value.map(|value| Manifest::decode(&value)).transpose()? {
+        Some(manifest) if manifest.owner != owner => Err(CheckpointError::OtherMember),
+        manifest => Ok(manifest),
     }
 }
 
-/// An update in progress. It collects changes and tracks the item count and sum for the manifest.
-struct Update<'a> {
-    db: &'a SledDb,
-    owner: Owner,
-    position: &'a Position,
-    old: Option<StateHeader>,
-    stored: Stored,
-    batch: Changes,
-    /// Whether a batch has already been written with a manifest that is marked incomplete.
-    split: bool,
-}
-
-impl<'a> Update<'a> {
-    fn new(db: &'a SledDb, owner: Owner, stored: Option<Stored>, position: &'a Position) -> Self {
-        let old = stored.as_ref().map(|stored| stored.state);
-        let state = StateHeader::of(&position.state);
-        let stored = Stored {
-            state,
-            log_id: position.log_id,
-            ..stored.unwrap_or(Stored {
-                state,
-                log_id: None,
-                leases: BTreeMap::new(),
-                changes: Some(Vec::new()),
-                items: 0,
-                sum: 0,
-                bytes: 0,
-            })
-        };
-        Update {
-            db,
-            owner,
-            position,
-            old,
-            stored,
-            batch: Changes::default(),
-            split: false,
-        }
+/// Verifies and loads the checkpoint. Returns `None` if it is missing, incomplete or of an older format.
+pub(crate) fn load(dir: &Path, owner: Owner) -> Result<Option<Loaded>, CheckpointError> {
+    if std::fs::symlink_metadata(dir).is_err() {
+        return Ok(None);
     }
-
-    fn insert(&mut self, key: &[u8], content: &[u8]) -> Result<(), CheckpointError> {
-        let value = seal(key, content);
-        self.stored.items += 1;
-        self.stored.sum = self.stored.sum.wrapping_add(item_hash(&value));
-        self.stored.bytes += (key.len() + value.len()) as u64;
-        self.batch.insert(key, value);
-        self.flush_if_large()
+    let db = SledDb::open(dir)?;
+    let manifest = match read_manifest(&db, owner) {
+        Ok(Some(manifest)) => manifest,
+        Ok(None) | Err(CheckpointError::Older) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let mut content = Vec::new();
+    for item in db.items_from(&page_key(0)) {
+        content.extend_from_slice(&item?.1);
     }
-
-    fn remove(&mut self, key: &[u8], value: &[u8]) -> Result<(), CheckpointError> {
-        self.stored.items -= 1;
-        self.stored.sum = self.stored.sum.wrapping_sub(item_hash(value));
-        self.stored.bytes = self.stored.bytes.saturating_sub((key.len() + value.len()) as u64);
-        self.batch.remove(key);
-        self.flush_if_large()
+    drop(db);
+    if Manifest::of(owner, &content) != manifest {
+        let reason = "the pages do not match the manifest's length or checksum";
+        return Err(CheckpointError::Damaged(reason.to_owned()));
     }
-
-    fn flush_if_large(&mut self) -> Result<(), CheckpointError> {
-        if self.batch.size_bytes() < BATCH_BYTES {
-            return Ok(());
-        }
-        // The manifest marks the checkpoint as incomplete until the last batch.
-        let manifest = self.manifest(true);
-        let mut batch = std::mem::take(&mut self.batch);
-        batch.insert(MANIFEST_KEY, manifest);
-        self.split = true;
-        self.db.apply(batch)
-    }
-
-    fn manifest(&self, incomplete: bool) -> Vec<u8> {
-        let manifest = Manifest {
-            owner: self.owner,
-            incomplete,
-            log_id: self.stored.log_id,
-            state: self.stored.state,
-            membership: (*self.position.membership).clone(),
-            items: self.stored.items,
-            sum: self.stored.sum,
-            alarms: self.position.state.alarms().to_vec(),
-        };
-        manifest.encode()
-    }
-
-    fn leases(&mut self) -> Result<(), CheckpointError> {
-        let mut gone = std::mem::take(&mut self.stored.leases);
-        let mut kept = BTreeMap::new();
-        let mut bytes = Vec::new();
-        for lease in self.position.state.leases() {
-            kept.insert(lease.id, lease.ttl_secs);
-            let key = lease_key(lease.id);
-            match gone.remove(&lease.id) {
-                Some(ttl_secs) if ttl_secs == lease.ttl_secs => continue,
-                // The id was revoked and granted again.
-                Some(_) => self.remove_present(&key)?,
-                None => {}
-            }
-            bytes.clear();
-            codec::encode_lease(lease, &mut bytes);
-            self.insert(&key, &bytes)?;
-        }
-        for id in gone.into_keys() {
-            self.remove_present(&lease_key(id))?;
-        }
-        self.stored.leases = kept;
-        Ok(())
-    }
-
-    fn remove_present(&mut self, key: &[u8]) -> Result<(), CheckpointError> {
-        let value = self.db.get(key)?;
-        let value = value.ok_or_else(|| CheckpointError::Damaged("an item is missing".to_owned()))?;
-        self.remove(key, &value)
-    }
-
-    /// Removes compacted records. A page keeps its key when it loses records.
-    fn remove_compacted(&mut self) -> Result<(), CheckpointError> {
-        let Some(old) = self
-            .old
-            .filter(|old| old.compact_revision != self.stored.state.compact_revision)
-        else {
-            return Ok(());
-        };
-        let mut kept = self
-            .position
-            .state
-            .records_in_seq_order()
-            .map(|record| record.seq())
-            .peekable();
-        let mut is_kept = |seq: u64| {
-            while kept.next_if(|kept| *kept < seq).is_some() {}
-            kept.peek() == Some(&seq)
-        };
-        for page in Pages::new(self.db.records()) {
-            let page = page?;
-            if page.seq >= old.next_seq {
-                break;
-            }
-            let mut left = Vec::with_capacity(page.bytes.len());
-            for record in page.records() {
-                let (record, bytes) = record?;
-                if is_kept(record.meta.seq) {
-                    put_item(&mut left, bytes);
-                }
-            }
-            if left.len() == page.bytes.len() {
-                continue;
-            }
-            for (key, value) in &page.parts {
-                self.remove(key, value)?;
-            }
-            self.insert_page(page.seq, &left)?;
-        }
-        Ok(())
-    }
-
-    fn add_records(&mut self) -> Result<(), CheckpointError> {
-        let since = self.old.map_or(0, |old| old.next_seq);
-        let (mut page, mut page_seq, mut bytes) = (Vec::new(), 0, Vec::new());
-        for record in self.position.state.records_since(since) {
-            bytes.clear();
-            codec::encode_record(&record, &mut bytes);
-            if page.len() + ITEM_PREFIX_BYTES + bytes.len() > PART_BYTES {
-                self.insert_page(page_seq, &page)?;
-                page.clear();
-            }
-            if page.is_empty() {
-                page_seq = record.seq();
-            }
-            put_item(&mut page, &bytes);
-        }
-        self.insert_page(page_seq, &page)
-    }
-
-    /// Nothing is written for a page without records.
-    fn insert_page(&mut self, seq: u64, bytes: &[u8]) -> Result<(), CheckpointError> {
-        for (part, content) in bytes.chunks(PART_BYTES).enumerate() {
-            self.insert(&record_key(seq, part as u32), content)?;
-        }
-        Ok(())
-    }
-
-    fn finish(mut self) -> Result<Stored, CheckpointError> {
-        let manifest = self.manifest(false);
-        let mut batch = std::mem::take(&mut self.batch);
-        if self.split {
-            // The parts must be durable before the manifest is marked complete.
-            self.db.sync()?;
-        }
-        batch.insert(MANIFEST_KEY, manifest);
-        self.db.apply(batch)?;
-        Ok(self.stored)
-    }
+    Ok(Some(snapshot::decode(&content, dir, owner.group_id)?))
 }
 
 #[cfg(test)]

@@ -5,39 +5,12 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use super::CheckpointError;
-use super::format::RECORD_PREFIX;
-use crate::disk::is_locked;
+use crate::disk::{Disk, RealDisk};
 
-/// Size of sled's page cache. It is small because a running member rarely reads the checkpoint.
+/// Size of sled's page cache. It is small because each page is visited once.
 const CACHE_BYTES: u64 = 1 << 20;
-/// How long to wait for the file lock. A database that is closing releases it within milliseconds.
-const LOCK_WAIT: Duration = Duration::from_secs(3);
-
-/// Changes that become one sled batch.
-#[derive(Default)]
-pub(super) struct Changes {
-    batch: sled::Batch,
-    bytes: usize,
-}
-
-impl Changes {
-    pub(super) fn insert(&mut self, key: &[u8], value: Vec<u8>) {
-        self.bytes += key.len() + value.len();
-        self.batch.insert(key, value);
-    }
-
-    pub(super) fn remove(&mut self, key: &[u8]) {
-        self.bytes += key.len();
-        self.batch.remove(key);
-    }
-
-    pub(super) fn size_bytes(&self) -> usize {
-        self.bytes
-    }
-}
 
 /// An open sled database.
 pub(super) struct SledDb {
@@ -82,7 +55,7 @@ impl SledDb {
             .path(dir)
             .cache_capacity(CACHE_BYTES)
             .mode(sled::Mode::LowSpace)
-            .flush_every_ms(Some(1_000))
+            .flush_every_ms(None)
             .print_profile_on_drop(false);
         let db = guarded("open", || config.open())?;
         let db = SledDb {
@@ -103,27 +76,32 @@ impl SledDb {
         guarded("read", || db.get(key))
     }
 
-    /// Returns all items in key order.
-    pub(super) fn any(&self) -> Items {
-        Items(self.db.as_ref().map(|db| db.iter()))
+    /// Returns the items from `key` onwards, in key order.
+    pub(super) fn items_from(&self, key: &[u8]) -> Items {
+        Items(self.db.as_ref().map(|db| db.range(key..)))
     }
 
-    /// Returns the items whose key starts with this byte, in key order.
-    pub(super) fn with_prefix(&self, prefix: u8) -> Items {
-        Items(self.db.as_ref().map(|db| db.scan_prefix([prefix])))
-    }
-
-    /// Returns the items of records, in order of seq and part.
-    pub(super) fn records(&self) -> Items {
-        self.with_prefix(RECORD_PREFIX)
-    }
-
-    pub(super) fn apply(&self, changes: Changes) -> Result<(), CheckpointError> {
+    /// Sets a value and returns whether it has changed. sled writes nothing for an equal value.
+    pub(super) fn replace(&self, key: &[u8], value: &[u8]) -> Result<bool, CheckpointError> {
         let db = self.db()?;
-        guarded("apply a batch", || db.apply_batch(changes.batch))
+        let old = guarded("write", || db.insert(key, value))?;
+        Ok(old.is_none_or(|old| old != value))
     }
 
-    /// Makes all applied batches durable. On Linux, sled's flush calls `sync_file_range`, which syncs neither
+    pub(super) fn remove(&self, key: &[u8]) -> Result<(), CheckpointError> {
+        let db = self.db()?;
+        guarded("remove an item", || db.remove(key)).map(drop)
+    }
+
+    /// Waits until the device has stored the writes so far, so that they do not pile up before the log's.
+    pub(super) fn write_back(&self) -> Result<(), CheckpointError> {
+        let (db, path) = (self.db()?, self.dir.join("db"));
+        guarded("flush", || db.flush())?;
+        let synced = File::open(&path).and_then(|file| file.sync_data());
+        synced.map_err(io_error("sync", &path))
+    }
+
+    /// Makes all writes durable. On Linux, sled's flush calls `sync_file_range`, which syncs neither
     /// the disk cache, the file size nor the directory. sled never syncs blobs, so a blob is an error.
     pub(super) fn sync(&self) -> Result<(), CheckpointError> {
         let db = self.db()?;
@@ -151,9 +129,11 @@ impl SledDb {
         }
         sync_dir(&self.dir)
     }
+}
 
+impl Drop for SledDb {
     /// Closes the database and waits until sled has released its files.
-    pub(super) fn close(&mut self) {
+    fn drop(&mut self) {
         if let Some(db) = self.db.take()
             && catch_unwind(AssertUnwindSafe(|| drop(db))).is_err()
         {
@@ -163,12 +143,6 @@ impl SledDb {
         if let Err(error) = wait_unlocked(&self.dir) {
             tracing::warn!(%error, "sled has not released its files");
         }
-    }
-}
-
-impl Drop for SledDb {
-    fn drop(&mut self) {
-        self.close();
     }
 }
 
@@ -191,17 +165,10 @@ impl Iterator for Items {
 }
 
 /// Waits a few seconds at most until the database in `dir` is unlocked.
-pub(crate) fn wait_unlocked(dir: &Path) -> Result<(), CheckpointError> {
-    let file = dir.join("db");
-    let deadline = Instant::now() + LOCK_WAIT;
-    // If the file cannot be checked, sled reports the error when it opens the database.
-    while is_locked(&file).unwrap_or(false) {
-        if Instant::now() > deadline {
-            return Err(CheckpointError::Locked(dir.to_owned()));
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    Ok(())
+fn wait_unlocked(dir: &Path) -> Result<(), CheckpointError> {
+    let lock = RealDisk.lock_path(&dir.join("db"));
+    lock.map(drop)
+        .map_err(|_| CheckpointError::Locked(dir.to_owned()))
 }
 
 fn sync_dir(dir: &Path) -> Result<(), CheckpointError> {

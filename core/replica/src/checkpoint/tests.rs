@@ -9,10 +9,11 @@ use cfgstore_store::{
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::format::{LEASE_PREFIX, NODES_PREFIX, RECORD_PREFIX};
+use super::format::{FORMAT_VERSION, seal};
 use super::*;
 use crate::position::items;
 use crate::raft::types::StoredMembership;
+use crate::wal::format::LogId;
 
 const OWNER: Owner = Owner {
     group_id: 1,
@@ -31,6 +32,18 @@ fn position(store: &Store, index: u64) -> Position {
     }
 }
 
+fn content(store: &Store, index: u64) -> Vec<u8> {
+    encode(OWNER, &position(store, index), u64::MAX).unwrap()
+}
+
+/// Writes a checkpoint and checks that it is loaded as the same state.
+fn round_trip(path: &Path, store: &Store, index: u64) {
+    write(path, OWNER, &content(store, index)).unwrap();
+    let (loaded, log_id, _) = load(path, OWNER).unwrap().unwrap();
+    assert_eq!(log_id.index, index);
+    assert!(items(&loaded.state()) == items(&store.state()), "index {index}");
+}
+
 fn apply(store: &mut Store, command: Command) {
     // A random command may fail, which changes nothing.
     let _ = store.apply(0, &Caller::default(), &command);
@@ -42,7 +55,7 @@ fn enable_tree(limit: u32) -> Command {
 }
 
 fn random_command(store: &Store, rng: &mut StdRng) -> Command {
-    // Long keys make the list of nodes grow and shrink by whole parts.
+    // Long keys make the list of nodes grow and shrink by whole pages.
     let key = format!("key/{:02000}", rng.random_range(0..50)).into();
     match rng.random_range(0..27) {
         0 => Command::Compact(Compact {
@@ -102,29 +115,19 @@ fn the_checkpoint_matches_random_histories() {
         let path = dir.path().join("checkpoint");
         let mut rng = StdRng::seed_from_u64(seed);
         let mut store = Store::new();
-        let mut checkpoint = Checkpoint::create(&path, OWNER).unwrap();
         for index in 1..25 {
             for _ in 0..rng.random_range(0..40) {
                 let command = random_command(&store, &mut rng);
                 apply(&mut store, command);
             }
-            checkpoint.update(&position(&store, index)).unwrap();
-            if index % 4 == 0 {
-                checkpoint.close();
-                let loaded = load(&path, OWNER).unwrap().unwrap();
-                assert_eq!(loaded.log_id.unwrap().index, index);
-                assert!(
-                    items(&loaded.store.state()) == items(&store.state()),
-                    "seed {seed}, index {index}"
-                );
-                checkpoint = loaded.checkpoint;
-            }
+            round_trip(&path, &store, index);
         }
+        assert!(!sled_db::quarantine_path(&path).exists());
         assert!(std::fs::read_dir(path.join("blobs")).is_ok_and(|mut blobs| blobs.next().is_none()));
     }
 }
 
-/// Writes and closes a checkpoint of a small state.
+/// Writes a checkpoint of a small state.
 fn small(path: &Path) -> Store {
     let mut store = Store::new();
     apply(
@@ -143,73 +146,62 @@ fn small(path: &Path) -> Store {
             }),
         );
     }
-    let mut checkpoint = Checkpoint::create(path, OWNER).unwrap();
-    checkpoint.update(&position(&store, 7)).unwrap();
-    checkpoint.close();
+    round_trip(path, &store, 7);
     store
 }
 
-fn change(path: &Path, change: impl FnOnce(&sled::Db)) {
-    let db = sled::open(path).unwrap();
-    change(&db);
-    db.flush().unwrap();
+fn set_version(path: &Path, version: u32) {
+    let db = SledDb::open(path).unwrap();
+    db.replace(MANIFEST_KEY, &seal(&version.to_le_bytes())).unwrap();
 }
 
 #[test]
-fn missing_surplus_and_changed_items_are_detected() {
+fn missing_surplus_and_changed_pages_are_detected_and_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
-    let first = |db: &sled::Db, prefix: u8| db.scan_prefix([prefix]).next().unwrap().unwrap();
-    type Breakage<'a> = (&'static str, &'a dyn Fn(&sled::Db));
-    let changes: [Breakage<'_>; 8] = [
-        ("the nodes are missing", &|db| {
-            drop(db.remove(first(db, NODES_PREFIX).0).unwrap())
-        }),
-        ("a lease is missing", &|db| {
-            drop(db.remove(first(db, LEASE_PREFIX).0).unwrap())
-        }),
-        ("a record is missing", &|db| {
-            drop(db.remove(first(db, RECORD_PREFIX).0).unwrap())
-        }),
-        ("the last record is missing", &|db| {
-            drop(
-                db.remove(db.scan_prefix([RECORD_PREFIX]).last().unwrap().unwrap().0)
-                    .unwrap(),
-            );
-        }),
-        ("the manifest is missing", &|db| {
-            drop(db.remove(MANIFEST_KEY).unwrap())
-        }),
-        ("an item is surplus", &|db| {
-            let key = lease_key(77);
-            drop(
-                db.insert(key, seal(&key, &first(db, LEASE_PREFIX).1[4..]))
-                    .unwrap(),
-            );
-        }),
-        ("a value is stored under the wrong key", &|db| {
-            let (key, _) = first(db, RECORD_PREFIX);
-            let value = db.scan_prefix([RECORD_PREFIX]).last().unwrap().unwrap().1;
-            drop(db.insert(key, value).unwrap());
-        }),
-        ("a bit is flipped", &|db| {
-            let (key, value) = first(db, RECORD_PREFIX);
-            let mut value = value.to_vec();
-            *value.last_mut().unwrap() ^= 1;
-            drop(db.insert(key, value).unwrap());
-        }),
-    ];
-    for (name, damage) in changes {
-        let store = small(&path);
-        let loaded = load(&path, OWNER).unwrap().unwrap();
-        assert!(items(&loaded.store.state()) == items(&store.state()));
-        drop(loaded);
-        change(&path, damage);
+    let store = small(&path);
+    let content = content(&store, 7);
+    let last = (content.len() - 1) / PAGE_BYTES;
+    let page = &content[PAGE_BYTES..2 * PAGE_BYTES];
+    let mut flipped = page.to_vec();
+    flipped[100] ^= 1;
+    for (name, number, value) in [
+        ("a page is missing", 1, None),
+        ("the last page is missing", last, None),
+        ("a page is surplus", last + 5, Some(page)),
+        ("a page is stored under the wrong key", 2, Some(page)),
+        ("a bit is flipped", 1, Some(&flipped[..])),
+    ] {
+        let db = SledDb::open(&path).unwrap();
+        match value {
+            Some(value) => assert!(db.replace(&page_key(number), value).unwrap()),
+            None => db.remove(&page_key(number)).unwrap(),
+        }
+        drop(db);
         assert!(
             matches!(load(&path, OWNER), Err(CheckpointError::Damaged(_))),
             "{name}"
         );
+        round_trip(&path, &store, 7);
     }
+}
+
+#[test]
+fn only_pages_that_differ_are_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("checkpoint");
+    let store = small(&path);
+    assert_eq!(update(&path, OWNER, &content(&store, 8)).unwrap(), 1);
+}
+
+#[test]
+fn the_limit_also_covers_what_the_estimate_leaves_out() {
+    let mut store = Store::new();
+    for id in 1..1000 {
+        apply(&mut store, Command::LeaseGrant(LeaseGrant { id, ttl_secs: 10 }));
+    }
+    let limit = content(&store, 1).len() as u64 - 1;
+    assert!(encode(OWNER, &position(&store, 1), limit).is_none());
 }
 
 #[test]
@@ -222,64 +214,23 @@ fn foreign_and_newer_checkpoints_are_not_used() {
         ..OWNER
     };
     assert!(matches!(load(&path, other), Err(CheckpointError::OtherMember)));
-    change(&path, |db| {
-        let manifest = db.get(MANIFEST_KEY).unwrap().unwrap();
-        let mut content = manifest[4..].to_vec();
-        content[0] = 4;
-        db.insert(MANIFEST_KEY, seal(MANIFEST_KEY, &content)).unwrap();
-    });
-    assert!(matches!(load(&path, OWNER), Err(CheckpointError::Newer(4))));
+    set_version(&path, 99);
+    assert!(matches!(load(&path, OWNER), Err(CheckpointError::Newer(99))));
     assert!(load(&dir.path().join("none"), OWNER).unwrap().is_none());
 }
 
 #[test]
-fn older_formats_are_refused() {
+fn an_older_format_and_an_interrupted_update_are_replaced_without_quarantine() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
-    small(&path);
-    change(&path, |db| {
-        let manifest = db.get(MANIFEST_KEY).unwrap().unwrap();
-        let mut content = manifest[4..].to_vec();
-        content[0] -= 1;
-        db.insert(MANIFEST_KEY, seal(MANIFEST_KEY, &content)).unwrap();
-    });
-    assert!(matches!(load(&path, OWNER), Err(CheckpointError::Damaged(_))));
-}
-
-#[test]
-fn an_interrupted_multi_batch_update_is_discarded() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("checkpoint");
-    let mut store = small(&path);
-    let loaded = load(&path, OWNER).unwrap().unwrap();
-    let mut checkpoint = loaded.checkpoint;
-    for n in 0..12_u8 {
-        apply(
-            &mut store,
-            Command::Put(Put {
-                key: vec![n].into(),
-                value: vec![n; 1 << 20].into(),
-                ..Put::default()
-            }),
-        );
-    }
-    let position = position(&store, 9);
-    let mut update = Update::new(&checkpoint.db, OWNER, checkpoint.stored.take(), &position);
-    update.leases().unwrap();
-    update.add_records().unwrap();
-    assert!(update.split, "the update is larger than a batch");
-    drop(update);
-    drop(checkpoint);
-    assert!(
-        load(&path, OWNER).unwrap().is_none(),
-        "the end of the change is missing"
-    );
-    assert_eq!(disk_bytes(&path), 0, "the checkpoint was removed");
-
-    let mut checkpoint = Checkpoint::create(&path, OWNER).unwrap();
-    checkpoint.update(&position).unwrap();
-    checkpoint.close();
-    assert!(items(&load(&path, OWNER).unwrap().unwrap().store.state()) == items(&store.state()));
+    let store = small(&path);
+    set_version(&path, FORMAT_VERSION - 1);
+    assert!(load(&path, OWNER).unwrap().is_none());
+    round_trip(&path, &store, 8);
+    SledDb::open(&path).unwrap().remove(MANIFEST_KEY).unwrap();
+    assert!(load(&path, OWNER).unwrap().is_none());
+    round_trip(&path, &store, 9);
+    assert!(!sled_db::quarantine_path(&path).exists());
 }
 
 #[test]
@@ -287,13 +238,13 @@ fn a_quarantined_checkpoint_is_counted_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
     small(&path);
-    let bytes = disk_bytes(&path);
-    Checkpoint::create(&path, OWNER).unwrap().close();
+    set_version(&path, 99);
+    small(&path);
     assert!(
         dir.path().join("checkpoint.damaged").exists(),
         "it is kept for inspection"
     );
-    assert!(disk_bytes(&path) > bytes);
+    assert!(disk_bytes(&path) > sled_db::directory_bytes(&path));
     remove(&path).unwrap();
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
@@ -302,23 +253,10 @@ fn a_quarantined_checkpoint_is_counted_and_removed() {
 fn a_bloated_checkpoint_is_rebuilt() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("checkpoint");
-    let mut store = small(&path);
-    let mut checkpoint = load(&path, OWNER).unwrap().unwrap().checkpoint;
-    let waste = path.join("waste");
-    std::fs::write(&waste, vec![1; REBUILD_MIN_BYTES as usize]).unwrap();
-    apply(
-        &mut store,
-        Command::Put(Put {
-            key: "new".into(),
-            value: "value".into(),
-            ..Put::default()
-        }),
-    );
-    checkpoint.update(&position(&store, 8)).unwrap();
-    assert!(!waste.exists());
-    assert!(checkpoint.disk_bytes() < REBUILD_MIN_BYTES);
-    checkpoint.close();
-    assert!(items(&load(&path, OWNER).unwrap().unwrap().store.state()) == items(&store.state()));
+    let store = small(&path);
+    std::fs::write(path.join("waste"), vec![1; REBUILD_MIN_BYTES as usize]).unwrap();
+    round_trip(&path, &store, 8);
+    assert!(disk_bytes(&path) < REBUILD_MIN_BYTES);
 }
 
 #[test]

@@ -3,15 +3,19 @@
 //! All data that must survive power loss is written through [`Disk`], so that tests can substitute a
 //! simulated disk that loses unsynced writes. sled accesses its files directly.
 
+mod paced;
 mod real;
+mod remove;
 #[cfg(test)]
 pub(crate) mod sim;
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(crate) use real::{RealDisk, is_locked};
+pub(crate) use paced::{PacedWriter, SYNC_BYTES};
+pub(crate) use real::RealDisk;
 
 /// A file system. Nothing is durable until the file's `sync` and, for a created, renamed or removed name, its
 /// directory's `sync_dir` returned without error.
@@ -40,6 +44,11 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// unlimited.
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None
+    }
+    /// Locks a file or directory until the result is dropped. Fails if another holder keeps the lock for a few
+    /// seconds, and returns `None` if the path is missing or its file system cannot lock it.
+    fn lock_path(&self, _path: &Path) -> io::Result<Option<File>> {
+        Ok(None)
     }
 
     /// Removes a file. A missing file is not an error.

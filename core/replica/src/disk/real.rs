@@ -8,9 +8,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{Disk, DiskFile};
+
+/// How long to wait for a file lock. A holder that is closing releases it within milliseconds.
+const LOCK_WAIT: Duration = Duration::from_secs(3);
 
 /// The real file system. Files get mode 0600, because the log stores unsealed values in plaintext.
 #[derive(Debug)]
@@ -74,7 +77,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        super::remove::remove_file(path)
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -83,6 +86,25 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         open_to_sync(dir)?.sync_all()
+    }
+
+    fn lock_path(&self, path: &Path) -> io::Result<Option<File>> {
+        let Ok(file) = File::open(path) else {
+            return Ok(None);
+        };
+        let deadline = Instant::now() + LOCK_WAIT;
+        // SAFETY: flock takes only integers, and the descriptor stays open while `file` lives.
+        while unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
+            let error = io::Error::last_os_error();
+            if error.kind() != io::ErrorKind::WouldBlock {
+                return Ok(None);
+            }
+            if Instant::now() > deadline {
+                return Err(error);
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(Some(file))
     }
 
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
@@ -162,24 +184,5 @@ fn open_to_sync(dir: &Path) -> io::Result<File> {
             }
             opened => return opened,
         }
-    }
-}
-
-/// Returns whether any process, including this one, holds a `flock` on the file.
-pub(crate) fn is_locked(path: &Path) -> io::Result<bool> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        file => file?,
-    };
-    // SAFETY: flock takes only integers, and the descriptor stays open while `file` lives. Closing the file
-    // releases the lock.
-    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-        return Ok(false);
-    }
-    let error = io::Error::last_os_error();
-    if error.kind() == io::ErrorKind::WouldBlock {
-        Ok(true)
-    } else {
-        Err(error)
     }
 }

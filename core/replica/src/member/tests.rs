@@ -21,7 +21,6 @@ fn config(dir: &tempfile::TempDir) -> MemberConfig {
     config.segment_size_bytes = SEGMENT_BYTES as u64;
     // Checkpoints are disabled, because sled uses the real disk.
     config.checkpoint_log_entries = u64::MAX;
-    config.checkpoint_log_bytes = u64::MAX;
     config.snapshot_log_bytes = u64::MAX;
     std::fs::create_dir_all(&config.data_dir).unwrap();
     config
@@ -347,7 +346,7 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
 async fn a_checkpoint_that_is_no_longer_updated_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(&dir);
-    config.checkpoint_always_bytes = 10_000;
+    config.checkpoint_max_bytes = 10_000;
     config.checkpoint_log_entries = 1;
     config.snapshot_log_bytes = 1;
     let checkpoint = config.data_dir.join("checkpoint");

@@ -32,10 +32,6 @@ pub(super) fn prepare(disk: &dyn Disk, config: &MemberConfig) -> Result<Option<I
     for dir in [&config.data_dir, &wal_dir] {
         disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
     }
-    // This detects another process in the directory before anything is changed, but only if that process has
-    // opened its checkpoint. Reliable locking is the caller's responsibility.
-    checkpoint::wait_unlocked(&config.data_dir.join("checkpoint"))
-        .map_err(|_| OpenError::InUse(config.data_dir.clone()))?;
     checkpoint::make_private(&config.data_dir.join("checkpoint"));
     let has_log = wal::recover::has_segments(disk, &wal_dir)?;
     identity::read(disk, &config.data_dir, has_log)
@@ -49,6 +45,10 @@ pub(super) fn recover(
     is_new: bool,
 ) -> Result<Recovered, OpenError> {
     let wal_dir = config.data_dir.join("wal");
+    // This detects another member in the directory before the log is changed. Not every file system can lock a
+    // directory, so reliable locking is the caller's responsibility.
+    let lock = disk.lock_path(&wal_dir);
+    let lock = lock.map_err(|_| OpenError::InUse(config.data_dir.clone()))?;
     let owner = identity.owner;
     let settings = LogSettings {
         disk: disk.clone(),
@@ -67,7 +67,7 @@ pub(super) fn recover(
     }
     let snapshots = SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.group_id)
         .map_err(OpenError::snapshot)?;
-    let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log)?;
+    let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log, lock)?;
     // The state can be ahead of the log after a leader's snapshot was installed. In a single-member cluster
     // it means that the end of the log is lost. The member id is checked because a joining member may have a
     // snapshot that lists only the leader.

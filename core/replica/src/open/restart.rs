@@ -1,13 +1,13 @@
-//! Loads the state at startup from the checkpoint or the newest snapshot, whichever is estimated to be
-//! faster.
+//! Loads the state at startup from the checkpoint or a snapshot.
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use cfgstore_store::Store;
 
 use crate::MemberConfig;
-use crate::checkpoint::{self, Checkpoint};
+use crate::checkpoint;
 use crate::error::OpenError;
 use crate::position::Position;
 use crate::progress::{self, Progress};
@@ -17,57 +17,23 @@ use crate::wal::format::{BaseState, LogId};
 use crate::wal::index::next_index;
 use crate::wal::log::{Log, Owner};
 
-/// Status of the checkpoint on disk.
-#[derive(Default)]
-pub(crate) enum Attached {
-    /// No usable checkpoint exists.
-    #[default]
-    None,
-    /// A checkpoint exists, but is not open. It is opened at its next update.
-    Later,
-    Open(Box<Checkpoint>),
-}
-
 /// Initial state of the maintenance worker.
 pub(crate) struct Start {
-    pub(crate) checkpoint: Attached,
     pub(crate) dir: PathBuf,
     pub(crate) owner: Owner,
     pub(crate) progress: Progress,
+    /// The start preferred the snapshot to the checkpoint.
+    pub(crate) skipped_checkpoint: bool,
+    /// Keeps other members out of the data directory.
+    _lock: Option<File>,
 }
 
-/// Nanoseconds to load one byte of a snapshot. These costs were measured with
-/// `cargo bench -p cfgstore-replica --bench restart`, and only their ratios matter.
-const SNAPSHOT_BYTE: u64 = 1;
-/// Nanoseconds to replay one byte of the log, and the overhead per entry.
-const LOG_BYTE: u64 = 2;
-const LOG_ENTRY: u64 = 3_000;
-/// Nanoseconds to load one byte of the checkpoint, and to open it.
-const CHECKPOINT_BYTE: u64 = 7;
-const CHECKPOINT_OPEN: u64 = 3_000_000;
+/// Replaying fewer entries is faster than opening sled (`cargo bench -p cfgstore-replica --bench restart`).
+const MIN_SAVED_ENTRIES: u64 = 2_000;
 
-/// Size of a saved state and of the log after it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Source {
-    pub(crate) bytes: u64,
-    pub(crate) log_entries: u64,
-    pub(crate) log_bytes: u64,
-}
-
-impl Source {
-    fn log_nanos(self) -> u64 {
-        (self.log_bytes * LOG_BYTE).saturating_add(self.log_entries * LOG_ENTRY)
-    }
-}
-
-/// Returns whether recovery from the snapshot is faster than from the checkpoint. A missing snapshot counts
-/// as an empty one, followed by the whole log.
-pub(crate) fn is_snapshot_cheaper(snapshot: Source, checkpoint: Source) -> bool {
-    let by_snapshot = (snapshot.bytes * SNAPSHOT_BYTE).saturating_add(snapshot.log_nanos());
-    let by_checkpoint = (checkpoint.bytes * CHECKPOINT_BYTE)
-        .saturating_add(CHECKPOINT_OPEN)
-        .saturating_add(checkpoint.log_nanos());
-    by_snapshot < by_checkpoint
+/// Returns whether a start prefers a checkpoint to a snapshot, given the last entry of each.
+pub(crate) fn prefers_checkpoint(checkpoint: Option<LogId>, snapshot: Option<LogId>) -> bool {
+    next_index(checkpoint).saturating_sub(next_index(snapshot)) >= MIN_SAVED_ENTRIES
 }
 
 /// Finds a valid state on disk that the log can continue: the newest snapshot, the checkpoint, an older
@@ -77,10 +43,12 @@ pub(crate) fn load(
     owner: Owner,
     snapshots: &SnapshotDir,
     log: &Log,
+    lock: Option<File>,
 ) -> Result<(Store, Position, Start), OpenError> {
     let progress = progress::read(snapshots.disk(), &config.data_dir, owner);
     let start = Start {
-        checkpoint: Attached::None,
+        skipped_checkpoint: false,
+        _lock: lock,
         dir: config.data_dir.join("checkpoint"),
         owner,
         progress: progress.unwrap_or(Progress {
@@ -98,10 +66,10 @@ pub(crate) fn load(
         found: Vec::new(),
         newer_checkpoint: None,
     };
-    if search.prefers_snapshot(log)
+    if search.prefers_snapshot(config.checkpoint_max_bytes)
         && let Some((store, position)) = search.newest_snapshot()
     {
-        search.start.checkpoint = Attached::Later;
+        search.start.skipped_checkpoint = true;
         return Ok((store, position, search.start));
     }
     let newest_snapshot = snapshots.newest().map_or(0, |info| info.log_id.index + 1);
@@ -141,26 +109,12 @@ impl StateSearch<'_> {
 
     /// Returns whether to try the snapshot first. If the checkpoint's position is unknown, the checkpoint is
     /// tried first.
-    fn prefers_snapshot(&self, log: &Log) -> bool {
-        let Some(checkpoint) = self.start.progress.checkpoint else {
-            return false;
-        };
-        let index = log.index.lock();
-        let from = |bytes, index_after: u64| Source {
-            bytes,
-            log_entries: next_index(log.state.last).saturating_sub(index_after),
-            log_bytes: index.bytes_from(index_after),
-        };
-        let snapshot = match self.snapshots.newest() {
-            // Such a checkpoint would be loaded only to be rejected.
-            Some(info) if info.log_id.index > checkpoint.index => return true,
-            Some(info) => from(info.file.size_bytes, info.log_id.index + 1),
-            None => from(0, 0),
-        };
-        is_snapshot_cheaper(
-            snapshot,
-            from(self.start.progress.checkpoint_bytes, checkpoint.index + 1),
-        )
+    fn prefers_snapshot(&self, checkpoint_max_bytes: u64) -> bool {
+        let progress = &self.start.progress;
+        let snapshot = self.snapshots.newest().map(|info| info.log_id);
+        let is_useful = progress.checkpoint_bytes <= checkpoint_max_bytes
+            && prefers_checkpoint(progress.checkpoint, snapshot);
+        progress.checkpoint.is_some() && !is_useful
     }
 
     fn newest_snapshot(&mut self) -> Option<(Store, Position)> {
@@ -194,15 +148,16 @@ impl StateSearch<'_> {
 
     /// Loads the checkpoint, unless it is older than `newest_snapshot`.
     fn checkpoint(&mut self, newest_snapshot: u64) -> Option<(Store, Position)> {
+        self.start.progress.checkpoint = None;
         match checkpoint::load(&self.start.dir, self.start.owner) {
-            Ok(Some(loaded)) => {
-                let after = next_index(loaded.log_id);
+            Ok(Some((store, log_id, membership))) => {
+                let after = log_id.index + 1;
                 self.found
-                    .push(format!("a checkpoint up to index {}", after.saturating_sub(1)));
-                self.start.checkpoint = Attached::Open(Box::new(loaded.checkpoint));
+                    .push(format!("a checkpoint up to index {}", log_id.index));
+                self.start.progress.checkpoint = Some(log_id);
                 (self.covers(after) && after >= newest_snapshot).then(|| {
-                    let position = position(&loaded.store, loaded.log_id, loaded.membership);
-                    (loaded.store, position)
+                    let position = position(&store, Some(log_id), membership);
+                    (store, position)
                 })
             }
             Ok(None) => None,
@@ -275,22 +230,17 @@ mod tests {
 
     #[test]
     fn the_cheaper_start_is_chosen() {
-        let from = |bytes, log_entries, log_bytes| Source {
-            bytes,
-            log_entries,
-            log_bytes,
+        let at = |index| {
+            Some(LogId {
+                term: 1,
+                leader: 1,
+                index,
+            })
         };
-        // A million keys, and some log since the last snapshot.
-        let checkpoint = from(350 << 20, 1_000, 1 << 20);
-        assert!(is_snapshot_cheaper(
-            from(300 << 20, 20_000, 100 << 20),
-            checkpoint
-        ));
-        // A few keys that are overwritten often, so replaying the log dominates.
-        let checkpoint = from(1 << 20, 1_000, 1 << 20);
-        assert!(!is_snapshot_cheaper(from(1 << 20, 400_000, 60 << 20), checkpoint));
-        // An almost empty store.
-        let checkpoint = from(1_000, 0, 0);
-        assert!(is_snapshot_cheaper(from(0, 10, 1_000), checkpoint));
+        assert!(prefers_checkpoint(at(50_000), None));
+        assert!(prefers_checkpoint(at(50_000), at(30_000)));
+        assert!(!prefers_checkpoint(at(50_000), at(49_990)));
+        assert!(!prefers_checkpoint(at(50_000), at(70_000)));
+        assert!(!prefers_checkpoint(at(10), None));
     }
 }

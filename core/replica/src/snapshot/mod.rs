@@ -11,6 +11,7 @@ mod write;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use cfgstore_common::IgnorePoison;
@@ -19,11 +20,13 @@ use thiserror::Error;
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::Damage;
+use crate::platform;
 use crate::position::Position;
 use crate::raft::types::StoredMembership;
 use crate::wal::format::LogId;
 
-pub(crate) use read::load;
+pub(crate) use read::{decode, load};
+pub(crate) use write::encode;
 
 /// First bytes of a snapshot file.
 pub(crate) const MAGIC: [u8; 8] = *b"CFGSNAP\x1a";
@@ -77,19 +80,29 @@ pub(crate) enum SnapshotError {
 pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
     pub(crate) size_bytes: u64,
-    attachments: Attachments,
+    attachments: Arc<Attachments>,
 }
 
 /// The contents of a snapshot file.
 pub(crate) type Loaded = (Store, LogId, StoredMembership);
 
 /// Data that accompanies a snapshot file through openraft.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Attachments {
     /// For sending: the open file, which stays readable even if it is removed.
     opened: Option<Arc<dyn DiskFile>>,
     /// After receiving: the contents, which were loaded during verification.
-    loaded: Arc<Mutex<Option<Loaded>>>,
+    loaded: Mutex<Option<Loaded>>,
+}
+
+impl Drop for Attachments {
+    /// Raft's thread must not free a store that it did not install, or the blocks of a removed file.
+    fn drop(&mut self) {
+        let (opened, loaded) = (self.opened.take(), self.loaded.lock().ignore_poison().take());
+        if opened.is_some() || loaded.is_some() {
+            platform::free((opened, loaded));
+        }
+    }
 }
 
 impl fmt::Debug for Attachments {
@@ -103,7 +116,7 @@ impl SnapshotFile {
         Self {
             path,
             size_bytes,
-            attachments: Attachments::default(),
+            attachments: Arc::default(),
         }
     }
 
@@ -147,6 +160,7 @@ pub(crate) struct SnapshotDir {
     files: Arc<Mutex<Vec<SnapshotInfo>>>,
     /// Serializes writers, because two writers of the same snapshot would use the same file name.
     writing: Arc<Mutex<()>>,
+    is_closed: Arc<AtomicBool>,
     /// Path and version of a file with a newer format.
     newer: Option<(PathBuf, u32)>,
 }
@@ -194,6 +208,7 @@ impl SnapshotDir {
             group_id,
             files: Arc::new(Mutex::new(files)),
             writing: Arc::default(),
+            is_closed: Arc::default(),
             newer,
         })
     }
@@ -278,14 +293,19 @@ impl SnapshotDir {
             return Ok(Some(existing.clone()));
         }
         let path = self.dir.join(file_name(log_id));
-        let size_bytes =
-            write::write_file(&*self.disk, &self.dir, &path, self.group_id, position).map_err(|source| {
-                SnapshotError::Io {
-                    action: "write",
-                    path: path.clone(),
-                    source,
-                }
-            })?;
+        let size_bytes = write::write_file(
+            &*self.disk,
+            &self.dir,
+            &path,
+            self.group_id,
+            position,
+            &self.is_closed,
+        )
+        .map_err(|source| SnapshotError::Io {
+            action: "write",
+            path: path.clone(),
+            source,
+        })?;
         let file = SnapshotFile::new(path, size_bytes);
         let info = SnapshotInfo {
             file,
@@ -294,6 +314,11 @@ impl SnapshotDir {
         };
         self.add(info.clone());
         Ok(Some(info))
+    }
+
+    /// Makes the current and all later calls of [`write`](Self::write) fail with `Interrupted`.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Relaxed);
     }
 
     /// Registers a new file and keeps the newest [`KEPT`] snapshots.
@@ -372,7 +397,10 @@ impl SnapshotDir {
         while let Some(mut info) = self.newest() {
             match self.disk.open(&info.file.path) {
                 Ok(file) => {
-                    info.file.attachments.opened = Some(file);
+                    info.file.attachments = Arc::new(Attachments {
+                        opened: Some(file),
+                        loaded: Mutex::default(),
+                    });
                     return Ok(Some(info));
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {

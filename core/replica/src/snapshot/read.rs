@@ -1,19 +1,18 @@
 //! Reads and verifies snapshot files.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use cfgstore_store::{StateHeader, StateLoader, Store, codec};
+use cfgstore_store::{StateHeader, StateLoader, codec};
 
 use super::{
     BASE_VERSION, BLOCK_ALARMS, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES, BLOCK_NODES,
-    BLOCK_RECORDS, BLOCK_RULES, FORMAT_VERSION, HEADER_BYTES, MAGIC, SnapshotError, SnapshotFile,
+    BLOCK_RECORDS, BLOCK_RULES, FORMAT_VERSION, HEADER_BYTES, Loaded, MAGIC, SnapshotError, SnapshotFile,
     SnapshotInfo,
 };
-use crate::checkpoint::format::take_item;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::error::Damage;
 use crate::position::{take_log_id, take_membership};
 use crate::raft::types::StoredMembership;
@@ -45,12 +44,22 @@ pub(super) fn read_info(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<S
 }
 
 /// Reads and checks the whole file and rebuilds the store from it.
-pub(crate) fn load(
-    disk: &dyn Disk,
-    path: &Path,
-    group_id: u64,
-) -> Result<(Store, LogId, StoredMembership), SnapshotError> {
-    let mut reader = Reader::open(disk, path)?;
+pub(crate) fn load(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<Loaded, SnapshotError> {
+    rebuild(Reader::open(disk, path)?, group_id)
+}
+
+/// Like [`load`], for content that is in memory. Errors name `path`.
+pub(crate) fn decode(content: &[u8], path: &Path, group_id: u64) -> Result<Loaded, SnapshotError> {
+    let reader = Reader {
+        read_at: Box::new(|buffer, offset| (&content[offset as usize..]).read_exact(buffer)),
+        path,
+        size_bytes: content.len() as u64,
+        offset: 0,
+    };
+    rebuild(reader, group_id)
+}
+
+fn rebuild(mut reader: Reader<'_>, group_id: u64) -> Result<Loaded, SnapshotError> {
     let header = reader.header(group_id)?;
     let mut loader = StateLoader::new(header.state).map_err(|error| reader.damaged(&error.to_string()))?;
     reader.items(&header, |kind, item| {
@@ -78,8 +87,19 @@ pub(super) fn verify(disk: &dyn Disk, path: &Path, group_id: u64) -> Result<(), 
     reader.items(&header, |_, _| Ok(()))
 }
 
+/// Removes a length-prefixed item from the front of a block.
+fn take_item<'a>(block: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (len, rest) = block.split_first_chunk()?;
+    let (item, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+    *block = rest;
+    Some(item)
+}
+
+/// Fills a buffer from an offset. The range is within the size of the content.
+type ReadAt<'a> = Box<dyn Fn(&mut [u8], u64) -> io::Result<()> + 'a>;
+
 struct Reader<'a> {
-    file: Arc<dyn DiskFile>,
+    read_at: ReadAt<'a>,
     path: &'a Path,
     size_bytes: u64,
     offset: u64,
@@ -95,7 +115,7 @@ impl<'a> Reader<'a> {
         let file = disk.open(path).map_err(io_error)?;
         let size_bytes = file.len().map_err(io_error)?;
         Ok(Reader {
-            file,
+            read_at: Box::new(move |buffer, offset| file.read_exact_at(buffer, offset)),
             path,
             size_bytes,
             offset: 0,
@@ -119,7 +139,7 @@ impl<'a> Reader<'a> {
             return Err(self.damaged("more bytes before the end of the file"));
         }
         let mut bytes = vec![0; len];
-        match self.file.read_exact_at(&mut bytes, offset) {
+        match (self.read_at)(&mut bytes, offset) {
             Ok(()) => Ok(bytes.into()),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Err(self.damaged("more bytes before the end of the file"))

@@ -242,6 +242,18 @@ fn a_full_disk_leaves_nothing_behind_and_the_next_attempt_succeeds() {
 
 /// The log may be purged as soon as a snapshot is written, so a finished snapshot must survive any power cut.
 #[test]
+fn closing_abandons_a_write_and_keeps_the_earlier_snapshot() {
+    let disk = SimDisk::default();
+    let snapshots = dir(&disk);
+    snapshots.write(&position(1)).unwrap();
+    let used = disk.used();
+    snapshots.close();
+    assert!(snapshots.write(&position(2)).is_err());
+    assert_eq!(disk.used(), used);
+    assert_eq!(snapshots.newest().unwrap().log_id, log_id(1));
+}
+
+#[test]
 fn a_finished_snapshot_survives_power_cuts_anywhere() {
     let disk = SimDisk::default();
     dir(&disk).write(&position(5)).unwrap();

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use crate::disk::DiskFile;
+use crate::disk::PacedWriter;
 use crate::peer::convert;
 use crate::peer::handshake::caller;
 use crate::peer::link::{Peer, Peers};
@@ -40,8 +40,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Backoff after a snapshot could not be written, for example on a full disk.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Number of bytes written between syncs.
-const SYNC_BYTES: u64 = 4 << 20;
 
 /// Sends snapshots to other members. Clones share it.
 #[derive(Clone)]
@@ -241,7 +239,7 @@ impl Snapshots for SnapshotService {
             bytes = head.size_bytes,
             "receiving a snapshot"
         );
-        let incoming = self.receive(&mut messages, head.size_bytes, number).await?;
+        let mut incoming = self.receive(&mut messages, head.size_bytes, number).await?;
         let raft = self.raft.clone();
         // The installation runs as a task, because Raft continues it even if the sender cancels.
         let installing = tokio::spawn(async move {
@@ -265,10 +263,10 @@ impl Snapshots for SnapshotService {
 struct Incoming {
     snapshots: SnapshotDir,
     path: PathBuf,
-    file: Arc<dyn DiskFile>,
+    /// `None` while a blocking call uses it.
+    file: Option<PacedWriter>,
     size_bytes: u64,
     offset: u64,
-    synced: u64,
 }
 
 fn disk_error(path: &std::path::Path, error: &io::Error) -> Status {
@@ -289,41 +287,38 @@ impl Incoming {
         Ok(Incoming {
             snapshots,
             path,
-            file,
+            file: Some(PacedWriter::new(file)),
             size_bytes,
             offset: 0,
-            synced: 0,
         })
+    }
+
+    async fn with_file(
+        &mut self,
+        work: impl FnOnce(&mut PacedWriter) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), Status> {
+        let file = self.file.take();
+        let mut file = file.ok_or_else(|| Status::aborted("an earlier write was cancelled"))?;
+        let (result, file) = blocking(move || (work(&mut file), file)).await?;
+        self.file = Some(file);
+        result.map_err(|error| disk_error(&self.path, &error))
     }
 
     async fn write(&mut self, bytes: Bytes) -> Result<(), Status> {
-        let (offset, len) = (self.offset, bytes.len() as u64);
-        if len > self.size_bytes - offset {
+        if bytes.len() as u64 > self.size_bytes - self.offset {
             return Err(Status::invalid_argument("the snapshot is larger than announced"));
         }
-        let sync = offset + len - self.synced >= SYNC_BYTES;
-        let file = self.file.clone();
-        let written = blocking(move || {
-            file.write_all_at(&bytes, offset)?;
-            if sync { file.sync() } else { Ok(()) }
-        })
-        .await?;
-        written.map_err(|error| disk_error(&self.path, &error))?;
-        self.offset += len;
-        if sync {
-            self.synced = self.offset;
-        }
-        Ok(())
+        self.offset += bytes.len() as u64;
+        self.with_file(move |file| file.write(&bytes)).await
     }
 
     /// Syncs and loads the file. The result includes the loaded state, so that it is not read twice.
-    async fn check(&self, last: LogId) -> Result<(SnapshotFile, SnapshotMeta), Status> {
+    async fn check(&mut self, last: LogId) -> Result<(SnapshotFile, SnapshotMeta), Status> {
         if self.offset != self.size_bytes {
             return Err(Status::aborted("the snapshot ended early"));
         }
-        let (file, snapshots, path) = (self.file.clone(), self.snapshots.clone(), self.path.clone());
-        let synced = blocking(move || file.sync()).await?;
-        synced.map_err(|error| disk_error(&self.path, &error))?;
+        self.with_file(PacedWriter::sync).await?;
+        let (snapshots, path) = (self.snapshots.clone(), self.path.clone());
         let loaded = blocking(move || snapshot::load(snapshots.disk(), &path, snapshots.group_id())).await?;
         let loaded =
             loaded.map_err(|error| Status::data_loss(format!("the snapshot arrived damaged: {error}")))?;
@@ -345,5 +340,7 @@ impl Drop for Incoming {
     fn drop(&mut self) {
         // An installed file has already been renamed. The next start removes any leftover.
         let _ = self.snapshots.disk().remove(&self.path);
+        // Closing a removed file frees its blocks, which takes too long for Raft's thread.
+        platform::free(self.file.take());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, BytesMut};
@@ -11,12 +12,9 @@ use super::{
     BASE_VERSION, BLOCK_ALARMS, BLOCK_BYTES, BLOCK_CHANGES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_LEASES,
     BLOCK_NODES, BLOCK_RECORDS, BLOCK_RULES, HEADER_BYTES, MAGIC,
 };
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, PacedWriter};
 use crate::position::{Position, put_membership};
 use crate::wal::format::put_log_id;
-
-/// Number of bytes written between syncs. Frequent short syncs avoid long delays for the log's syncs.
-const SYNC_BYTES: u64 = 4 << 20;
 
 /// Durably writes a temporary file and renames it to `path`. Returns the file size.
 pub(super) fn write_file(
@@ -25,13 +23,23 @@ pub(super) fn write_file(
     path: &Path,
     group_id: u64,
     position: &Position,
+    is_closed: &AtomicBool,
 ) -> io::Result<u64> {
     let mut tmp = path.as_os_str().to_owned();
     tmp.push(".tmp");
     let tmp = Path::new(&tmp);
     disk.remove_if_exists(tmp)?;
-    let file = disk.create(tmp)?;
-    let written = write_content(&*file, group_id, position).and_then(|size_bytes| {
+    let mut file = PacedWriter::new(disk.create(tmp)?);
+    let encoded = encode(group_id, position, &mut |bytes| {
+        if is_closed.load(Relaxed) {
+            return Err(io::Error::new(
+                io::ErrorKind::Interrupted,
+                "the member is stopping",
+            ));
+        }
+        file.write(bytes)
+    });
+    let written = encoded.and_then(|size_bytes| {
         file.sync()?;
         disk.rename(tmp, path)?;
         disk.sync_dir(dir)?;
@@ -71,10 +79,12 @@ fn header(group_id: u64, position: &Position) -> BytesMut {
     out
 }
 
+/// Receives the consecutive pieces of an encoding.
+type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> io::Result<()>;
+
 struct Blocks<'a> {
-    file: &'a dyn DiskFile,
+    sink: Sink<'a>,
     offset: u64,
-    synced: u64,
     number: u32,
     /// The current block: space for its header, followed by its items.
     block: Vec<u8>,
@@ -83,13 +93,8 @@ struct Blocks<'a> {
 
 impl Blocks<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, self.offset)?;
         self.offset += bytes.len() as u64;
-        if self.offset - self.synced >= SYNC_BYTES {
-            self.file.sync()?;
-            self.synced = self.offset;
-        }
-        Ok(())
+        (self.sink)(bytes)
     }
 
     fn item(&mut self, kind: u32, encode: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
@@ -128,11 +133,11 @@ impl Blocks<'_> {
     }
 }
 
-fn write_content(file: &dyn DiskFile, group_id: u64, position: &Position) -> io::Result<u64> {
+/// Passes the content of a snapshot file to `sink`, and returns its size.
+pub(crate) fn encode(group_id: u64, position: &Position, sink: Sink<'_>) -> io::Result<u64> {
     let mut blocks = Blocks {
-        file,
+        sink,
         offset: 0,
-        synced: 0,
         number: 0,
         block: vec![0; BLOCK_HEADER_BYTES],
         items: 0,

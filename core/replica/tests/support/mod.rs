@@ -14,7 +14,6 @@ pub fn small(data_dir: &Path) -> MemberConfig {
     config.max_batch_bytes = 16 << 10;
     config.segment_size_bytes = 256 << 10;
     config.checkpoint_log_entries = 50;
-    config.checkpoint_log_bytes = 32 << 10;
     config.snapshot_log_bytes = 128 << 10;
     config
 }

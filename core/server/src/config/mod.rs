@@ -161,7 +161,7 @@ pub struct Config {
     /// Time without a heartbeat before an election, in milliseconds. Default 1000. Leases live at least 1.5
     /// times as long.
     pub election_timeout_ms: u64,
-    /// Log entries between checkpoints. Default 20,000.
+    /// Log entries between checkpoints, per started MiB of state. Default 20,000.
     pub snapshot_count: u64,
     /// The policy for automatic compaction. The default, [`AutoCompaction::Bounded`], suits an unattended
     /// store.

@@ -125,7 +125,7 @@ pub struct Flags {
     /// Time without a heartbeat before an election, in milliseconds
     #[arg(long, default_value_t = 1_000, value_name = "MS")]
     election_timeout: u64,
-    /// Log entries between checkpoints
+    /// Log entries between checkpoints, per MiB of state
     #[arg(long, default_value_t = 20_000, value_name = "COUNT")]
     snapshot_count: u64,
     /// Unit of --auto-compaction-retention: periodic (time) or revision
