@@ -191,7 +191,7 @@ impl SnapshotFile {
         if let Some(nodes) = self.bucket(BUCKET_NODES) {
             let is_current = has_history && survey.detached.is_empty();
             if !is_current {
-                loader.derive_nodes();
+                loader.derive_nodes().map_err(state_error)?;
             }
             self.bolt.walk(nodes, |entry| {
                 let node =

@@ -1,10 +1,13 @@
 //! Rebuilds a store from a snapshot or checkpoint.
 
+mod newest;
+
 use std::sync::Arc;
 
 use thiserror::Error;
 
 use crate::alarm::Alarm;
+use crate::btree::Change;
 use crate::change_log::LoggedChange;
 use crate::check::MAX_LEASE_TTL_SECS;
 use crate::codec::{ChangeView, LeaseView, RecordView, RuleItem};
@@ -18,6 +21,7 @@ use crate::state::State;
 use crate::store::Store;
 use crate::tree::{NodeItem, Tree};
 use crate::write::NextRecord;
+use newest::Newest;
 
 /// The counters at the start of a snapshot or checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,12 +111,15 @@ pub enum LoadError {
 /// compact revision may be missing (even all of them, if it is the current revision), because etcd before
 /// 3.5.16 drops its tombstones. The loader cannot detect that a whole key is missing, so files need
 /// checksums.
+///
+/// The first call after the records may still report a [`LoadError::Record`]. After any error, the loader must
+/// be dropped.
 pub struct StateLoader {
     header: StateHeader,
     state: State,
     last: RecordMeta,
-    /// Ascending sequence numbers of the records that are older than the log.
-    old_seqs: Vec<u64>,
+    /// `None` once the records are indexed.
+    newest: Option<Newest>,
     /// Whether [`RuleItem::Numbers`] was loaded.
     has_numbers: bool,
     last_change: (i64, u32),
@@ -143,7 +150,7 @@ impl StateLoader {
             header,
             state,
             last: RecordMeta::default(),
-            old_seqs: Vec::new(),
+            newest: Some(Newest::default()),
             has_numbers: false,
             last_change: (0, 0),
         })
@@ -189,32 +196,68 @@ impl StateLoader {
     pub fn record(&mut self, record: RecordView<'_>) -> Result<(), LoadError> {
         let RecordView { key, value, ref meta } = record;
         let fail = |fault| Err(LoadError::Record { seq: meta.seq, fault });
-        let newest = self.state.newest(key);
-        let faults = [
-            check_fields(&self.header, &record),
-            check_position(&self.header, &self.last, meta),
-            check_chain(&self.header, newest, meta),
-            self.check_first_link(newest, meta),
-        ];
-        if let Some(fault) = faults.into_iter().flatten().next() {
+        let Some(loaded) = &mut self.newest else {
+            return fail("it comes after a change or a node");
+        };
+        let fault =
+            check_fields(&self.header, &record).or_else(|| check_position(&self.header, &self.last, meta));
+        if let Some(fault) = fault {
+            return fail(fault);
+        }
+        let linked = loaded.position(meta.prev_seq);
+        let newest = linked
+            .and_then(|at| loaded.get(at))
+            .filter(|newest| newest.key() == key);
+        // Reads follow links without comparing keys, so a link must not lead to any other retained record.
+        if linked.is_some() && newest.is_none() {
+            let newest = loaded.iter().find(|newest| newest.key() == key);
+            return fail(
+                check_chain(&self.header, newest, meta).unwrap_or("it names a record of another key"),
+            );
+        }
+        if let Some(fault) = check_chain(&self.header, newest, meta) {
             return fail(fault);
         }
 
-        let before = newest.cloned();
         let record = Record::new(key, value, meta, self.state.skip_after(newest), newest);
-        let in_log = is_in_log(&self.header, meta);
-        if in_log && !is_in_log(&self.header, &self.last) {
-            self.state.log = Log::starting_at(meta.seq);
-        }
+        let before = loaded.push(record.clone(), linked);
         let next = NextRecord { record, before };
-        self.state.index(std::slice::from_ref(&next));
-        if in_log {
+        self.state.count(&next);
+        if is_in_log(&self.header, meta) {
+            if !is_in_log(&self.header, &self.last) {
+                self.state.log = Log::starting_at(meta.seq);
+            }
             let replaced = next.replaced().cloned();
             self.state.log.push(next.record, replaced);
-        } else {
-            self.old_seqs.push(meta.seq);
         }
         self.last = *meta;
+        Ok(())
+    }
+
+    /// Builds the indexes of the keys after the last record. Later calls do nothing.
+    fn index_records(&mut self) -> Result<(), LoadError> {
+        let Some(newest) = self.newest.take() else {
+            return Ok(());
+        };
+        let state = &mut self.state;
+        for record in newest.iter() {
+            state.queues.update(record, None);
+            if record.lease() != 0 {
+                let lease = state.leases.get_mut(&record.lease()).ok_or(LoadError::Record {
+                    seq: record.seq(),
+                    fault: "its lease is missing",
+                })?;
+                lease.attached.insert(record.to_key(), ());
+            }
+        }
+        let sorted = newest.into_sorted().map_err(|seq| LoadError::Record {
+            seq,
+            fault: "it does not name the record it replaced",
+        })?;
+        let (tombstones, live): (Vec<_>, Vec<_>) = sorted.partition(Record::is_tombstone);
+        for (map, records) in [(&mut state.live, live), (&mut state.tombstones, tombstones)] {
+            map.update(records.into_iter().map(Change::<_, &[u8]>::Put));
+        }
         Ok(())
     }
 
@@ -301,6 +344,7 @@ impl StateLoader {
     /// # Errors
     /// [`LoadError::Change`].
     pub fn change(&mut self, change: ChangeView<'_>) -> Result<(), LoadError> {
+        self.index_records()?;
         let RecordView { key, value, meta } = change.record;
         let position = (meta.mod_revision, meta.sub);
         let fail = |fault| {
@@ -342,6 +386,7 @@ impl StateLoader {
     /// # Errors
     /// [`LoadError::Node`].
     pub fn node(&mut self, item: NodeItem<'_>) -> Result<(), LoadError> {
+        self.index_records()?;
         let tree = self.state.tree.as_mut().ok_or_else(|| LoadError::Node {
             path: String::from_utf8_lossy(item.path).into_owned(),
             fault: "the header of the tree is missing",
@@ -351,11 +396,16 @@ impl StateLoader {
 
     /// Creates the nodes from the keys, if the rules include a tree. This replaces [`node`](Self::node) for a
     /// backup whose keys were changed by etcd, which does not update the saved nodes.
-    pub fn derive_nodes(&mut self) {
+    ///
+    /// # Errors
+    /// [`LoadError::Record`].
+    pub fn derive_nodes(&mut self) -> Result<(), LoadError> {
+        self.index_records()?;
         let time_unix_ms = self.state.time().unix_ms;
         if let Some(tree) = &mut self.state.tree {
             Arc::make_mut(tree).derive_nodes(&self.state.live, time_unix_ms);
         }
+        Ok(())
     }
 
     /// Gives a [derived](Self::derive_nodes) node the ACL, kind and counters that its path had at
@@ -366,23 +416,13 @@ impl StateLoader {
         }
     }
 
-    /// Checks that the oldest retained record of a key does not link to a retained record. That record would
-    /// belong to another key, and reads follow links without comparing keys.
-    fn check_first_link(&self, newest: Option<&Record>, meta: &RecordMeta) -> Option<&'static str> {
-        let is_kept =
-            |seq: u64| self.state.log.get(seq).is_some() || self.old_seqs.binary_search(&seq).is_ok();
-        first_fault(&[(
-            newest.is_none() && is_kept(meta.prev_seq),
-            "it names a record of another key",
-        )])
-    }
-
     /// Checks that nothing is missing at the end.
     ///
     /// # Errors
     /// [`LoadError::Incomplete`], [`LoadError::Node`], and [`LoadError::Record`] for a live record whose
     /// lease is missing.
-    pub fn finish(self) -> Result<Store, LoadError> {
+    pub fn finish(mut self) -> Result<Store, LoadError> {
+        self.index_records()?;
         let StateLoader {
             header,
             mut state,
@@ -407,14 +447,6 @@ impl StateLoader {
                 last_seq: last.seq,
                 next_seq: header.next_seq,
             });
-        }
-        for record in state.live.iter() {
-            if record.lease() != 0 && !state.leases.contains_key(&record.lease()) {
-                return Err(LoadError::Record {
-                    seq: record.seq(),
-                    fault: "its lease is missing",
-                });
-            }
         }
         if let Some(tree) = &state.tree {
             tree.check_loaded(&state.live)?;

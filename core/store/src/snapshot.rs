@@ -9,37 +9,19 @@ impl State {
     ///
     /// The call scans all puts and allocates a pointer for each record older than the log.
     pub fn records_in_seq_order(&self) -> Records {
-        self.records_since(1)
-    }
-
-    /// Returns the retained records from `seq` onwards, in order. If `seq` is at least
-    /// [`State::first_log_seq`], only the log is read.
-    pub fn records_since(&self, seq: u64) -> Records {
+        let puts = self.live.iter().chain(self.log.replaced());
         let first_log_seq = self.log.first_seq();
         let mut old = Vec::new();
-        if seq < first_log_seq {
-            let records = self.live.iter().chain(self.log.replaced());
-            old.extend(
-                records
-                    .filter(|record| (seq..first_log_seq).contains(&record.seq()))
-                    .cloned(),
-            );
+        // The scan misses the cache for each record, and finds nothing before the first compaction.
+        if first_log_seq > 1 {
+            old.extend(puts.filter(|record| record.seq() < first_log_seq).cloned());
             // Reading the numbers in each comparison would miss the cache.
             old.sort_by_cached_key(Record::seq);
         }
         Records {
             old: old.into_iter(),
-            log: self.log.iter_from(seq),
+            log: self.log.iter_from(first_log_seq),
         }
-    }
-
-    /// Returns whether record `seq` of `key` is retained. Checkpoints use this to find compacted records,
-    /// which are always below [`State::first_log_seq`].
-    pub fn is_kept(&self, key: &[u8], seq: u64) -> bool {
-        if seq >= self.log.first_seq() {
-            return seq < self.log.next_seq();
-        }
-        self.retained(key, seq).is_some()
     }
 }
 

@@ -96,12 +96,6 @@ impl State {
         self.log.next_seq()
     }
 
-    /// Returns the first sequence number in the log. All later records are retained. Older ones are retained
-    /// only if they are live or visible at the compact revision.
-    pub fn first_log_seq(&self) -> u64 {
-        self.log.first_seq()
-    }
-
     /// Returns the number of live keys.
     pub fn key_count(&self) -> usize {
         self.live.len()

@@ -251,8 +251,7 @@ impl State {
         self.live.get(key).or_else(|| self.tombstones.get(key))
     }
 
-    /// Adds records with distinct, sorted keys to every index except the log. A tombstone can be the first
-    /// record of its key only during loading.
+    /// Adds records with distinct, sorted keys to every index except the log.
     pub(crate) fn index(&mut self, next: &[NextRecord]) {
         let mut attached: BTreeMap<i64, Vec<(Key, Option<()>)>> = BTreeMap::new();
         for next in next {
@@ -285,7 +284,7 @@ impl State {
         }
     }
 
-    fn count(&mut self, next: &NextRecord) {
+    pub(crate) fn count(&mut self, next: &NextRecord) {
         let record = &next.record;
         self.record_count += 1;
         self.size_bytes += record_cost_bytes(record);

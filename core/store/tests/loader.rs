@@ -153,6 +153,29 @@ fn a_lock_has_the_same_holder_after_loading() {
     }
 }
 
+#[test]
+fn keys_that_are_prefixes_of_each_other_are_sorted_and_duplicates_are_refused() {
+    let mut store = Store::new();
+    for len in (0..24).rev() {
+        for last in [255, 0, 7] {
+            let key = [vec![0; len], vec![last]].concat().into();
+            let put = Command::Put(Put {
+                key,
+                ..Put::default()
+            });
+            store.apply(0, &Caller::default(), &put).unwrap();
+        }
+    }
+    let saved = pieces(&store.state());
+    let loaded = load(&saved).unwrap().state();
+    for piece in &saved.records[1..] {
+        assert_eq!(loaded.get(&piece.key).map(Record::meta), Some(piece.meta));
+        let mut duplicated = saved.clone();
+        duplicated.records[0].key.clone_from(&piece.key);
+        assert!(load(&duplicated).is_err());
+    }
+}
+
 #[track_caller]
 fn assert_refused(change: impl FnOnce(&mut Pieces), reason: &str) {
     let mut pieces = sample();
@@ -289,6 +312,7 @@ fn impossible_records_are_refused() {
         "record 6: its predecessor is not before it",
     );
     assert_refused(|p| p.records[3].meta.prev_seq = 1, &format!("record 6: {links}"));
+    assert_refused(|p| p.records[5].meta.prev_seq = 0, &format!("record 8: {links}"));
     let other_key = "it names a record of another key";
     assert_refused(
         |p| p.records[5].key = b"new".to_vec(),

@@ -115,11 +115,6 @@ impl State {
         self.change_log.changes.range(after).map(|(_, change)| change)
     }
 
-    /// Returns the change at a position, if it is retained.
-    pub fn logged_change(&self, position: (i64, u32)) -> Option<&LoggedChange> {
-        self.change_log.changes.get(&position)
-    }
-
     /// Returns the retained changes that match `filter`, sorted by revision and sub-revision.
     pub fn logged_changes<'a>(
         &'a self,

@@ -184,16 +184,6 @@ fn compare_state(state: &State, model: &Model) {
     let of_history = kept.iter().filter(|record| !is_live(record));
     let history_keys: usize = of_history.map(|record| record.key().len()).sum();
     assert_eq!(state.history_key_bytes(), history_keys as u64);
-    assert!(
-        kept.iter()
-            .all(|record| state.is_kept(record.key(), record.seq()))
-    );
-    let discarded = (1..state.next_seq()).filter(|seq| kept.iter().all(|record| record.seq() != *seq));
-    assert!(
-        discarded
-            .into_iter()
-            .all(|seq| keys.iter().all(|key| !state.is_kept(key, seq)))
-    );
 }
 
 fn reload(state: &State) -> Store {

@@ -303,7 +303,11 @@ fn check_effect(
         },
         _ => follow(
             &mut model,
-            &Vec::from_iter(after.records_since(before.next_seq())),
+            &Vec::from_iter(
+                after
+                    .records_in_seq_order()
+                    .filter(|record| record.seq() >= before.next_seq()),
+            ),
             prefix,
         ),
     }

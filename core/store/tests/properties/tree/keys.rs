@@ -96,7 +96,7 @@ fn an_outdated_backup_keeps_pinned_nodes() {
     for record in state.records_in_seq_order() {
         loader.record(codec::RecordView::of(&record)).unwrap();
     }
-    loader.derive_nodes();
+    loader.derive_nodes().unwrap();
     codec::encode_nodes(&state, |item| {
         codec::decode_node(item).map(|node| loader.outdated_node(node, state.revision()))
     })
