@@ -1,5 +1,7 @@
 //! `cfgstored`: stores and serves configuration for this host or for a cluster.
 
+mod allocator;
+
 use std::convert::Infallible;
 use std::error::Error;
 use std::fmt::Debug;
@@ -16,12 +18,8 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Much of a write's memory is allocated by one thread and freed by another, which is slow in glibc. The
-/// libraries keep the allocator of the process that loads them.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
+    allocator::configure();
     let flags = match Flags::from_process() {
         Ok(flags) => flags,
         Err(error) => error.exit(),
@@ -50,7 +48,8 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     }
     cfgstore_server::raise_open_files_limit();
     let (agent, hooks) = (flags.agent_config()?, flags.hooks()?);
-    let runtime = cfgstore_server::runtime().map_err(|error| {
+    let runtime = allocator::start_releasing().and_then(|()| cfgstore_server::runtime());
+    let runtime = runtime.map_err(|error| {
         format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")
     })?;
     match agent {

@@ -1,4 +1,6 @@
 //! Returns memory to the system after history was compacted.
+//!
+//! This serves a member inside an application, which allocates with glibc. `cfgstored` has its own allocator.
 
 use std::sync::Arc;
 use std::time::Duration;

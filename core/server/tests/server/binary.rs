@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use cfgstore_proto::cfgstore::v1::AtRequest;
 use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
+use cfgstore_proto::etcdserverpb::CompactionRequest;
+use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use tempfile::TempDir;
 
-use crate::common::soon;
+use crate::common::{eventually, put, soon};
 
 /// A running `cfgstored`; killed when dropped.
 pub struct Process {
@@ -251,4 +253,36 @@ async fn keeps_serving_when_no_thread_can_be_created() {
     };
     let found = soon(history.at(at)).await.unwrap().into_inner();
     assert_eq!(found.keys[0].value, "v");
+}
+
+#[tokio::test]
+async fn resident_memory_falls_after_a_compaction() {
+    const HISTORY_KIB: usize = 48 << 10;
+    const VALUE_KIB: usize = 32;
+    let dir = tempfile::tempdir().unwrap();
+    let process = Process::start(&dir, &["--listen-client-urls", "http://127.0.0.1:0"]);
+    let resident_kib = || -> usize {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap();
+        let (_, rest) = status.split_once("RssAnon:").unwrap();
+        rest.split_whitespace().next().unwrap().parse().unwrap()
+    };
+    let empty = resident_kib();
+    let mut kv = KvClient::connect(process.url().to_owned()).await.unwrap();
+    let request = put("key", &"v".repeat(VALUE_KIB << 10));
+    let mut revision = 0;
+    for _ in 0..HISTORY_KIB / VALUE_KIB {
+        let response = kv.put(request.clone()).await.unwrap().into_inner();
+        revision = response.header.unwrap().revision;
+    }
+    assert!(resident_kib() > HISTORY_KIB);
+    let compaction = CompactionRequest {
+        revision,
+        physical: true,
+    };
+    kv.compact(compaction).await.unwrap();
+    // The member is idle from here on, so no allocation gives the allocator an occasion to clean up.
+    eventually("the memory is returned", async || {
+        resident_kib() < empty + HISTORY_KIB / 2
+    })
+    .await;
 }
