@@ -2,7 +2,8 @@
 //!
 //! Each record links to the previous record of its key by sequence number. It also has a skip link, as in a
 //! skew-binary list, so that a search takes a logarithmic number of steps. If the last two skips in the chain
-//! have equal length, a new record skips over both. Otherwise it skips to its predecessor.
+//! have equal length, a new record skips over both. Otherwise it starts a run of records that all skip to
+//! its predecessor. Within a run, a put reads no older record, which would not be in the cache.
 //!
 //! Any earlier record is a correct skip target. Skip links are therefore not persisted, and a reloaded chain
 //! may have different ones.
@@ -10,17 +11,18 @@
 use crate::record::{Record, Skip};
 use crate::state::State;
 
-/// Returns whether the record at `depth` skips further than to its predecessor.
+/// Number of consecutive records of a key that skip to the same one. It must be of the form 2^k - 1.
+const RUN: u64 = 7;
+
+/// Returns the position of a record in its run, starting at 1, or 0 if it joins two skips.
 ///
-/// Skips have the lengths 2^k - 1, and the path from a record to the first one uses the longest that fit. The
-/// record's own skip is the one that remains. Computing it avoids reading older records, which are not cached.
-fn skips_far(depth: u32) -> bool {
-    let (mut rest, mut length) = (u64::from(depth), 0);
-    while rest > 0 {
-        length = (1 << (rest + 1).ilog2()) - 1;
-        rest -= length;
+/// Complete skips have the lengths 2^k - 1, and the chain up to any record consists of the longest that fit.
+fn position_in_run(depth: u32) -> u64 {
+    let mut rest = u64::from(depth);
+    while rest > RUN {
+        rest -= (1 << (rest + 1).ilog2()) - 1;
     }
-    length > 1
+    rest
 }
 
 impl State {
@@ -28,8 +30,14 @@ impl State {
     pub(crate) fn skip_after(&self, prev: Option<&Record>) -> Skip {
         let Some(prev) = prev else { return Skip::default() };
         let depth = prev.skip().depth.wrapping_add(1);
-        let second = skips_far(depth).then(|| self.log.get(prev.skip().seq)).flatten();
-        let seq = second.map_or(prev.seq(), |second| second.skip().seq);
+        let seq = match position_in_run(depth) {
+            0 => self
+                .log
+                .get(prev.skip().seq)
+                .map_or(prev.seq(), |second| second.skip().seq),
+            1 => prev.seq(),
+            _ => prev.skip().seq,
+        };
         Skip { depth, seq }
     }
 
@@ -38,9 +46,7 @@ impl State {
         assert!(revision >= self.compact_revision);
         let mut record = newest;
         while record.mod_revision() > revision {
-            // About half of all skips lead to the predecessor, which then needs no second lookup.
-            let further = Some(record.skip().seq).filter(|seq| *seq != record.prev_seq());
-            record = match further.and_then(|seq| self.log.get(seq)) {
+            record = match self.log.get(record.skip().seq) {
                 Some(skipped_to) if skipped_to.mod_revision() > revision => skipped_to,
                 // A missing predecessor is a compacted tombstone, so the key did not exist.
                 _ if record.is_creation() => self.log.get(record.prev_seq())?,

@@ -147,6 +147,23 @@ fn change_log_size_is_an_upper_bound() {
     assert!(alone <= counted);
 }
 
+/// A put that prunes the oldest change must not copy nodes that no reader shares.
+fn a_full_change_log_is_pruned_in_place() {
+    const PUTS: usize = 1_000;
+    let value = bytes::Bytes::from(vec![b'v'; MAX_CHANGE_LOG_BYTES as usize / PUTS]);
+    let put = |number: usize| {
+        Command::Put(Put {
+            key: number.to_string().into(),
+            value: value.clone(),
+            ..Put::default()
+        })
+    };
+    let mut store = Store::new();
+    let mut fill = || count_allocations(|| (0..PUTS).for_each(|number| apply(&mut store, put(number))));
+    let (growing, full) = (fill(), fill());
+    assert!(full < growing + PUTS, "{growing} allocations, then {full}");
+}
+
 /// Measures what the tree adds to a key, and that its events do not accumulate.
 fn check_tree() {
     let mut store = without_change_log();
@@ -239,6 +256,7 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     ranges_of_transactions_are_read_lazily(&mut live);
     drop(live);
     change_log_size_is_an_upper_bound();
+    a_full_change_log_is_pruned_in_place();
     check_tree();
 }
 

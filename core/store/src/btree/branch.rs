@@ -105,7 +105,7 @@ impl<E: Entry> Branch<E> {
         E::Key: Borrow<Q>,
     {
         let order = |least: &E::OwnedKey| Borrow::<E::Key>::borrow(least).borrow().cmp(key);
-        search(&self.least[1..], order).map_or_else(|at| at, |at| at + 1)
+        search::<E, _>(&self.least[1..], order).map_or_else(|at| at, |at| at + 1)
     }
 
     /// Returns the index of the child that contains entry number `index`, and the entry's index in it.

@@ -34,12 +34,33 @@ pub(super) fn find<E: Entry<Key: Borrow<Q>>, Q: Ord + ?Sized>(
     key: &Q,
 ) -> Result<usize, usize> {
     leaf.iter().for_each(E::prefetch);
-    search(leaf, |entry| entry.key().borrow().cmp(key))
+    search::<E, _>(leaf, |entry| entry.key().borrow().cmp(key))
+}
+
+/// Finds an item of a node, or else the index at which it belongs.
+pub(super) fn search<E: Entry, T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize> {
+    // A key without a destructor is a number that is stored in the node.
+    if std::mem::needs_drop::<E::OwnedKey>() {
+        bisect(items, order)
+    } else {
+        scan(items, order)
+    }
+}
+
+/// Linear search, whose cache misses overlap. It tries the end first, where the logs grow.
+fn scan<T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize> {
+    if items.last().is_some_and(|last| order(last).is_lt()) {
+        return Err(items.len());
+    }
+    match items.iter().position(|item| order(item).is_ge()) {
+        Some(at) if order(&items[at]).is_eq() => Ok(at),
+        at => Err(at.unwrap_or(items.len())),
+    }
 }
 
 /// Binary search that stops at the first equal item. The standard library's search is branchless and never
 /// stops early, which is slower when each comparison is a cache miss.
-pub(super) fn search<T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize> {
+fn bisect<T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize> {
     let (mut low, mut high) = (0, items.len());
     while low < high {
         let middle = low + (high - low) / 2;

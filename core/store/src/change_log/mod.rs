@@ -40,7 +40,8 @@ pub const MAX_CHANGE_LOG_BYTES: u64 = 32 << 20;
 /// remaining pruning to later commands.
 const SWEPT_AT_ONCE_MAX: usize = 32;
 
-/// Size of a change without its key and value: two map entries, the commit and the record's metadata.
+/// The amount that a change counts without its key and value. It is more than its size in memory, and must be
+/// the same on all members.
 const CHANGE_COST_BYTES: u64 = 280;
 
 /// The time, author and reason of a revision.
@@ -121,6 +122,13 @@ pub(crate) struct ChangeLog {
     /// No change after this revision has been pruned. This is local to a member and not in snapshots.
     pub pruned_through: i64,
     callers: RecentCallers,
+}
+
+/// A limit of a [`Retention`] rule.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Excess {
+    Age,
+    Count,
 }
 
 /// The state's live keys, which are used to find the newest change of a key.
@@ -260,9 +268,15 @@ impl ChangeLog {
     pub fn set_retention(&mut self, live: &Live, prefix: &[u8], rule: Option<Retention>) {
         self.retention.set(prefix, rule);
         let positions: Vec<Position> = self.changes.iter().map(|(position, _)| *position).collect();
-        positions
-            .into_iter()
-            .for_each(|position| self.prune_unless_kept(live, position));
+        for position in positions {
+            if let Some(excess) = self
+                .changes
+                .get(&position)
+                .and_then(|change| self.excess(live, change))
+            {
+                self.prune_through(position, excess);
+            }
+        }
         self.surplus = 0;
     }
 
@@ -290,37 +304,35 @@ impl ChangeLog {
     fn sweep(&mut self, live: &Live, count: usize) {
         for _ in 0..count {
             let rest = (Bound::Excluded(self.swept), Bound::Unbounded);
-            let next = self.changes.range(rest).next().map(|(position, _)| *position);
-            let Some(position) = next else {
+            let Some((&position, change)) = self.changes.range(rest).next() else {
                 self.swept = (0, 0);
                 self.surplus = 0;
                 return;
             };
             self.swept = position;
-            self.prune_unless_kept(live, position);
+            if let Some(excess) = self.excess(live, change) {
+                self.prune_through(position, excess);
+            }
         }
     }
 
-    fn prune_unless_kept(&mut self, live: &Live, position: Position) {
-        let Some(change) = self.changes.get(&position) else {
-            return;
-        };
+    /// Returns the limit that a change exceeds, if any.
+    fn excess(&self, live: &Live, change: &LoggedChange) -> Option<Excess> {
         let key = change.record.key();
         let rule = self.retention.of(key);
         let age_ms = self.time.age_ms(change.commit.time_unix_ms);
-        let is_old = rule.max_age_ms().is_some_and(|max_age_ms| age_ms > max_age_ms);
-        let is_surplus = || {
-            let newest = self.newest(live, key);
-            let ordinal = newest.map_or(change.ordinal, |newest| newest.ordinal);
-            ordinal.wrapping_sub(change.ordinal) >= rule.count
-        };
-        if is_old || is_surplus() {
-            // The sweep may have passed older changes of this key already. Prune them too, to leave no gap.
-            let mut next = Some(position);
-            while let Some(previous) = next.and_then(|position| self.prune(position)) {
-                next = Some(previous);
-                self.surplus = self.surplus.saturating_sub(u64::from(!is_old));
-            }
+        if rule.max_age_ms().is_some_and(|max_age_ms| age_ms > max_age_ms) {
+            return Some(Excess::Age);
+        }
+        let newest = self.newest(live, key).unwrap_or(change);
+        (newest.ordinal.wrapping_sub(change.ordinal) >= rule.count).then_some(Excess::Count)
+    }
+
+    /// Prunes a change and, to leave no gap, the older changes of its key, which the sweep may have passed.
+    fn prune_through(&mut self, mut position: Position, excess: Excess) {
+        while let Some(previous) = self.prune(position) {
+            position = previous;
+            self.surplus = self.surplus.saturating_sub(u64::from(excess == Excess::Count));
         }
     }
 

@@ -44,10 +44,11 @@ pub const MAX_RECORDS_PER_REVISION: u32 = 1 << 30;
 #[derive(Clone)]
 pub struct Record(ThinArc<Option<Key>, u8>);
 
-/// The packed numbers. Some are wrapping differences, which are usually small or 0.
+/// The packed numbers. Some are relative to others, which usually makes them shorter.
 enum Field {
     ModRevision,
     Sub,
+    /// The sequence number XOR the mod revision.
     Seq,
     Version,
     Lease,
@@ -114,7 +115,7 @@ impl Record {
         let mut numbers = [0; packed::COUNT];
         numbers[Field::ModRevision as usize] = meta.mod_revision as u64;
         numbers[Field::Sub as usize] = meta.sub.into();
-        numbers[Field::Seq as usize] = meta.seq;
+        numbers[Field::Seq as usize] = meta.seq ^ meta.mod_revision as u64;
         numbers[Field::Version as usize] = meta.version as u64;
         numbers[Field::Lease as usize] = meta.lease as u64;
         numbers[Field::Age as usize] = meta.mod_revision.wrapping_sub(meta.create_revision) as u64;
@@ -164,7 +165,7 @@ impl Record {
     /// Returns the value; empty in a tombstone.
     #[inline]
     pub fn value(&self) -> &[u8] {
-        packed::skip(self.parts().1, packed::COUNT)
+        packed::rest(self.parts().1)
     }
 
     /// Returns a copy of the key. Keys are too short for sharing to pay off.
@@ -237,7 +238,7 @@ impl Record {
     /// Returns the store-wide sequence number. Numbers start at 1 and are never reused.
     #[inline]
     pub fn seq(&self) -> u64 {
-        self.number(Field::Seq)
+        self.number(Field::Seq) ^ self.number(Field::ModRevision)
     }
 
     /// Returns the sequence number of the key's previous record, which may be compacted, or 0.

@@ -25,30 +25,43 @@ pub(super) fn pack(numbers: [u64; COUNT], out: &mut Vec<u8>) {
 /// Returns one of the numbers at the start of `packed`.
 #[inline]
 pub(super) fn number(packed: &[u8], index: usize) -> u64 {
-    let length = (first_word(packed) >> (4 * index)) & 0xf;
-    let mask = u64::MAX.unbounded_shr(64 - 8 * length as u32);
-    first_word(skip(packed, index)) & mask
+    let length = (lengths(packed) >> (4 * index)) & 0xf;
+    // A read beyond the number could touch a further cache line.
+    last_word(&packed[..end_of(packed, index)]).unbounded_shr(64 - 8 * length as u32)
 }
 
-/// Returns the bytes after the first `count` numbers of `packed`.
+/// Returns the bytes that follow the numbers.
 #[inline]
-pub(super) fn skip(packed: &[u8], count: usize) -> &[u8] {
+pub(super) fn rest(packed: &[u8]) -> &[u8] {
+    &packed[end_of(packed, COUNT - 1)..]
+}
+
+#[inline]
+fn lengths(packed: &[u8]) -> u64 {
+    let mut word = [0; 8];
+    word[..LENGTHS_BYTES].copy_from_slice(&packed[..LENGTHS_BYTES]);
+    u64::from_le_bytes(word)
+}
+
+#[inline]
+fn end_of(packed: &[u8], index: usize) -> usize {
     const LOW_HALVES: u64 = 0x0f0f_0f0f_0f0f_0f0f;
-    let lengths = first_word(packed) & ((1 << (4 * count)) - 1);
+    let lengths = lengths(packed) & ((1 << (4 * (index + 1))) - 1);
     let pairs = (lengths & LOW_HALVES) + ((lengths >> 4) & LOW_HALVES);
     // The multiplication adds up all bytes in the highest one.
-    let sum = pairs.wrapping_mul(0x0101_0101_0101_0101) >> 56;
-    &packed[LENGTHS_BYTES + sum as usize..]
+    LENGTHS_BYTES + (pairs.wrapping_mul(0x0101_0101_0101_0101) >> 56) as usize
 }
 
-/// Reads eight bytes. Those beyond the end are zero.
+/// Reads the last eight bytes. Those before the start are zero.
 #[inline]
-fn first_word(bytes: &[u8]) -> u64 {
-    #[cold]
+fn last_word(bytes: &[u8]) -> u64 {
+    #[inline(never)]
     fn short(bytes: &[u8]) -> u64 {
-        bytes.iter().rfold(0, |word, &byte| (word << 8) | u64::from(byte))
+        bytes
+            .iter()
+            .fold(0, |word, &byte| (word >> 8) | (u64::from(byte) << 56))
     }
     bytes
-        .first_chunk()
+        .last_chunk()
         .map_or_else(|| short(bytes), |word| u64::from_le_bytes(*word))
 }
