@@ -9,6 +9,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use cfgstore_store::*;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const KEYS: usize = 300_000;
 const KEYS_PER_TXN: usize = 128;
 const LEASE: i64 = 7;

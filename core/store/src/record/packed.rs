@@ -13,10 +13,11 @@ pub(super) fn pack(numbers: [u64; COUNT], out: &mut Vec<u8>) {
     let mut bytes = [0; MAX_BYTES];
     let (mut lengths, mut end) = (0, LENGTHS_BYTES);
     for (index, number) in numbers.into_iter().enumerate() {
-        let length = 8 - number.leading_zeros() / 8;
-        lengths |= u64::from(length) << (4 * index);
+        // The first number is padded, so that each one can be read as the end of a whole word.
+        let length = (8 - number.leading_zeros() as usize / 8).max(8usize.saturating_sub(end));
+        lengths |= (length as u64) << (4 * index);
         bytes[end..end + 8].copy_from_slice(&number.to_le_bytes());
-        end += length as usize;
+        end += length;
     }
     bytes[..LENGTHS_BYTES].copy_from_slice(&lengths.to_le_bytes()[..LENGTHS_BYTES]);
     out.extend_from_slice(&bytes[..end]);
@@ -27,7 +28,8 @@ pub(super) fn pack(numbers: [u64; COUNT], out: &mut Vec<u8>) {
 pub(super) fn number(packed: &[u8], index: usize) -> u64 {
     let length = (lengths(packed) >> (4 * index)) & 0xf;
     // A read beyond the number could touch a further cache line.
-    last_word(&packed[..end_of(packed, index)]).unbounded_shr(64 - 8 * length as u32)
+    let word = packed[..end_of(packed, index)].last_chunk();
+    u64::from_le_bytes(*word.expect("the first number is padded")).unbounded_shr(64 - 8 * length as u32)
 }
 
 /// Returns the bytes that follow the numbers.
@@ -50,18 +52,4 @@ fn end_of(packed: &[u8], index: usize) -> usize {
     let pairs = (lengths & LOW_HALVES) + ((lengths >> 4) & LOW_HALVES);
     // The multiplication adds up all bytes in the highest one.
     LENGTHS_BYTES + (pairs.wrapping_mul(0x0101_0101_0101_0101) >> 56) as usize
-}
-
-/// Reads the last eight bytes. Those before the start are zero.
-#[inline]
-fn last_word(bytes: &[u8]) -> u64 {
-    #[inline(never)]
-    fn short(bytes: &[u8]) -> u64 {
-        bytes
-            .iter()
-            .fold(0, |word, &byte| (word >> 8) | (u64::from(byte) << 56))
-    }
-    bytes
-        .last_chunk()
-        .map_or_else(|| short(bytes), |word| u64::from_le_bytes(*word))
 }
