@@ -144,7 +144,7 @@ mod tests {
     use tokio_stream::wrappers::UnboundedReceiverStream;
 
     use super::*;
-    use crate::raft::codec::{BatchBuilder, merge};
+    use crate::raft::codec::{BatchBuilder, decode_batch, merge};
     use crate::raft::types::{BatchOrigin, CommittedLeaderId, LogId, Vote};
 
     const LEADER: u64 = 1;
@@ -189,7 +189,8 @@ mod tests {
                 session: 1,
                 sequence: 1,
             };
-            let payload = EntryPayload::Normal(merge(vec![BatchBuilder::new().finish(0, origin)]));
+            let batch = decode_batch(BatchBuilder::new().finish(0, origin)).unwrap();
+            let payload = EntryPayload::Normal(merge(vec![batch]));
             let log_id = LogId::new(
                 CommittedLeaderId {
                     term: 1,
