@@ -21,8 +21,14 @@ const OPTIONS: [(sys::mi_option_t, libc::c_long); 2] = [
     (sys::mi_option_page_max_reclaim, 4),
 ];
 
-/// Sets the defaults of mimalloc's options. It must be called first in `main`.
-pub fn configure() {
+/// Rust's runtime allocates before `main`, which is too late for the size of the first reservation.
+#[used]
+// SAFETY: the loader calls the C functions in this section, and `configure` needs nothing of Rust's runtime.
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = configure;
+
+/// Sets the defaults of mimalloc's options. Its environment variables override them.
+extern "C" fn configure() {
     for (option, value) in OPTIONS {
         // SAFETY: the call takes only integers, and no other thread exists yet.
         unsafe { sys::mi_option_set_default(option, value) };

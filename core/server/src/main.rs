@@ -19,7 +19,6 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
-    allocator::configure();
     let flags = match Flags::from_process() {
         Ok(flags) => flags,
         Err(error) => error.exit(),
