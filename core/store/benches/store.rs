@@ -7,6 +7,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cfgstore_store::tree::{ANY_VERSION, Op, Session, TreeCommand, TreeWrite};
 use cfgstore_store::*;
 
 const KEYS: usize = 100_000;
@@ -62,6 +63,39 @@ fn apply_all(store: &mut Store, commands: &[Command]) {
     black_box(held);
 }
 
+/// Enables the tree in a store that has all keys, and overwrites them in both protocols.
+fn measure_tree(mut store: Store, puts: &[Command]) {
+    let enable = TreeCommand::Enable {
+        prefix: Bytes::new(),
+        limit: u32::MAX,
+    };
+    let open = TreeCommand::SessionOpen {
+        id: 1,
+        session: Session::default(),
+    };
+    apply_all(&mut store, &[enable.into(), open.into()]);
+    let set_data = |number| {
+        let op = Op::SetData {
+            path: format!("/{}", key(number).escape_ascii()),
+            data: Some(vec![b'v'; 100].into()),
+            version: ANY_VERSION,
+        };
+        Command::from(TreeCommand::Write(TreeWrite {
+            session: 1,
+            owner: 0,
+            ids: [].into(),
+            ops: vec![op],
+        }))
+    };
+    let sets: Vec<Command> = (0..KEYS).map(set_data).collect();
+    for (name, commands) in [
+        ("put of an existing key, with the tree", puts),
+        ("setData", &sets),
+    ] {
+        measure(name, KEYS, || store.clone(), |store| apply_all(store, commands));
+    }
+}
+
 fn main() {
     let commands: Vec<Command> = (0..KEYS).map(put_command).collect();
     measure("put of a new key", KEYS, Store::new, |store| {
@@ -76,6 +110,7 @@ fn main() {
         || store.clone(),
         |store| apply_all(store, &commands),
     );
+    measure_tree(store.clone(), &commands);
     let no_history = Command::SetRetention(SetRetention {
         prefix: Bytes::new(),
         retention: Some(Retention {

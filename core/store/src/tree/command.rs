@@ -60,6 +60,18 @@ impl From<TreeCommand> for Command {
     }
 }
 
+impl Command {
+    /// Returns the operations of a [`TreeCommand::Write`]. Other commands have no operations.
+    pub fn tree_ops(&self) -> &[Op] {
+        if let Command::Tree(command) = self
+            && let TreeCommand::Write(write) = &**command
+        {
+            return &write.ops;
+        }
+        &[]
+    }
+}
+
 impl TreeCommand {
     /// See [`Command::grows`]. Opening a session does not count, because a client needs one to read and to
     /// free space. [`MAX_SESSIONS`](super::MAX_SESSIONS) bounds them instead.

@@ -1,6 +1,8 @@
 //! The recent events of the tree. Records cannot replace them: a change of an ACL writes a record without an
 //! event, and an implied node appears without a record.
 
+use std::ops::Bound;
+
 use thiserror::Error;
 
 use super::Acl;
@@ -8,8 +10,10 @@ use super::path::as_text;
 use crate::key::Key;
 use crate::map::Map;
 
-/// A generation of events is full at this size.
-const GENERATION_BYTES: usize = 4 << 20;
+/// Events are kept until the later ones have this size.
+const KEPT_BYTES: usize = 4 << 20;
+/// A generation of events is full at this size. A small one is cheap to append to and to free.
+const GENERATION_BYTES: usize = 16 << 10;
 /// A revision that extends a generation beyond this number of events loses them all, so that the deletion of
 /// a huge range needs bounded memory. A multi of ZooKeeper's default maximum size cannot reach the limit.
 const MAX_GENERATION_EVENTS: usize = 250_000;
@@ -61,11 +65,13 @@ struct Generation {
     last_revision: i64,
 }
 
-/// Two generations of events. A generation is dropped as a whole, and no revision spans both.
+/// The events in generations. A generation is dropped as a whole, and no revision spans two.
 #[derive(Clone, Default)]
 pub(crate) struct EventLog {
-    older: Generation,
-    newer: Generation,
+    /// The full generations by their last revision, and their total size.
+    full: Map<i64, Generation>,
+    full_bytes: usize,
+    newest: Generation,
     /// All events after this revision are kept.
     complete_after: i64,
 }
@@ -82,40 +88,57 @@ impl EventLog {
         if revision <= self.complete_after {
             return;
         }
-        let newer = &mut self.newer;
-        if newer.size_bytes >= GENERATION_BYTES && revision != newer.last_revision {
-            self.complete_after = self.complete_after.max(self.older.last_revision);
-            self.older = std::mem::take(newer);
+        if self.newest.size_bytes >= GENERATION_BYTES && revision != self.newest.last_revision {
+            self.start_generation();
         }
-        newer.last_revision = revision;
-        newer.size_bytes += EVENT_COST_BYTES + event.path.as_bytes().len() + event.acl.size_bytes();
-        newer.events.insert((revision, newer.events.len()), event);
-        if newer.events.len() > MAX_GENERATION_EVENTS {
+        let newest = &mut self.newest;
+        newest.last_revision = revision;
+        newest.size_bytes += EVENT_COST_BYTES + event.path.as_bytes().len() + event.acl.size_bytes();
+        newest.events.insert((revision, newest.events.len()), event);
+        if newest.events.len() > MAX_GENERATION_EVENTS {
             *self = EventLog::starting_after(revision);
+        }
+    }
+
+    fn start_generation(&mut self) {
+        let full = std::mem::take(&mut self.newest);
+        self.full_bytes += full.size_bytes;
+        self.full.insert(full.last_revision, full);
+        self.drop_while(|log, oldest| log.full_bytes - oldest.size_bytes >= KEPT_BYTES);
+    }
+
+    /// Drops the oldest full generation while it meets a condition.
+    fn drop_while(&mut self, condition: impl Fn(&EventLog, &Generation) -> bool) {
+        while let Some((&revision, oldest)) = self.full.iter().next()
+            && condition(self, oldest)
+        {
+            self.full_bytes -= oldest.size_bytes;
+            self.full.remove(&revision);
+            self.complete_after = revision;
         }
     }
 
     /// Drops the generations up to `revision` that one huge revision has inflated. A quiet store would
     /// otherwise keep them for a long time.
     pub fn drop_oversized(&mut self, revision: i64) {
-        for generation in [&mut self.older, &mut self.newer] {
-            if generation.size_bytes > 2 * GENERATION_BYTES && generation.last_revision <= revision {
-                self.complete_after = self.complete_after.max(generation.last_revision);
-                *generation = Generation::default();
-            }
+        let is_due = |generation: &Generation| {
+            generation.size_bytes > 2 * KEPT_BYTES && generation.last_revision <= revision
+        };
+        if is_due(&self.newest) {
+            *self = EventLog::starting_after(self.newest.last_revision);
         }
+        // A full generation of that size has displaced all earlier ones.
+        self.drop_while(|_, oldest| is_due(oldest));
     }
 
     pub fn after(&self, revision: i64) -> Result<impl Iterator<Item = &TreeEvent> + Clone, EventsLost> {
         if revision < self.complete_after {
             return Err(EventsLost);
         }
-        let from = (revision, usize::MAX);
-        let events = self
-            .older
-            .events
-            .range(from..)
-            .chain(self.newer.events.range(from..));
+        let full = self.full.range((Bound::Excluded(revision), Bound::Unbounded));
+        let generations = full.map(|(_, generation)| generation).chain([&self.newest]);
+        let events =
+            generations.flat_map(move |generation| generation.events.range((revision, usize::MAX)..));
         Ok(events.map(|(_, event)| event))
     }
 }
@@ -124,20 +147,40 @@ impl EventLog {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_huge_revision_is_reported_as_lost_and_keeps_no_events() {
-        let event = TreeEvent {
-            zxid: 0,
+    fn event(zxid: i64) -> TreeEvent {
+        TreeEvent {
+            zxid,
             kind: EventKind::Deleted,
             path: Key::copy_from(b"/a"),
             acl: Acl::OPEN,
-        };
+        }
+    }
+
+    #[test]
+    fn the_log_keeps_its_size_and_little_more() {
+        let revisions_in = |bytes: usize| (bytes / (3 * (EVENT_COST_BYTES + 2))) as i64;
+        let (mut log, last) = (EventLog::starting_after(0), revisions_in(KEPT_BYTES * 3 / 2));
+        let thrice_after = |revision: i64| (revision + 1..=last).flat_map(|revision| [revision; 3]);
+        thrice_after(0).for_each(|revision| log.push(revision, event(revision)));
+        let recent = last - revisions_in(2 * GENERATION_BYTES)..=last;
+        for revision in recent.chain([last - revisions_in(KEPT_BYTES), log.complete_after]) {
+            let zxids = log.after(revision).unwrap().map(|event| event.zxid);
+            assert!(zxids.eq(thrice_after(revision)), "after {revision}");
+        }
+        assert!(
+            log.after(last - revisions_in(KEPT_BYTES + 3 * GENERATION_BYTES))
+                .is_err()
+        );
+    }
+
+    #[test]
+    fn a_huge_revision_is_reported_as_lost_and_keeps_no_events() {
         let mut log = EventLog::starting_after(1);
         for _ in 0..MAX_GENERATION_EVENTS + 10 {
-            log.push(2, event.clone());
+            log.push(2, event(2));
         }
-        log.push(3, event);
+        log.push(3, event(3));
         assert!(log.after(1).is_err());
-        assert_eq!((log.after(2).unwrap().count(), log.newer.events.len()), (1, 1));
+        assert_eq!((log.after(2).unwrap().count(), log.newest.events.len()), (1, 1));
     }
 }

@@ -8,7 +8,7 @@ use super::acl::READ;
 use super::events::EventLog;
 use super::path::{BUILT_IN, CONFIG, parent_of, shared};
 use super::table::Source;
-use super::{Acl, AclEntry, Node, Tree, TreeError, TreeHeader};
+use super::{Acl, AclEntry, EventKind, Node, Tree, TreeError, TreeHeader};
 use crate::key::{Key, KeyRange, prefix_range_end};
 use crate::record::Record;
 use crate::state::State;
@@ -98,10 +98,15 @@ impl Tree {
             return;
         };
         let changed = self.stamp(record.mod_revision(), time_unix_ms, source);
-        if let Some((path, mut node)) = self.copy(&path) {
+        if let Some((path, node)) = self.nodes.get_mut(&path) {
+            let was_reapable = node.kind.is_reapable();
             node.set_record(Some(record));
             node.count_change(&changed);
-            self.change(&path, node, &changed);
+            if was_reapable && !node.kind.is_reapable() {
+                self.reapable.remove(path);
+            }
+            let (path, acl) = (path.clone(), node.acl.clone());
+            self.emit(EventKind::DataChanged, path, acl, &changed);
         } else {
             let created = self.stamp(record.create_revision(), time_unix_ms, source);
             let mut node = self.derive(&path, &created);

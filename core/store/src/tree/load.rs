@@ -7,6 +7,7 @@ use super::deleted::DeletedAcls;
 use super::events::EventLog;
 use super::import::MAX_SOURCE_ZXID;
 use super::node::next_version;
+use super::nodes::Nodes;
 use super::path::{BUILT_IN, Prefix, ROOT, parent_of, shared};
 use super::table::{Source, is_needed};
 use super::{Node, Tree, is_valid_prefix};
@@ -67,7 +68,7 @@ impl Tree {
             prefix: Prefix::new(&header.prefix),
             zxid_offset: header.zxid_offset,
             cursor: header.cursor,
-            nodes: Map::default(),
+            nodes: Nodes::default(),
             reapable: Map::default(),
             acls: AclPool::default(),
             deleted: DeletedAcls::default(),
@@ -85,7 +86,7 @@ impl Tree {
     pub fn load_node(&mut self, live: &RecordMap, item: NodeItem<'_>) -> Result<(), LoadError> {
         let NodeItem { path, node } = item;
         check(self.prefix.allows(path), path, "the path is invalid")?;
-        check(!self.nodes.contains_key(path), path, "it is duplicated")?;
+        check(!self.nodes.contains(path), path, "it is duplicated")?;
         let key = self.prefix.key_of(path);
         let record = live.get(&*key).filter(|_| self.covers(&key));
         let mut expected = node.clone();
@@ -93,10 +94,10 @@ impl Tree {
         expected.is_null = node.is_null && node.data_length == 0;
         check(node == expected, path, "it does not match its key")?;
         if path != ROOT {
-            let Some(parent) = self.nodes.get_mut(parent_of(path)) else {
+            let Some((_, parent)) = self.nodes.get_mut(parent_of(path)) else {
                 return check(false, path, "its parent is missing");
             };
-            triomphe::Arc::make_mut(parent).children += 1;
+            parent.children += 1;
         }
         let path = record.map_or_else(|| Key::copy_from(path), |record| shared(path, &record.to_key()));
         self.store(&path, node);
@@ -147,7 +148,7 @@ impl Tree {
         let keys = live.iter().map(Record::key).filter(|key| self.covers(key));
         let paths = keys.filter_map(|key| self.prefix.path_of(key));
         for path in paths.chain(BUILT_IN.map(Into::into)) {
-            check(self.nodes.contains_key(&*path), &path, "it is missing")?;
+            check(self.nodes.contains(&path), &path, "it is missing")?;
         }
         self.nodes.iter().try_for_each(|(path, node)| {
             let path = path.as_bytes();

@@ -23,6 +23,7 @@ mod follow;
 mod import;
 mod load;
 mod node;
+mod nodes;
 mod ops;
 mod path;
 mod reader;

@@ -11,7 +11,7 @@ use super::error::require;
 use super::node::next_version;
 use super::path::{BUILT_IN, parent_of};
 use super::rights::Rights;
-use super::{ANY_VERSION, Acl, Create, Node, Op, OpFailure, OpOutcome, TreeError, TreeWrite};
+use super::{ANY_VERSION, Acl, Create, EventKind, Id, Node, Op, OpFailure, OpOutcome, TreeError, TreeWrite};
 use crate::auth::Access;
 use crate::command::PutViolation;
 use crate::key::Key;
@@ -24,9 +24,28 @@ struct Request<'a, 'b> {
     edit: &'a mut Edit<'b>,
     write: &'a TreeWrite,
     access: Access<'a>,
-    work_bytes: usize,
+    checker: Checker<'a>,
     /// Whether the data of the current operation satisfies the schemas.
     is_data_valid: bool,
+}
+
+/// Applies ACLs to the identities of a request, and counts its work towards [`MAX_WORK_BYTES`].
+struct Checker<'a> {
+    ids: &'a [Id],
+    work_bytes: usize,
+}
+
+impl Checker<'_> {
+    fn check_acl(&mut self, node: &Node, permission: i32) -> Result<(), TreeError> {
+        self.work_bytes += node.acl.size_bytes();
+        require(node.acl.allows(self.ids, permission), TreeError::NoAuth)
+    }
+
+    fn resolve(&mut self, acl: &Acl) -> Result<Acl, TreeError> {
+        let resolved = acl.resolve(self.ids)?;
+        self.work_bytes += resolved.size_bytes();
+        Ok(resolved)
+    }
 }
 
 impl Edit<'_> {
@@ -43,7 +62,10 @@ impl Edit<'_> {
             edit: self,
             write,
             access,
-            work_bytes: 0,
+            checker: Checker {
+                ids: &write.ids,
+                work_bytes: 0,
+            },
             is_data_valid: true,
         };
         let result = request.run_all(violations);
@@ -68,7 +90,7 @@ impl Request<'_, '_> {
     }
 
     fn run(&mut self, op: &Op) -> Result<OpOutcome, TreeError> {
-        require(self.work_bytes <= MAX_WORK_BYTES, TreeError::BadArguments)?;
+        require(self.checker.work_bytes <= MAX_WORK_BYTES, TreeError::BadArguments)?;
         match op {
             Op::Create(create) => self.create(create),
             Op::Delete { path, version } => self.delete(path.as_bytes(), *version),
@@ -88,7 +110,7 @@ impl Request<'_, '_> {
             TreeError::BadArguments,
         )?;
         let parent_path = checked_parent(create.path.as_bytes())?;
-        let acl = self.resolve(&create.acl)?;
+        let acl = self.checker.resolve(&create.acl)?;
         let parent = self.edit.tree.get(parent_path).cloned();
         let name = if create.sequential {
             let number = parent.as_ref().map_or(0, |parent| parent.creations);
@@ -97,7 +119,7 @@ impl Request<'_, '_> {
             create.path.clone()
         };
         let path = name.as_bytes();
-        let (exists, rights) = (self.edit.tree.nodes.contains_key(path), self.rights());
+        let (exists, rights) = (self.edit.tree.nodes.contains(path), self.rights());
         if !rights.may_write(path) {
             let is_known = (exists && rights.sees(path)) || rights.presumes(path);
             return Err(if is_known {
@@ -109,7 +131,7 @@ impl Request<'_, '_> {
         let is_parent_explicit = parent.as_ref().is_some_and(Node::is_explicit);
         let parent = parent.or_else(|| self.ancestor_of_presumed(parent_path));
         let parent = parent.ok_or(TreeError::NoNode)?;
-        self.check_acl(&parent, CREATE)?;
+        self.checker.check_acl(&parent, CREATE)?;
         require(self.edit.tree.prefix.allows(path), TreeError::BadArguments)?;
         require(!exists, TreeError::NodeExists)?;
         require(parent.kind.lease() == 0, TreeError::NoChildrenForEphemerals)?;
@@ -142,7 +164,7 @@ impl Request<'_, '_> {
             .get(parent_path)
             .cloned()
             .ok_or(TreeError::NoNode)?;
-        self.check_acl(&parent, DELETE)?;
+        self.checker.check_acl(&parent, DELETE)?;
         let (path, node) = self.edit.tree.copy(path).ok_or(TreeError::NoNode)?;
         check_version(node.version, version)?;
         require(node.children == 0, TreeError::NotEmpty)?;
@@ -157,26 +179,31 @@ impl Request<'_, '_> {
 
     fn set_data(&mut self, path: &[u8], data: Option<&Bytes>, version: i32) -> Result<OpOutcome, TreeError> {
         require(self.rights().may_write(path), TreeError::NoAuth)?;
-        let (path, mut node) = self.target(path, WRITE)?;
+        let Some((path, node)) = self.edit.tree.nodes.get_mut(path) else {
+            return Err(self.missing(path));
+        };
+        self.checker.check_acl(node, WRITE)?;
         check_version(node.version, version)?;
         require(self.is_data_valid, TreeError::SchemaViolation)?;
 
         node.set_data(data.map(Bytes::as_ref));
-        self.edit.write_key(&path, &node, data);
         node.count_change(&self.edit.at);
-        let stat = node.stat();
-        self.edit.tree.change(&path, node, &self.edit.at);
+        let (path, node, stat) = (path.clone(), node.clone(), node.stat());
+        self.edit.write_key(&path, &node, data);
+        self.edit
+            .tree
+            .emit(EventKind::DataChanged, path, node.acl, &self.edit.at);
         Ok(OpOutcome::SetData(stat))
     }
 
     fn set_acl(&mut self, path: &[u8], acl: &Acl, version: i32) -> Result<OpOutcome, TreeError> {
         require(self.rights().may_write(path), TreeError::NoAuth)?;
-        let acl = self.resolve(acl)?;
+        let acl = self.checker.resolve(acl)?;
         let (shared, mut node) = self.target(path, ADMIN)?;
         check_version(node.aversion, version)?;
 
         if node.is_explicit() {
-            self.work_bytes += node.data_length as usize;
+            self.checker.work_bytes += node.data_length as usize;
             self.edit.touch(&shared);
         } else {
             self.make_explicit(&shared, &mut node);
@@ -219,23 +246,18 @@ impl Request<'_, '_> {
 
     /// Returns a copy of a node whose ACL grants a permission.
     fn target(&mut self, path: &[u8], permission: i32) -> Result<(Key, Node), TreeError> {
-        let Some((path, node)) = self.edit.tree.copy(path) else {
-            require(self.edit.tree.prefix.allows(path), TreeError::BadArguments)?;
-            return Err(TreeError::NoNode);
-        };
-        self.check_acl(&node, permission)?;
+        let (path, node) = self.edit.tree.copy(path).ok_or_else(|| self.missing(path))?;
+        self.checker.check_acl(&node, permission)?;
         Ok((path, node))
     }
 
-    fn check_acl(&mut self, node: &Node, permission: i32) -> Result<(), TreeError> {
-        self.work_bytes += node.acl.size_bytes();
-        require(node.acl.allows(&self.write.ids, permission), TreeError::NoAuth)
-    }
-
-    fn resolve(&mut self, acl: &Acl) -> Result<Acl, TreeError> {
-        let resolved = acl.resolve(&self.write.ids)?;
-        self.work_bytes += resolved.size_bytes();
-        Ok(resolved)
+    /// Returns the error for a path without a node.
+    fn missing(&self, path: &[u8]) -> TreeError {
+        if self.edit.tree.prefix.allows(path) {
+            TreeError::NoNode
+        } else {
+            TreeError::BadArguments
+        }
     }
 
     fn rights(&self) -> Rights<'_> {

@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
         let mut rest = tree.descendants(path, b"");
         let names = std::iter::from_fn(move || {
             loop {
-                let path = rest.next()?.0.as_bytes();
+                let path = rest.next()?.as_bytes();
                 // A subtree need not follow its top directly: `/a-b` lies between `/a` and `/a/b`.
                 if let Some(slash) = path[start..].iter().position(|byte| *byte == b'/') {
                     let subtree_end = [&path[..=start + slash], b"\xff"].concat();

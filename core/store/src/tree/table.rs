@@ -1,17 +1,15 @@
 //! The table of nodes, and the steps that all changes of the tree consist of.
 
-use std::ops::Bound;
-
 use bytes::Bytes;
-use triomphe::Arc;
 
 use super::acl::AclPool;
 use super::deleted::DeletedAcls;
 use super::events::EventLog;
+use super::nodes::Nodes;
 use super::path::{BUILT_IN, Prefix, directory_of, parent_of};
-use super::{EventKind, Node, TreeEvent};
+use super::{Acl, EventKind, Node, TreeEvent};
 use crate::key::{Key, prefix_range_end};
-use crate::map::{Iter, Map};
+use crate::map::Map;
 
 /// Overhead per node in [`State::size_bytes`](crate::State::size_bytes).
 const NODE_COST_BYTES: usize = 128;
@@ -23,8 +21,8 @@ pub(crate) struct Tree {
     pub(super) zxid_offset: i64,
     /// While the tree is being enabled, the keys from this one onwards have no nodes yet.
     pub(super) cursor: Option<Bytes>,
-    /// The nodes by path. They are boxed, so that a change of a shared leaf copies only pointers.
-    pub nodes: Map<Key, Arc<Node>>,
+    /// A change in place must keep the ACL, and must update `reapable` if it changes the kind.
+    pub nodes: Nodes,
     /// The paths of the container and TTL nodes.
     pub(super) reapable: Map<Key, ()>,
     pub(super) acls: AclPool,
@@ -63,21 +61,24 @@ impl Tree {
     }
 
     pub(super) fn get(&self, path: &[u8]) -> Option<&Node> {
-        self.nodes.get(path).map(|node| &**node)
+        self.nodes.get(path).map(|(_, node)| node)
     }
 
     /// Returns the shared path of a node and a copy to change.
     pub(super) fn copy(&self, path: &[u8]) -> Option<(Key, Node)> {
-        let (path, node) = self.nodes.get_key_value(path)?;
-        Some((path.clone(), Node::clone(node)))
+        let (path, node) = self.nodes.get(path)?;
+        Some((path.clone(), node.clone()))
     }
 
-    /// Returns the descendants of a node whose paths are greater than `after`.
-    pub(super) fn descendants(&self, path: &[u8], after: &[u8]) -> Iter<'_, Key, Arc<Node>> {
+    /// Returns the paths of a node's descendants that are greater than `after`.
+    pub(super) fn descendants<'a>(
+        &'a self,
+        path: &[u8],
+        after: &[u8],
+    ) -> impl ExactSizeIterator<Item = &'a Key> + use<'a> {
         let directory = directory_of(path);
-        let (start, end) = (after.max(&directory), prefix_range_end(&directory));
         self.nodes
-            .range::<[u8], _>((Bound::Excluded(start), Bound::Excluded(&end[..])))
+            .paths_between(after.max(&directory), &prefix_range_end(&directory))
     }
 
     /// Stores a node, without an event and without a change of its parent.
@@ -85,7 +86,7 @@ impl Tree {
         let is_reapable = node.kind.is_reapable();
         node.acl = self.acls.acquire(&node.acl);
         self.size_bytes += cost_bytes(path, &node);
-        if let Some(replaced) = self.nodes.insert(path.clone(), Arc::new(node)) {
+        if let Some(replaced) = self.nodes.insert(path, node) {
             self.release(path, &replaced);
         }
         if is_reapable {
@@ -103,7 +104,7 @@ impl Tree {
 
     /// Implies a node and its ancestors if they are missing. The path is valid, which bounds the recursion.
     pub(super) fn imply(&mut self, path: &[u8], at: &Stamp) {
-        if !self.nodes.contains_key(path) {
+        if !self.nodes.contains(path) {
             let node = self.derive(path, at);
             self.add(&Key::copy_from(path), node, at);
         }
@@ -123,14 +124,14 @@ impl Tree {
 
     /// Adds a new node whose parent exists.
     pub(super) fn add(&mut self, path: &Key, node: Node, at: &Stamp) {
-        self.emit(EventKind::Created, path, &node, at);
+        self.emit(EventKind::Created, path.clone(), node.acl.clone(), at);
         self.store(path, node);
         self.update_parent(path.as_bytes(), 1, at);
     }
 
     /// Stores a node whose data has changed.
     pub(super) fn change(&mut self, path: &Key, node: Node, at: &Stamp) {
-        self.emit(EventKind::DataChanged, path, &node, at);
+        self.emit(EventKind::DataChanged, path.clone(), node.acl.clone(), at);
         self.store(path, node);
     }
 
@@ -138,8 +139,8 @@ impl Tree {
     pub(super) fn remove(&mut self, path: &Key, at: &Stamp) {
         let node = self.nodes.remove(path).expect("the node was looked up");
         self.release(path, &node);
-        self.emit(EventKind::Deleted, path, &node, at);
-        let is_parent_open = self.update_parent(path.as_bytes(), -1, at).acl.is_open();
+        self.emit(EventKind::Deleted, path.clone(), node.acl.clone(), at);
+        let is_parent_open = self.update_parent(path.as_bytes(), -1, at).is_open();
         // A rollback restores no ephemeral node, and an open ACL below an open one is inherited.
         if node.kind.lease() == 0 {
             if node.acl.is_open() && is_parent_open {
@@ -152,7 +153,7 @@ impl Tree {
 
     /// Removes a node if nothing implies it any more, and likewise its ancestors.
     fn prune(&mut self, mut path: &[u8], at: &Stamp) {
-        while let Some((shared, node)) = self.nodes.get_key_value(path)
+        while let Some((shared, node)) = self.nodes.get(path)
             && !node.is_explicit()
             && !is_needed(path, node)
         {
@@ -173,8 +174,9 @@ impl Tree {
         }
     }
 
-    fn update_parent(&mut self, child: &[u8], added: i32, at: &Stamp) -> &Node {
-        let (path, mut parent) = self.copy(parent_of(child)).expect("a node has a parent");
+    /// Counts a new or deleted child, and returns the ACL of its parent.
+    fn update_parent(&mut self, child: &[u8], added: i32, at: &Stamp) -> Acl {
+        let (path, parent) = self.nodes.get_mut(parent_of(child)).expect("a node has a parent");
         parent.children += added;
         // The source of an import has counted the child already.
         if !(at.source == Source::Import && parent.is_imported) {
@@ -189,19 +191,18 @@ impl Tree {
             parent.creations = parent.creations.max(number + 1);
         }
         parent.is_imported &= at.source == Source::Import;
-        self.emit(EventKind::ChildrenChanged, &path, &parent, at);
-        let stored = Arc::make_mut(self.nodes.get_mut(&path).expect("a node has a parent"));
-        *stored = parent;
-        stored
+        let (path, acl) = (path.clone(), parent.acl.clone());
+        self.emit(EventKind::ChildrenChanged, path, acl.clone(), at);
+        acl
     }
 
-    fn emit(&mut self, kind: EventKind, path: &Key, node: &Node, at: &Stamp) {
+    pub(super) fn emit(&mut self, kind: EventKind, path: Key, acl: Acl, at: &Stamp) {
         if self.cursor.is_none() {
             let event = TreeEvent {
                 zxid: at.zxid,
                 kind,
-                path: path.clone(),
-                acl: node.acl.clone(),
+                path,
+                acl,
             };
             self.events.push(at.revision, event);
         }

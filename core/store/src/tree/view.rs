@@ -73,8 +73,10 @@ impl<'a> TreeView<'a> {
     /// Returns a node and its descendants in the order of their paths, without those up to `after`.
     pub fn subtree(self, path: &str, after: Option<&str>) -> impl Iterator<Item = NodeView<'a>> + use<'a> {
         let (path, after) = (path.as_bytes(), after.unwrap_or_default().as_bytes());
-        let top = self.tree.nodes.get_key_value(path).filter(|_| path > after);
-        let nodes = top.into_iter().chain(self.tree.descendants(path, after));
+        let top = self.tree.nodes.get(path).filter(|_| path > after);
+        let below = self.tree.descendants(path, after);
+        let below = below.filter_map(move |path| self.tree.nodes.get(path.as_bytes()));
+        let nodes = top.into_iter().chain(below);
         nodes.map(move |(path, node)| NodeView {
             view: self,
             path,
