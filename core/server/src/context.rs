@@ -4,17 +4,15 @@
 //! command is proposed and never when it is applied. Exceeding the quota raises an alarm. Alarms are
 //! replicated, so all members reject the same commands from the same log entry on.
 
-pub(crate) mod ordered;
+mod propose;
+mod tree_writes;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use cfgstore_proto::etcdserverpb::ResponseHeader;
-use cfgstore_replica::{Member, ProposeError};
+use cfgstore_replica::Member;
 use cfgstore_store::{
-    Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, CommandError, Outcome,
-    State,
+    Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
@@ -32,7 +30,7 @@ use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
 use crate::tasks::leader_loss::LeaderLoss;
 use crate::tasks::notify::Notifier;
-use crate::trace::{self, SpanKind, Tracer};
+use crate::trace::{SpanKind, Tracer};
 use crate::watch::Hub;
 use crate::workers::Workers;
 use crate::zookeeper;
@@ -142,34 +140,6 @@ impl Context {
         self.header(self.member.state().revision())
     }
 
-    /// Checks `command` against permissions, limits and schemas, proposes it, and waits until it is applied.
-    pub async fn propose(&self, caller: Caller, command: Command) -> Result<Done, Status> {
-        self.authorize(&caller, &command).await?;
-        self.propose_authorized(self.limits(), caller, command).await
-    }
-
-    /// Like [`propose`](Context::propose), for a command that undoes what the server did for `caller`. It also
-    /// succeeds if the caller has lost its rights since.
-    pub async fn propose_cleanup(&self, caller: Caller, command: Command) -> Result<Done, Status> {
-        let is_permitted = self.member.state().authorize(&caller, &command).is_ok();
-        let caller = if is_permitted { caller } else { Caller::internal() };
-        self.propose_authorized(self.limits(), caller, command).await
-    }
-
-    /// Checks the permissions for `command` in advance, so that a refused caller causes no validation, alarm or
-    /// log entry. The store checks them again when it applies the command.
-    pub async fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
-        self.permit(|state| {
-            if auth::check(state, caller, |access| Ok(access.is_root()))? {
-                return Ok(());
-            }
-            // The limits bound the work of the permission check.
-            cfgstore_store::check(command, &self.limits()).map_err(errors::of_command)?;
-            state.authorize(caller, command).map_err(errors::of_auth)
-        })
-        .await
-    }
-
     /// Runs a permission check. A refusal is confirmed on a current state, because the right may have been
     /// granted at another member a moment ago.
     pub async fn permit(&self, check: impl Fn(&State) -> Result<(), Status>) -> Result<(), Status> {
@@ -177,7 +147,7 @@ impl Context {
         if !checked.as_ref().is_err_and(errors::is_auth_refusal) {
             return checked;
         }
-        self.linearizable().await?;
+        Box::pin(self.linearizable()).await?;
         check(&self.member.state())
     }
 
@@ -218,51 +188,6 @@ impl Context {
         self.read(caller, |access| access.check_root()).await
     }
 
-    /// Like [`propose`](Context::propose), for a command whose permissions were already checked. Commands that
-    /// the server built itself may have other limits.
-    pub async fn propose_authorized(
-        &self,
-        limits: CheckLimits,
-        caller: Caller,
-        command: Command,
-    ) -> Result<Done, Status> {
-        self.propose_validated(limits, caller, command)
-            .await?
-            .map_err(errors::of_command)
-    }
-
-    /// Like [`propose_authorized`](Context::propose_authorized). The inner error comes from the store.
-    pub async fn propose_validated(
-        &self,
-        limits: CheckLimits,
-        caller: Caller,
-        command: Command,
-    ) -> Result<Result<Done, CommandError>, Status> {
-        let proposals = if command.has_puts() {
-            MAX_PROPOSAL_ATTEMPTS
-        } else {
-            1
-        };
-        for _ in 1..proposals {
-            let validated = self
-                .validator
-                .validated(&self.member.state(), command.clone())
-                .await?;
-            match self
-                .propose_unvalidated(limits, caller.clone(), validated)
-                .await?
-            {
-                // The command was validated against outdated schemas. Validate it again.
-                Err(CommandError::SchemasChanged { .. }) => {}
-                applied => return Ok(applied),
-            }
-        }
-        // This is the last attempt. If the schemas change again, nothing is applied and the client can safely
-        // retry.
-        let validated = self.validator.validated(&self.member.state(), command).await?;
-        self.propose_unvalidated(limits, caller, validated).await
-    }
-
     /// Returns the limits for commands from clients.
     pub fn limits(&self) -> CheckLimits {
         CheckLimits {
@@ -270,68 +195,22 @@ impl Context {
         }
     }
 
-    /// Like [`propose_authorized`](Context::propose_authorized), without schema validation. The inner error
-    /// comes from the store.
-    pub async fn propose_unvalidated(
-        &self,
-        limits: CheckLimits,
-        caller: Caller,
-        command: Command,
-    ) -> Result<Result<Done, CommandError>, Status> {
-        cfgstore_store::check(&command, &limits).map_err(errors::of_command)?;
-        trace::event("proposed", Instant::now);
-        let applied = self
-            .member
-            .propose(caller, command)
-            .await
-            .map_err(|error| self.refusal(error))?;
-        if let Some(applying) = applied.applying {
-            trace::event("committed", || applying.start);
-            trace::event("applied", || applying.end);
-        }
-        if matches!(applied.result, Err(CommandError::SchemaViolation { .. })) {
-            self.metrics.schema_refusals.fetch_add(1, Relaxed);
-        }
-        Ok(applied.result.map(|outcome| Done {
-            outcome,
-            header: self.header_of_term(applied.revision, applied.term),
-        }))
-    }
-
     /// Waits until this member has applied every write that was acknowledged anywhere before the call.
     pub async fn linearizable(&self) -> Result<(), Status> {
         self.member.read_barrier().await.map_err(errors::of_read)
     }
 
-    fn refusal(&self, error: ProposeError) -> Status {
-        match error {
-            ProposeError::Timeout { .. } if !self.is_connected() => errors::timed_out_unconnected(),
-            error => errors::of_propose(error),
-        }
-    }
-
-    /// Returns whether the members needed for a write are reachable: a majority if this member leads,
-    /// otherwise the leader.
-    fn is_connected(&self) -> bool {
-        let status = self.member.status();
-        let peers = self.member.stats().peers;
-        match status.leader_id {
-            _ if status.is_leader => {
-                let reached = 1 + peers.iter().filter(|peer| peer.active).count();
-                2 * reached > 1 + peers.len()
-            }
-            Some(leader) => !peers.iter().any(|peer| peer.id == leader && !peer.active),
-            None => true,
-        }
-    }
-
     /// Checks that `cost_bytes` more bytes fit in the quota, compacting first if history is bounded. If they
     /// do not fit, raises the alarm, which makes every member reject such writes until it is disarmed.
     pub async fn check_quota(&self, cost_bytes: usize) -> Result<(), Status> {
-        let fits = |state: &State| self.fits_quota(state, cost_bytes);
-        if fits(&self.member.state()) {
+        if self.fits_quota(&self.member.state(), cost_bytes) {
             return Ok(());
         }
+        Box::pin(self.make_room(cost_bytes)).await
+    }
+
+    async fn make_room(&self, cost_bytes: usize) -> Result<(), Status> {
+        let fits = |state: &State| self.fits_quota(state, cost_bytes);
         if self.config.auto_compaction.is_bounded(&self.member.state()) {
             compactor::compact_until(self, fits).await;
             if fits(&self.member.state()) {

@@ -52,7 +52,7 @@ impl ImportService {
         });
         let conflict = match self
             .0
-            .propose_validated(self.0.limits(), caller, command.into())
+            .try_propose(self.0.limits(), &caller, &command.into())
             .await?
         {
             Ok(_) => String::new(),

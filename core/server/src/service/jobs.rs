@@ -13,9 +13,7 @@ pub(super) async fn admit(ctx: &Context, cost_bytes: usize) -> Result<(), Status
         // The job itself cannot raise the level, because an older member would propose it unchecked. This
         // command changes nothing else, and raises the level even though it fails without a tree.
         let raise = TreeCommand::Reap { paths: Vec::new() }.into();
-        let _ = ctx
-            .propose_unvalidated(ctx.limits(), Caller::internal(), raise)
-            .await?;
+        let _ = ctx.try_propose(ctx.limits(), &Caller::internal(), &raise).await?;
     }
     Ok(())
 }

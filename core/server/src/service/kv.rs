@@ -28,7 +28,7 @@ impl Kv {
     async fn write(&self, call: &Call, command: Command) -> Result<Done, Status> {
         let done = self
             .ctx
-            .propose_authorized(self.ctx.limits(), call.caller.clone(), command)
+            .propose_authorized(self.ctx.limits(), &call.caller, &command)
             .await?;
         if let Some(mirror) = &self.mirror {
             mirror.wait_for_write(&done.header).await;

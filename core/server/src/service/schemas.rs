@@ -49,11 +49,7 @@ impl SchemaService {
                 }),
                 checked_revision,
             });
-            match self
-                .0
-                .propose_unvalidated(self.0.limits(), caller.clone(), set)
-                .await?
-            {
+            match self.0.try_propose(self.0.limits(), &caller, &set).await? {
                 Err(CommandError::ValuesChanged) => {}
                 applied => return applied.map(|_| ()).map_err(errors::of_command),
             }

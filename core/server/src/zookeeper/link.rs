@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use cfgstore_store::State;
 use cfgstore_store::tree::{TreeEvent, TreeView};
 use cfgstore_zookeeper::WatchEvent;
 
+use super::charge::Charge;
+use super::convert;
 use super::end::End;
 use super::identity::Identity;
 use super::sessions::Liveness;
-use super::{convert, transport};
 use crate::context::Context;
-use crate::net::budget::Share;
 
 /// Maximum size of the events that wait for one client.
 const MAX_EVENT_BYTES: usize = 16 << 20;
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     /// Encoded events that are not in the connection's output yet.
     events: Vec<u8>,
     event_count: u64,
-    event_share: Arc<Share>,
+    event_charge: Charge,
     end: Option<End>,
     waker: Waker,
 }
@@ -66,7 +66,7 @@ impl Link {
                 is_closing: false,
                 events: Vec::new(),
                 event_count: 0,
-                event_share: ctx.zookeeper.response_budget.share(Arc::default()),
+                event_charge: Charge::new(&ctx.zookeeper.response_budget),
                 end: None,
                 waker: Waker::noop().clone(),
             }),
@@ -129,9 +129,7 @@ impl Shared {
         }
         event.encode(zxid, &mut self.events);
         self.event_count += 1;
-        if self.events.len() > MAX_EVENT_BYTES
-            || transport::charge(&self.event_share, self.events.len()).is_err()
-        {
+        if self.events.len() > MAX_EVENT_BYTES || self.event_charge.set(self.events.len()).is_err() {
             self.close(End::EventsLost);
             self.take_events();
         }
@@ -142,8 +140,7 @@ impl Shared {
         if self.events.is_empty() {
             return None;
         }
-        // Releasing bytes never fails.
-        let _ = self.event_share.hold(0);
+        self.event_charge.release();
         Some((
             std::mem::take(&mut self.events),
             std::mem::take(&mut self.event_count),

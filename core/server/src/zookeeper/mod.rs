@@ -7,6 +7,7 @@
 //! The background work reaches each connection through its [`link`]. The [`hub`] matches the tree's events with
 //! the [`watches`], and [`sessions`] renews the leases. These two modules state the rules for order and expiry.
 
+mod charge;
 mod connection;
 mod convert;
 mod end;

@@ -17,10 +17,11 @@ use bytes::{Buf, BytesMut};
 use cfgstore_zookeeper::{LENGTH_BYTES, frame_length};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::charge::Charge;
 use super::end::End;
 use super::link::Link;
 use crate::context::Context;
-use crate::net::budget::{MemoryBudget, Share};
+use crate::net::budget::MemoryBudget;
 use crate::net::connection::Connection as Socket;
 
 /// The size of one read. No further request is served while the output has this size.
@@ -33,17 +34,6 @@ const READ_AHEAD_AFTER: Duration = Duration::from_millis(300);
 const AHEAD_BYTES: usize = ANONYMOUS_CHUNK_BYTES;
 /// An empty buffer keeps at most this capacity.
 const IDLE_BYTES: usize = 512;
-/// Buffers up to this size need no budget, so small requests work while other clients exhaust it.
-const FREE_BYTES: usize = 8 << 10;
-
-/// Charges a buffer of this size to a budget.
-pub(super) fn charge(share: &Share, bytes: usize) -> Result<(), End> {
-    let bytes = bytes.saturating_sub(FREE_BYTES);
-    if bytes == share.held() {
-        return Ok(());
-    }
-    share.hold(bytes).map_err(|_| End::Memory)
-}
 
 /// Whether new events are sent while a connection waits.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,10 +54,10 @@ pub(super) struct Transport<'a> {
     ahead: Vec<u8>,
     /// Whether the allocation of `input` has outgrown [`IDLE_BYTES`].
     is_input_large: bool,
-    input_share: Arc<Share>,
+    input_charge: Charge,
     output: Vec<u8>,
     written_bytes: usize,
-    output_share: Arc<Share>,
+    output_charge: Charge,
     last_read: Instant,
     /// The arrival of the newest request, until a renewal of the session covers it. Nothing is sent before.
     uncovered: Option<Instant>,
@@ -91,10 +81,10 @@ impl<'a> Transport<'a> {
             input: BytesMut::new(),
             ahead: Vec::new(),
             is_input_large: false,
-            input_share: requests.share(Arc::default()),
+            input_charge: Charge::new(requests),
             output: Vec::new(),
             written_bytes: 0,
-            output_share: ctx.zookeeper.response_budget.share(Arc::default()),
+            output_charge: Charge::new(&ctx.zookeeper.response_budget),
             last_read: Instant::now(),
             uncovered: None,
             outstanding: 0,
@@ -156,10 +146,10 @@ impl<'a> Transport<'a> {
 
     /// Sends output and events until more input has arrived.
     pub async fn receive(&mut self) -> Result<(), End> {
-        if self.is_input_large && self.input.len() < self.input_share.held().max(IDLE_BYTES) {
+        if self.is_input_large && self.input.len() < self.input_charge.held_bytes().max(IDLE_BYTES) {
             self.input = BytesMut::from(&self.input[..]);
             self.is_input_large = self.input.len() > IDLE_BYTES;
-            charge(&self.input_share, self.input.len())?;
+            self.input_charge.set(self.input.len())?;
         }
         poll_fn(|cx| {
             // Newer requests need newer renewals, and could delay the waiting responses indefinitely. A single
@@ -241,7 +231,7 @@ impl<'a> Transport<'a> {
         self.last_read = Instant::now();
         self.input.extend_from_slice(read.filled());
         self.is_input_large |= self.input.len() > IDLE_BYTES;
-        Poll::Ready(charge(&self.input_share, self.input.len()))
+        Poll::Ready(self.input_charge.set(self.input.len()))
     }
 
     fn poll_send(&mut self, cx: &mut task::Context<'_>, events: Events) -> Poll<Result<(), End>> {
@@ -254,7 +244,7 @@ impl<'a> Transport<'a> {
             Some(_) => Poll::Pending,
             None => self.poll_write(cx, events)?,
         };
-        charge(&self.output_share, self.output.len())?;
+        self.output_charge.set(self.output.len())?;
         sent.map(Ok)
     }
 

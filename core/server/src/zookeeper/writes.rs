@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use cfgstore_store::tree::{OpFailure, OpOutcome, TreeCommand, TreeError, TreeWrite};
+use cfgstore_store::tree::{Op, OpFailure, OpOutcome, TreeCommand, TreeError, TreeWrite};
 use cfgstore_store::{Command, CommandError, Outcome};
 use cfgstore_zookeeper::{ErrorCode, OpResult, Response, Write};
 
@@ -29,55 +29,35 @@ impl Group {
     }
 }
 
-/// What the response and the audit log need to know of a request.
+/// What the response needs to know of a request besides its command.
 struct Pending {
     xid: i32,
     is_multi: bool,
-    ops: Vec<PendingOp>,
+    /// The sorted indexes of the creations whose results include a `Stat`.
+    with_stat: Vec<usize>,
 }
 
-struct PendingOp {
-    name: &'static str,
-    path: Box<str>,
-    with_stat: bool,
-}
-
-impl PendingOp {
-    fn new(write: &Write<'_>) -> PendingOp {
-        let (name, path) = match *write {
-            Write::Create(ref create) => ("create", create.path),
-            Write::Delete { path, .. } => ("delete", path),
-            Write::SetData { path, .. } => ("setData", path),
-            Write::SetAcl { path, .. } => ("setACL", path),
-            Write::Check { path, .. } => ("check", path),
-        };
-        PendingOp {
-            name,
-            path: path.into(),
-            with_stat: matches!(write, Write::Create(create) if create.with_stat),
-        }
-    }
-
-    fn result<'a>(&self, outcome: &'a OpOutcome) -> OpResult<'a> {
+impl Pending {
+    fn result<'a>(&self, index: usize, outcome: &'a OpOutcome) -> OpResult<'a> {
         match outcome {
             OpOutcome::Create { path, stat } => OpResult::Created {
                 path,
-                stat: self.with_stat.then(|| convert::stat(*stat)),
+                stat: self
+                    .with_stat
+                    .binary_search(&index)
+                    .is_ok()
+                    .then(|| convert::stat(*stat)),
             },
             OpOutcome::Delete => OpResult::Deleted,
             OpOutcome::SetData(stat) | OpOutcome::SetAcl(stat) => OpResult::DataSet(convert::stat(*stat)),
             OpOutcome::Check => OpResult::Checked,
         }
     }
-}
 
-impl Pending {
     fn success<'a>(&self, outcomes: &'a [OpOutcome]) -> Response<'a> {
-        let mut results = self
-            .ops
-            .iter()
+        let mut results = (0..)
             .zip(outcomes)
-            .map(|(op, outcome)| op.result(outcome));
+            .map(|(index, outcome)| self.result(index, outcome));
         if self.is_multi {
             return Response::Multi(results.collect());
         }
@@ -92,11 +72,11 @@ impl Pending {
         }
     }
 
-    fn failure(&self, failed: usize, error: ErrorCode) -> Result<Response<'static>, ErrorCode> {
-        if !self.is_multi || self.ops.is_empty() {
+    fn failure(&self, ops: &[Op], failed: usize, error: ErrorCode) -> Result<Response<'static>, ErrorCode> {
+        if !self.is_multi || ops.is_empty() {
             return Err(error);
         }
-        let results = (0..self.ops.len()).map(|index| match index.cmp(&failed) {
+        let results = (0..ops.len()).map(|index| match index.cmp(&failed) {
             Ordering::Less => OpResult::RolledBack,
             Ordering::Equal => OpResult::Failed(error),
             Ordering::Greater => OpResult::Failed(ErrorCode::RuntimeInconsistency),
@@ -115,9 +95,15 @@ impl Connection<'_> {
             ids: self.identity.ids().clone(),
             ops: writes.iter().map(|write| convert::op(write, session)).collect(),
         };
-        let ops = writes.iter().map(PendingOp::new).collect();
+        let with_stat = (0..writes.len())
+            .filter(|&index| matches!(&writes[index], Write::Create(create) if create.with_stat))
+            .collect();
         self.group.commands.push(TreeCommand::Write(write).into());
-        self.group.requests.push(Pending { xid, is_multi, ops });
+        self.group.requests.push(Pending {
+            xid,
+            is_multi,
+            with_stat,
+        });
         self.group.bytes += bytes;
     }
 
@@ -130,10 +116,10 @@ impl Connection<'_> {
         let Group {
             commands, requests, ..
         } = std::mem::take(&mut self.group);
-        let proposal = Box::pin(self.ctx.propose_in_order(self.identity.caller(), commands));
+        let proposal = Box::pin(self.ctx.propose_tree_writes(self.identity.caller(), &commands));
         let results = self.transport.during(Events::Send, proposal).await?;
         let results = results.map_err(|status| End::cluster(status.message()))?;
-        for (request, result) in requests.iter().zip(results) {
+        for ((request, command), result) in requests.iter().zip(&commands).zip(results) {
             let (index, error) = match result {
                 Ok(Outcome::Tree(outcome)) => {
                     self.zxid = self.zxid.max(outcome.zxid);
@@ -149,12 +135,25 @@ impl Connection<'_> {
                 Ok(_) => return Err(End::cluster("the outcome does not match the command")),
                 Err(error) => (0, refusal(error)?),
             };
-            if let (ErrorCode::NoAuth, Some(op)) = (error, request.ops.get(index)) {
-                self.identity.audit_refusal(self.ctx, op.name, &op.path);
+            let ops = command.tree_ops();
+            if let (ErrorCode::NoAuth, Some(op)) = (error, ops.get(index)) {
+                let (name, path) = describe(op);
+                self.identity.audit_refusal(self.ctx, name, path);
             }
-            self.respond(request.xid, request.failure(index, error));
+            self.respond(request.xid, request.failure(ops, index, error));
         }
         Ok(())
+    }
+}
+
+/// Returns the name and the path of an operation, for the audit log.
+fn describe(op: &Op) -> (&'static str, &str) {
+    match op {
+        Op::Create(create) => ("create", &create.path),
+        Op::Delete { path, .. } => ("delete", path),
+        Op::SetData { path, .. } => ("setData", path),
+        Op::SetAcl { path, .. } => ("setACL", path),
+        Op::Check { path, .. } => ("check", path),
     }
 }
 

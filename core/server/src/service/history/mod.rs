@@ -135,7 +135,7 @@ impl HistoryService {
             self.ctx.check_quota(edit.cost_bytes()).await?;
             let done = self
                 .ctx
-                .propose_authorized(edit::LIMITS, caller.clone(), edit.command())
+                .propose_authorized(edit::LIMITS, &caller, &edit.command())
                 .await;
             let done = match done {
                 // The keys or schemas changed after planning, so nothing was applied.

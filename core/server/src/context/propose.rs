@@ -1,0 +1,162 @@
+//! The path by which the commands of all protocols are proposed.
+//!
+//! Rare steps are boxed, because every write would otherwise carry and copy their futures.
+
+use std::borrow::Cow;
+use std::slice;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use cfgstore_replica::{Applied, ProposeError};
+use cfgstore_store::tree::TreeError;
+use cfgstore_store::{Caller, CheckLimits, Command, CommandError, Outcome};
+use tonic::Status;
+
+use super::{Context, Done, MAX_PROPOSAL_ATTEMPTS};
+use crate::{auth, errors, trace};
+
+impl Context {
+    /// Checks `command` against permissions, limits and schemas, proposes it, and waits until it is applied.
+    pub async fn propose(&self, caller: Caller, command: Command) -> Result<Done, Status> {
+        self.authorize(&caller, &command).await?;
+        self.propose_authorized(self.limits(), &caller, &command).await
+    }
+
+    /// Like [`propose`](Context::propose), for a command that undoes what the server did for `caller`. It also
+    /// succeeds if the caller has lost its rights since.
+    pub async fn propose_cleanup(&self, caller: Caller, command: Command) -> Result<Done, Status> {
+        let is_permitted = self.member.state().authorize(&caller, &command).is_ok();
+        let caller = if is_permitted { caller } else { Caller::internal() };
+        self.propose_authorized(self.limits(), &caller, &command).await
+    }
+
+    /// Checks the permissions for `command` in advance, so that a refused caller causes no validation, alarm or
+    /// log entry. The store checks them again when it applies the command.
+    pub async fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
+        self.permit(|state| {
+            if auth::check(state, caller, |access| Ok(access.is_root()))? {
+                return Ok(());
+            }
+            // The limits bound the work of the permission check.
+            cfgstore_store::check(command, &self.limits()).map_err(errors::of_command)?;
+            state.authorize(caller, command).map_err(errors::of_auth)
+        })
+        .await
+    }
+
+    /// Like [`propose`](Context::propose), for a command whose permissions were already checked. Commands that
+    /// the server built itself may have other limits.
+    pub async fn propose_authorized(
+        &self,
+        limits: CheckLimits,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<Done, Status> {
+        self.try_propose(limits, caller, command)
+            .await?
+            .map_err(errors::of_command)
+    }
+
+    /// Like [`propose_authorized`](Context::propose_authorized). The inner error comes from the store.
+    pub async fn try_propose(
+        &self,
+        limits: CheckLimits,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<Result<Done, CommandError>, Status> {
+        let applied = self
+            .propose_in_order(limits, caller, slice::from_ref(command))
+            .await?;
+        let applied = applied.map_err(|error| self.refusal(error))?.pop();
+        let applied = applied.expect("each command has a result");
+        if let Some(applying) = applied.applying {
+            trace::event("committed", || applying.start);
+            trace::event("applied", || applying.end);
+        }
+        Ok(applied.result.map(|outcome| Done {
+            outcome,
+            header: self.header_of_term(applied.revision, applied.term),
+        }))
+    }
+
+    /// Checks authorized commands against limits and schemas, and proposes them in one log entry. If there are
+    /// several, each must [have puts](Command::has_puts), so that a change of the schemas refuses all of them.
+    pub(super) async fn propose_in_order(
+        &self,
+        limits: CheckLimits,
+        caller: &Caller,
+        commands: &[Command],
+    ) -> Result<Result<Vec<Applied>, ProposeError>, Status> {
+        for command in commands {
+            cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
+        }
+        let mut attempts = 0;
+        loop {
+            let validated = if self.member.state().schema_revision() == 0 {
+                Cow::Borrowed(commands)
+            } else {
+                Cow::Owned(Box::pin(self.validated(commands)).await?)
+            };
+            trace::event("proposed", Instant::now);
+            let applied = self.member.propose_in_order(caller, &validated).await;
+            attempts += 1;
+            let results = applied.as_deref().unwrap_or_default();
+            for _ in results.iter().filter(|applied| violates_schema(applied)) {
+                self.metrics.schema_refusals.fetch_add(1, Relaxed);
+            }
+            // If the schemas have changed even in the last attempt, the client can safely retry.
+            if attempts == MAX_PROPOSAL_ATTEMPTS || !results.iter().any(has_outdated_schemas) {
+                return Ok(applied);
+            }
+        }
+    }
+
+    /// Validates all commands against the same schemas.
+    async fn validated(&self, commands: &[Command]) -> Result<Vec<Command>, Status> {
+        let state = self.member.state();
+        let mut validated = Vec::with_capacity(commands.len());
+        for command in commands {
+            if !validated.is_empty() {
+                // Each validation may occupy this thread for a millisecond.
+                tokio::task::yield_now().await;
+            }
+            validated.push(self.validator.validated(&state, command.clone()).await?);
+        }
+        Ok(validated)
+    }
+
+    pub(super) fn refusal(&self, error: ProposeError) -> Status {
+        match error {
+            ProposeError::Timeout { .. } if !self.is_connected() => errors::timed_out_unconnected(),
+            error => errors::of_propose(error),
+        }
+    }
+
+    /// Returns whether the members needed for a write are reachable: a majority if this member leads,
+    /// otherwise the leader.
+    fn is_connected(&self) -> bool {
+        let status = self.member.status();
+        let peers = self.member.stats().peers;
+        match status.leader_id {
+            _ if status.is_leader => {
+                let reached = 1 + peers.iter().filter(|peer| peer.active).count();
+                2 * reached > 1 + peers.len()
+            }
+            Some(leader) => !peers.iter().any(|peer| peer.id == leader && !peer.active),
+            None => true,
+        }
+    }
+}
+
+fn has_outdated_schemas(applied: &Applied) -> bool {
+    matches!(applied.result, Err(CommandError::SchemasChanged { .. }))
+}
+
+fn violates_schema(applied: &Applied) -> bool {
+    match &applied.result {
+        Ok(Outcome::Tree(outcome)) => {
+            matches!(outcome.result, Err(failure) if failure.error == TreeError::SchemaViolation)
+        }
+        result => matches!(result, Err(CommandError::SchemaViolation { .. })),
+    }
+}
