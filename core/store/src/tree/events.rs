@@ -10,7 +10,7 @@ use super::path::as_text;
 use crate::key::Key;
 use crate::map::Map;
 
-/// Events are kept until the later ones have this size.
+/// Events are kept at least until the later ones have this size.
 const KEPT_BYTES: usize = 4 << 20;
 /// A generation of events is full at this size. A small one is cheap to append to and to free.
 const GENERATION_BYTES: usize = 16 << 10;
@@ -104,13 +104,23 @@ impl EventLog {
         let full = std::mem::take(&mut self.newest);
         self.full_bytes += full.size_bytes;
         self.full.insert(full.last_revision, full);
-        self.drop_while(|log, oldest| log.full_bytes - oldest.size_bytes >= KEPT_BYTES);
+        // The largest generation does not count. Otherwise one large revision would displace the events just
+        // before it, which may not be delivered yet.
+        self.drop_while(|log| log.full_bytes - log.largest_bytes() >= KEPT_BYTES);
     }
 
-    /// Drops the oldest full generation while it meets a condition.
-    fn drop_while(&mut self, condition: impl Fn(&EventLog, &Generation) -> bool) {
+    fn largest_bytes(&self) -> usize {
+        self.full
+            .iter()
+            .map(|(_, generation)| generation.size_bytes)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Drops the oldest full generation while the log meets a condition.
+    fn drop_while(&mut self, condition: impl Fn(&EventLog) -> bool) {
         while let Some((&revision, oldest)) = self.full.iter().next()
-            && condition(self, oldest)
+            && condition(self)
         {
             self.full_bytes -= oldest.size_bytes;
             self.full.remove(&revision);
@@ -127,8 +137,7 @@ impl EventLog {
         if is_due(&self.newest) {
             *self = EventLog::starting_after(self.newest.last_revision);
         }
-        // A full generation of that size has displaced all earlier ones.
-        self.drop_while(|_, oldest| is_due(oldest));
+        self.drop_while(|log| log.full.iter().any(|(_, generation)| is_due(generation)));
     }
 
     pub fn after(&self, revision: i64) -> Result<impl Iterator<Item = &TreeEvent> + Clone, EventsLost> {
@@ -171,6 +180,27 @@ mod tests {
             log.after(last - revisions_in(KEPT_BYTES + 3 * GENERATION_BYTES))
                 .is_err()
         );
+    }
+
+    #[test]
+    fn a_large_revision_leaves_the_events_around_it() {
+        let mut log = EventLog::starting_after(0);
+        let push = |log: &mut EventLog, revision: i64, bytes: usize| {
+            (0..bytes / EVENT_COST_BYTES).for_each(|_| log.push(revision, event(revision)));
+        };
+        push(&mut log, 1, GENERATION_BYTES);
+        push(&mut log, 2, 2 * KEPT_BYTES);
+        (3..=5).for_each(|revision| push(&mut log, revision, GENERATION_BYTES));
+        log.drop_oversized(1);
+        assert_eq!(log.complete_after, 0);
+
+        let mut compacted = log.clone();
+        compacted.drop_oversized(5);
+        assert_eq!(compacted.complete_after, 2);
+
+        push(&mut log, 6, 2 * KEPT_BYTES);
+        push(&mut log, 7, GENERATION_BYTES);
+        assert_eq!(log.complete_after, 2);
     }
 
     #[test]
