@@ -146,8 +146,10 @@ impl<E: Entry> Branch<E> {
         if at > 0 && self.join_if(at - 1, Child::has_room_for) {
             at -= 1;
         }
-        let least = insert_or_split(Arc::make_mut(&mut self.least), at + 1, least);
-        let children = insert_or_split(&mut self.children, at + 1, end)?;
+        // The two parts stay siblings. Otherwise each key of a descending run between them would get its own leaf.
+        let kept = WIDTH - 1;
+        let least = insert_or_split(Arc::make_mut(&mut self.least), at + 1, least, kept);
+        let children = insert_or_split(&mut self.children, at + 1, end, kept)?;
         let least = Arc::new(least?);
         Some(Branch { least, children }.into_subtree())
     }

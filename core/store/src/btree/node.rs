@@ -73,15 +73,16 @@ fn bisect<T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize
     Err(low)
 }
 
-/// Inserts an item. If the list is full, splits it and returns the second part. When appending, the second
-/// part is only the new item, so a map that grows at its end has full nodes.
+/// Inserts an item. If the list is full, splits it and returns the second part. When appending, the first
+/// part keeps `kept` items instead of half, so that a map that grows at its end wastes little space.
 pub(super) fn insert_or_split<T>(
     list: &mut ArrayVec<T, WIDTH>,
     at: usize,
     item: T,
+    kept: usize,
 ) -> Option<ArrayVec<T, WIDTH>> {
     let item = list.try_insert(at, item).err()?.element();
-    let middle = if at == WIDTH { WIDTH } else { WIDTH / 2 };
+    let middle = if at == WIDTH { kept } else { WIDTH / 2 };
     let mut end: ArrayVec<T, WIDTH> = list.drain(middle..).collect();
     if at < middle {
         list.insert(at, item);
@@ -175,7 +176,7 @@ impl<E: Entry> Node<E> {
         match self {
             Node::Leaf(leaf) => match (find::<E, E::Key>(leaf, entry.key()), Arc::make_mut(leaf)) {
                 (Ok(at), leaf) => (Some(std::mem::replace(&mut leaf[at], entry)), None),
-                (Err(at), leaf) => (None, insert_or_split(leaf, at, entry).map(leaf_subtree)),
+                (Err(at), leaf) => (None, insert_or_split(leaf, at, entry, WIDTH).map(leaf_subtree)),
             },
             Node::Branch(branch) => Arc::make_mut(branch).insert(entry),
         }

@@ -201,14 +201,14 @@ fn growth_at_the_end_fills_the_nodes() {
     let Some(Node::Branch(root)) = of_keys(0..KEYS).root else {
         panic!("there are more entries than a leaf holds")
     };
-    assert_eq!(root.children[0].len, WIDTH.pow(3));
+    assert_eq!(root.children[0].len, WIDTH * (WIDTH - 1).pow(2));
 }
 
 #[test]
 fn runs_of_keys_fill_most_leaves() {
     let interleaved = of_keys((0..KEYS).map(|number| number % 4 * KEYS + number / 4));
-    let descending = of_keys((0..WIDTH as u16).chain((WIDTH as u16..KEYS).rev()));
-    for map in [interleaved, descending] {
+    let descending_to = |end: usize| of_keys((0..end as u16).chain((end as u16..KEYS).rev()));
+    for map in [interleaved, descending_to(WIDTH), descending_to(WIDTH * WIDTH)] {
         let slots = count_leaves(map.root.as_ref().unwrap()) * WIDTH;
         assert!(slots < map.len() * 5 / 4, "{slots} slots");
     }
