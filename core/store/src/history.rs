@@ -45,12 +45,26 @@ impl State {
     pub(crate) fn as_of<'a>(&'a self, newest: &'a Record, revision: i64) -> Option<&'a Record> {
         assert!(revision >= self.compact_revision);
         let mut record = newest;
+        // A skip to this number or below goes too far. The records of a run would repeat the same lookup.
+        let mut too_far = 0;
         while record.mod_revision() > revision {
-            record = match self.log.get(record.skip().seq) {
-                Some(skipped_to) if skipped_to.mod_revision() > revision => skipped_to,
+            let skip = record.skip().seq;
+            if skip > too_far && skip != record.prev_seq() {
+                if let Some(target) = self
+                    .log
+                    .get(skip)
+                    .filter(|target| target.mod_revision() > revision)
+                {
+                    record = target;
+                    continue;
+                }
+                too_far = skip;
+            }
+            record = if record.is_creation() {
                 // A missing predecessor is a compacted tombstone, so the key did not exist.
-                _ if record.is_creation() => self.log.get(record.prev_seq())?,
-                _ => self.previous(record)?,
+                self.log.get(record.prev_seq())?
+            } else {
+                self.previous(record)?
             };
         }
         (!record.is_tombstone()).then_some(record)

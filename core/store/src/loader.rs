@@ -227,8 +227,7 @@ impl StateLoader {
             if !is_in_log(&self.header, &self.last) {
                 self.state.log = Log::starting_at(meta.seq);
             }
-            let replaced = next.replaced().cloned();
-            self.state.log.push(next.record, replaced);
+            self.state.log.extend(&[next]);
         }
         self.last = *meta;
         Ok(())

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::ops::RangeBounds;
 
-use crate::btree::{self, BTree, Change, Entry};
+use crate::btree::{self, BTree, Change, Entry, Finder};
 
 /// A [`BTree`] of keys and values.
 #[derive(Clone)]
@@ -66,6 +66,10 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         K: Borrow<Q>,
     {
         self.0.contains_key(key)
+    }
+
+    pub fn finder(&self) -> Finder<'_, (K, V)> {
+        self.0.finder()
     }
 
     /// Inserts an entry and returns the previous value.

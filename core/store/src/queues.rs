@@ -89,7 +89,7 @@ pub(crate) fn is_entry(record: &Record) -> bool {
 }
 
 impl Queues {
-    /// Updates the index for a new record and the live record that it reentries.
+    /// Updates the index for a new record and the live record that it replaces.
     pub fn update(&mut self, record: &Record, replaced: Option<&Record>) {
         match (replaced.filter(|replaced| is_entry(replaced)), is_entry(record)) {
             (Some(replaced), false) => {

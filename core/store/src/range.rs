@@ -2,7 +2,6 @@
 //!
 //! Reads use one ordered map of keys and no secondary index. A prefix is just a range.
 
-use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use crate::check::check_range;
@@ -216,20 +215,24 @@ fn passes_filters(range: &Range, record: &Record) -> bool {
 
 /// Sorts stably, so that ties stay in key order in both directions.
 pub(crate) fn sort(records: &mut [&Record], target: SortTarget, order: SortOrder) {
-    let compare = |a: &&Record, b: &&Record| match target {
-        SortTarget::Key => a.key().cmp(b.key()),
-        SortTarget::Version => a.version().cmp(&b.version()),
-        SortTarget::Create => a.create_revision().cmp(&b.create_revision()),
-        SortTarget::Mod => a.mod_revision().cmp(&b.mod_revision()),
-        SortTarget::Value => a.value().cmp(b.value()),
-    };
-    match order {
-        SortOrder::None | SortOrder::Ascend => records.sort_by(compare),
-        SortOrder::Descend => records.sort_by(|a, b| match compare(a, b) {
-            Ordering::Less => Ordering::Greater,
-            Ordering::Equal => Ordering::Equal,
-            Ordering::Greater => Ordering::Less,
-        }),
+    match target {
+        SortTarget::Key => sort_by_field(records, Record::key, order),
+        SortTarget::Version => sort_by_field(records, Record::version, order),
+        SortTarget::Create => sort_by_field(records, Record::create_revision, order),
+        SortTarget::Mod => sort_by_field(records, Record::mod_revision, order),
+        SortTarget::Value => sort_by_field(records, Record::value, order),
+    }
+}
+
+/// Unpacks the field once per record instead of twice per comparison.
+fn sort_by_field<'a, T: Ord>(records: &mut [&'a Record], field: fn(&'a Record) -> T, order: SortOrder) {
+    let mut pairs: Vec<_> = records.iter().map(|&record| (field(record), record)).collect();
+    pairs.sort_by(|(a, _), (b, _)| match order {
+        SortOrder::None | SortOrder::Ascend => a.cmp(b),
+        SortOrder::Descend => b.cmp(a),
+    });
+    for (slot, (_, record)) in records.iter_mut().zip(pairs) {
+        *slot = record;
     }
 }
 

@@ -220,8 +220,8 @@ impl<'a> Writer<'a> {
         change_log.push(&self.state.live, next, commit, self.state.feature_level);
         for next in next {
             self.state.written.count(&next.record);
-            self.state.log.push(next.record.clone(), next.replaced().cloned());
         }
+        self.state.log.extend(next);
         if let Some(tree) = &mut self.state.tree {
             let tree = Arc::make_mut(tree);
             for NextRecord { record, .. } in next {

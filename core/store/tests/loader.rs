@@ -76,7 +76,7 @@ fn alarms_are_limited() {
     assert_eq!(loader.finish().unwrap().state().alarms(), store.state().alarms());
 }
 
-/// Records 1 to 9, compacted at revision 6: a survivor, an old live record, a tombstone, a transaction.
+/// Records 1 to 9, compacted at revision 6: a replaced put, an old live record, a tombstone, a transaction.
 fn sample() -> Pieces {
     let mut store = Store::new();
     let mut apply = |command| store.apply(0, &Caller::default(), &command).map(|_| ()).unwrap();

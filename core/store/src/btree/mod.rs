@@ -18,6 +18,7 @@ mod update;
 use std::borrow::Borrow;
 use std::ops::{Bound, RangeBounds};
 
+pub(crate) use finder::Finder;
 pub(crate) use iter::Iter;
 use node::Node;
 pub(crate) use update::Change;

@@ -1,6 +1,7 @@
 //! Bulk updates.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::iter::Peekable;
 
 use arrayvec::ArrayVec;
@@ -105,17 +106,16 @@ fn update_leaf<E: Entry, K: Borrow<E::Key>>(
     let mut rest = leaf;
     while let Some((entry, after)) = rest.split_first() {
         // A key at or before an existing entry is also before `end`.
-        match changes.next_if(|change| change.key() <= entry.key()) {
-            Some(change) => {
-                if change.key() == entry.key() {
-                    rest = after;
-                }
-                entries.extend(change.into_entry());
-            }
-            None => {
-                entries.push(entry.clone());
-                rest = after;
-            }
+        let order = changes
+            .peek()
+            .map_or(Ordering::Greater, |change| change.key().cmp(entry.key()));
+        if order.is_le() {
+            entries.extend(changes.next().and_then(Change::into_entry));
+        } else {
+            entries.push(entry.clone());
+        }
+        if order.is_ge() {
+            rest = after;
         }
     }
     while let Some(change) = changes.next_if(|change| change.is_before(end)) {

@@ -20,6 +20,7 @@ mod time;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::btree::Finder;
 use crate::caller::Caller;
 use crate::feature::FeatureLevel;
 use crate::map::Map;
@@ -71,6 +72,12 @@ impl LoggedChange {
     /// exist before, or existed only with a lease.
     pub fn previous_revision(&self) -> i64 {
         self.previous.0
+    }
+
+    /// Returns whether this is the newest change of a deleted key.
+    fn is_last_of(&self, deleted: &mut Finder<'_, Record>) -> bool {
+        let record = &self.record;
+        record.is_tombstone() && deleted.get(record.key()).map(position_of) == Some(position_of(record))
     }
 
     fn cost_bytes(&self) -> u64 {
@@ -176,7 +183,8 @@ impl ChangeLog {
     pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Commit, level: FeatureLevel) {
         let changes: Vec<LoggedChange> = next
             .iter()
-            .filter_map(|next| self.next_change(next, commit, level))
+            .zip(self.newest_before(next))
+            .filter_map(|(next, newest)| self.next_change(next, newest, commit, level))
             .collect();
         if changes.is_empty() {
             return;
@@ -189,20 +197,31 @@ impl ChangeLog {
         }
     }
 
+    /// Returns the position and ordinal of each key's newest change before `next`.
+    fn newest_before(&self, next: &[NextRecord]) -> Vec<Option<(Position, u32)>> {
+        let (mut changes, mut deleted) = (self.changes.finder(), self.deleted.finder());
+        let newest = next.iter().map(|NextRecord { record, before }| {
+            let entry = before
+                .as_ref()
+                .and_then(|before| changes.get(&position_of(before)));
+            let (position, change) =
+                entry.or_else(|| changes.get(&position_of(deleted.get(record.key())?)))?;
+            Some((*position, change.ordinal))
+        });
+        newest.collect()
+    }
+
     /// Returns the change for a new record, or `None` if its key is not logged.
     fn next_change(
         &mut self,
         next: &NextRecord,
+        newest: Option<(Position, u32)>,
         commit: &Commit,
         level: FeatureLevel,
     ) -> Option<LoggedChange> {
         let NextRecord { record, before } = next;
         let before = before.as_ref();
         let key = record.key();
-        let newest = before
-            .and_then(|before| self.change_of(before))
-            .or_else(|| self.change_of(self.deleted.get(key)?));
-        let newest = newest.map(|newest| (position_of(&newest.record), newest.ordinal));
         if newest.is_none() && is_ephemeral(record, before, level) {
             return None;
         }
@@ -247,19 +266,21 @@ impl ChangeLog {
 
     /// Prunes the oldest changes until the log fits in [`MAX_CHANGE_LOG_BYTES`].
     fn prune_oldest(&mut self) {
-        let changes = self.changes.clone();
+        let (changes, deleted) = (self.changes.clone(), self.deleted.clone());
+        let mut tombstones = deleted.finder();
         let (mut count, mut gone) = (0, Vec::new());
         for (_, change) in changes.iter() {
             if self.size_bytes <= MAX_CHANGE_LOG_BYTES {
                 break;
             }
-            let is_last = self.is_last_of_deleted(change);
+            let is_last = change.is_last_of(&mut tombstones);
             gone.extend(is_last.then_some(&change.record));
             self.account_for_pruned(change, is_last);
             count += 1;
         }
+        // While the clone of a map exists, a removal would copy nodes.
+        drop(deleted);
         self.deleted.remove_all(gone);
-        // While the clone exists, a removal would copy nodes.
         drop(changes);
         self.changes.remove_first(count);
     }
@@ -282,15 +303,8 @@ impl ChangeLog {
 
     /// Returns the newest retained change of a key.
     pub fn newest(&self, live: &Live, key: &[u8]) -> Option<&LoggedChange> {
-        self.change_of(live.get(key).or_else(|| self.deleted.get(key))?)
-    }
-
-    fn change_of(&self, record: &Record) -> Option<&LoggedChange> {
+        let record = live.get(key).or_else(|| self.deleted.get(key))?;
         self.changes.get(&position_of(record))
-    }
-
-    fn is_last_of_deleted(&self, LoggedChange { record, .. }: &LoggedChange) -> bool {
-        record.is_tombstone() && self.deleted.get(record.key()).map(position_of) == Some(position_of(record))
     }
 
     /// Returns the retained changes of a key, newest first.
@@ -339,7 +353,7 @@ impl ChangeLog {
     /// Removes a change and returns the position of its key's previous change.
     fn prune(&mut self, position: Position) -> Option<Position> {
         let change = self.changes.remove(&position)?;
-        let is_last = self.is_last_of_deleted(&change);
+        let is_last = change.is_last_of(&mut self.deleted.finder());
         if is_last {
             self.deleted.remove(change.record.key());
         }

@@ -61,16 +61,22 @@ impl Column {
         Column { chunks, is_counted }
     }
 
-    /// Fills an empty slot.
-    pub fn set(&mut self, seq: u64, record: Record) {
-        let Some(chunk) = self.chunks.get_mut(&(seq / CHUNK)) else {
-            self.chunks.insert(seq / CHUNK, Chunk::default());
-            return self.set(seq, record);
-        };
-        if (self.is_counted)(&record) {
-            chunk.totals += Totals::of(&record);
+    /// Fills empty slots. Ascending numbers need one search per chunk.
+    pub fn fill<'a>(&mut self, records: impl Iterator<Item = (u64, &'a Record)>) {
+        let mut records = records.peekable();
+        while let Some(number) = records.peek().map(|(seq, _)| seq / CHUNK) {
+            let Some(chunk) = self.chunks.get_mut(&number) else {
+                self.chunks.insert(number, Chunk::default());
+                continue;
+            };
+            let slots = Arc::make_mut(&mut chunk.slots);
+            while let Some((seq, record)) = records.next_if(|(seq, _)| seq / CHUNK == number) {
+                if (self.is_counted)(record) {
+                    chunk.totals += Totals::of(record);
+                }
+                slots[(seq % CHUNK) as usize] = Some(record.clone());
+            }
         }
-        Arc::make_mut(&mut chunk.slots)[(seq % CHUNK) as usize] = Some(record);
     }
 
     pub fn get(&self, seq: u64) -> Option<&Record> {
@@ -99,7 +105,7 @@ impl Column {
         if let Some(partial) = self.chunks.remove(&number) {
             for (at, slot) in (number * CHUNK..).zip(partial.slots.iter()) {
                 match slot {
-                    Some(record) if at >= seq => self.set(at, record.clone()),
+                    Some(record) if at >= seq => self.fill(std::iter::once((at, record))),
                     Some(record) if (self.is_counted)(record) => totals += Totals::of(record),
                     _ => {}
                 }

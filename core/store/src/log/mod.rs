@@ -7,6 +7,7 @@
 mod column;
 
 use crate::record::Record;
+use crate::write::NextRecord;
 
 use column::{CHUNK, Column, Slots, Totals};
 
@@ -42,21 +43,25 @@ impl Log {
         self.next_seq
     }
 
-    /// Appends a record and the put that it replaced.
-    pub fn push(&mut self, record: Record, replaced: Option<Record>) {
-        assert_eq!(
-            record.seq(),
-            self.next_seq,
+    /// Appends records, each with the put that it replaced.
+    pub fn extend(&mut self, next: &[NextRecord]) {
+        let numbered = (self.next_seq..).zip(next);
+        assert!(
+            numbered.clone().all(|(seq, next)| next.record.seq() == seq),
             "records are appended in order of their numbers"
         );
-        self.records.set(self.next_seq, record);
-        if let Some(replaced) = replaced {
-            self.replaced.set(self.next_seq, replaced);
-        }
-        self.next_seq += 1;
+        self.records
+            .fill(numbered.clone().map(|(seq, next)| (seq, &next.record)));
+        self.replaced
+            .fill(numbered.filter_map(|(seq, next)| Some((seq, next.replaced()?))));
+        self.next_seq += next.len() as u64;
     }
 
     pub fn get(&self, seq: u64) -> Option<&Record> {
+        // Many links are 0 or lead to compacted records, and need no search.
+        if seq < self.first_seq {
+            return None;
+        }
         self.records.get(seq)
     }
 
@@ -157,6 +162,14 @@ mod tests {
         Record::new(b"k", b"", &meta, Skip::default(), None)
     }
 
+    fn append(log: &mut Log, seqs: std::ops::Range<u64>) {
+        let next = seqs.map(|seq| NextRecord {
+            record: record(seq),
+            before: Some(record(seq - 1)),
+        });
+        log.extend(&Vec::from_iter(next));
+    }
+
     /// Asserts that `log` contains exactly the records `first..next`.
     fn assert_holds(log: &Log, first: u64, next: u64) {
         assert_eq!((log.first_seq(), log.next_seq()), (first, next));
@@ -177,13 +190,13 @@ mod tests {
         for end in [start, start + 1, start + 3, start + CHUNK, start + 2 * CHUNK + 5] {
             for cut in start - 1..=end + 1 {
                 let mut log = Log::starting_at(start);
-                (start..end).for_each(|seq| log.push(record(seq), Some(record(seq - 1))));
+                append(&mut log, start..end);
                 let before = log.clone();
                 let discarded = log.compact(cut as i64 * 10 - 1);
                 let first = cut.clamp(start, end);
                 assert_eq!(discarded.count, first - start);
                 assert_holds(&log, first, end);
-                (end..end + CHUNK + 1).for_each(|seq| log.push(record(seq), Some(record(seq - 1))));
+                append(&mut log, end..end + CHUNK + 1);
                 assert_holds(&log, first, end + CHUNK + 1);
                 assert_eq!(log.compact(end as i64 * 10 - 1).count, end - first);
                 assert_holds(&log, end, end + CHUNK + 1);
@@ -196,7 +209,7 @@ mod tests {
     fn a_revision_is_found_between_records() {
         let mut log = Log::starting_at(5);
         assert_eq!(log.seq_at_revision(1), 5);
-        (5..100).for_each(|seq| log.push(record(seq), Some(record(seq - 1))));
+        append(&mut log, 5..100);
         assert_eq!(log.seq_at_revision(-1), 5);
         assert_eq!(log.seq_at_revision(500), 50);
         assert_eq!(log.seq_at_revision(501), 51);

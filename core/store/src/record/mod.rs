@@ -145,7 +145,7 @@ impl Record {
         bytes[1..].split_at(usize::from(bytes[0] & KEY_LENGTH_BITS))
     }
 
-    #[inline]
+    #[inline(always)]
     fn number(&self, field: Field) -> u64 {
         packed::number(self.parts().1, field as usize)
     }

@@ -23,8 +23,8 @@ pub(super) fn pack(numbers: [u64; COUNT], out: &mut Vec<u8>) {
     out.extend_from_slice(&bytes[..end]);
 }
 
-/// Returns one of the numbers at the start of `packed`.
-#[inline]
+/// Returns one of the numbers at the start of `packed`. Inlining turns the masks into constants.
+#[inline(always)]
 pub(super) fn number(packed: &[u8], index: usize) -> u64 {
     let length = (lengths(packed) >> (4 * index)) & 0xf;
     // A read beyond the number could touch a further cache line.
@@ -38,11 +38,10 @@ pub(super) fn rest(packed: &[u8]) -> &[u8] {
     &packed[end_of(packed, COUNT - 1)..]
 }
 
+/// Returns a word whose low bits are the lengths.
 #[inline]
 fn lengths(packed: &[u8]) -> u64 {
-    let mut word = [0; 8];
-    word[..LENGTHS_BYTES].copy_from_slice(&packed[..LENGTHS_BYTES]);
-    u64::from_le_bytes(word)
+    u64::from_le_bytes(*packed.first_chunk().expect("the first number is padded"))
 }
 
 #[inline]
