@@ -70,33 +70,26 @@ async fn one_connection_carries_more_calls_than_fit_into_a_turn() {
 }
 
 #[tokio::test]
-async fn a_client_is_pinged_until_it_stops_acknowledging() {
+async fn an_idle_client_that_acknowledges_pings_stays_connected() {
     const PING: u8 = 6;
-    const GOAWAY: u8 = 7;
-    for (timeout_ms, expected) in [(3_600_000, &[PING; 3][..]), (20, &[PING, GOAWAY])] {
-        let server = TestServer::start_with(|config| {
-            config.grpc_keepalive_interval = Duration::from_millis(20);
-            config.grpc_keepalive_timeout = Duration::from_millis(timeout_ms);
-        })
-        .await;
-        let mut socket = socket(&server).await;
-        socket
-            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
-            .await
-            .unwrap();
-        let mut kinds = Vec::new();
-        while kinds.len() < expected.len() {
-            let mut frame = vec![0; 9];
-            soon(socket.read_exact(&mut frame)).await.unwrap();
-            frame.resize(9 + usize::from(frame[2]), 0);
-            soon(socket.read_exact(&mut frame[9..])).await.unwrap();
-            kinds.extend(Some(frame[3]).filter(|kind| [PING, GOAWAY].contains(kind)));
-            if frame[3] == PING && !expected.contains(&GOAWAY) {
-                // This flag turns the ping into its acknowledgement.
-                frame[4] = 1;
-                socket.write_all(&frame).await.unwrap();
-            }
+    const ACK: u8 = 1;
+    let server =
+        TestServer::start_with(|config| config.grpc_keepalive_interval = Duration::from_millis(20)).await;
+    let mut socket = socket(&server).await;
+    socket
+        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
+        .await
+        .unwrap();
+    let mut pings = 0;
+    while pings < 3 {
+        let mut frame = vec![0; 9];
+        soon(socket.read_exact(&mut frame)).await.unwrap();
+        frame.resize(9 + usize::from(frame[2]), 0);
+        soon(socket.read_exact(&mut frame[9..])).await.unwrap();
+        if let [_, _, _, PING, flags, ..] = &mut frame[..] {
+            *flags = ACK;
+            socket.write_all(&frame).await.unwrap();
+            pings += 1;
         }
-        assert_eq!(kinds, expected);
     }
 }

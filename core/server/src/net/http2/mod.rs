@@ -11,18 +11,23 @@ mod streams;
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Poll, ready};
 
+use bytes::Bytes;
 use futures_util::FutureExt;
-use h2::Reason;
+use h2::server::SendResponse;
+use h2::{Reason, RecvStream};
 use tokio::task::coop;
 use tonic::body::Body;
+use tonic::codegen::http::Request;
 
+use crate::net::caller::Peer;
 use crate::net::connection::Connection;
 use crate::net::endpoint::Endpoint;
 pub(super) use keepalive::LastRead;
 use receive::RequestBody;
-use streams::Streams;
+use streams::{Serving, Streams};
 
 /// The flow control window of the connection and of each stream.
 const WINDOW_BYTES: u32 = 1 << 20;
@@ -35,7 +40,7 @@ const MAX_UNSENT_BYTES: usize = 400 << 10;
 /// is asked to open no further streams.
 pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Result<(), h2::Error> {
     let config = endpoint.role.config();
-    let peer = &connection.peer().into();
+    let peer = &Arc::new(connection.peer());
     // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
     // acknowledge pings between calls, so they would lose their connections and locks.
     let last_read = connection.ip().map(|_| connection.track_reads());
@@ -65,16 +70,10 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
                 http2.graceful_shutdown();
             }
             while let Poll::Ready(accepted) = http2.poll_accept(cx) {
-                let Some((request, mut sender)) = accepted.transpose()? else {
+                let Some((request, sender)) = accepted.transpose()? else {
                     return Poll::Ready(Ok(()));
                 };
-                let (mut head, body) = request.into_parts();
-                streams.add(Box::pin(async move {
-                    let response = pin!(endpoint.respond(&mut head, Body::new(RequestBody(body)), peer));
-                    if let Err(error) = send::respond(&mut sender, response).await {
-                        tracing::debug!(%error, "a stream ended before its response was complete");
-                    }
-                }));
+                streams.add(serve_stream(endpoint, peer, request, sender));
             }
             if unresponsive.poll_unpin(cx).is_ready() {
                 // The socket may never accept the last frame, so there is only one attempt to write it.
@@ -88,4 +87,26 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
         }
     })
     .await
+}
+
+/// Responds to one request. A reset of the stream cancels it.
+fn serve_stream<'a>(
+    endpoint: &'a Endpoint,
+    peer: &'a Arc<Peer>,
+    request: Request<RecvStream>,
+    mut sender: SendResponse<Bytes>,
+) -> Serving<'a> {
+    let (mut head, body) = request.into_parts();
+    Box::pin(async move {
+        let (response, _permit) = {
+            let mut responding = pin!(endpoint.respond(&mut head, Body::new(RequestBody(body)), peer));
+            poll_fn(|cx| send::unless_reset(responding.poll_unpin(cx), || sender.poll_reset(cx))).await?
+        };
+        // The response may last for days, and the headers can refer to the connection's read buffer.
+        drop(head);
+        match send::head(&mut sender, response)? {
+            Some((stream, body)) => send::body(stream, body).await,
+            None => Ok(()),
+        }
+    })
 }

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http_body::{Body as _, Frame};
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_LENGTH, DATE};
 use tonic::codegen::http::{HeaderMap, Response};
@@ -20,25 +19,22 @@ use crate::grpc;
 /// before their first check.
 const UNCHECKED_BYTES: usize = 1_024;
 
-/// Waits for a response and sends it, holding its permit until then. Fails as soon as the client resets the stream.
-pub(super) async fn respond(
+/// Sends the head of a response. Returns its stream and its body, unless the body is empty.
+pub(super) fn head(
     sender: &mut SendResponse<Bytes>,
-    mut response: Pin<&mut impl Future<Output = (Response<Body>, Option<OwnedSemaphorePermit>)>>,
-) -> Result<(), h2::Error> {
-    let (mut stream, mut body, _permit) = {
-        let (response, permit) =
-            poll_fn(|cx| unless_reset(response.as_mut().poll(cx), || sender.poll_reset(cx))).await?;
-        let (mut head, body) = response.into_parts();
-        if !grpc::is_grpc(&head.headers) {
-            add_http_headers(&mut head.headers, &body);
-        }
-        let is_empty = body.is_end_stream();
-        let stream = sender.send_response(Response::from_parts(head, ()), is_empty)?;
-        if is_empty {
-            return Ok(());
-        }
-        (stream, body, permit)
-    };
+    response: Response<Body>,
+) -> Result<Option<(SendStream<Bytes>, Body)>, h2::Error> {
+    let (mut head, body) = response.into_parts();
+    if !grpc::is_grpc(&head.headers) {
+        add_http_headers(&mut head.headers, &body);
+    }
+    let is_empty = body.is_end_stream();
+    let stream = sender.send_response(Response::from_parts(head, ()), is_empty)?;
+    Ok((!is_empty).then_some((stream, body)))
+}
+
+/// Sends the body of a response. Fails as soon as the client resets the stream.
+pub(super) async fn body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), h2::Error> {
     let mut unchecked_bytes = 0;
     loop {
         let next = poll_fn(|cx| unless_reset(Pin::new(&mut body).poll_frame(cx), || stream.poll_reset(cx)));
@@ -63,7 +59,7 @@ pub(super) async fn respond(
 }
 
 /// Returns `polled`, or an error if it is pending and the stream was reset.
-fn unless_reset<T>(
+pub(super) fn unless_reset<T>(
     polled: Poll<T>,
     poll_reset: impl FnOnce() -> Poll<Result<Reason, h2::Error>>,
 ) -> Poll<Result<T, h2::Error>> {

@@ -15,6 +15,9 @@ use cfgstore_common::IgnorePoison;
 use futures_util::future::BoxFuture;
 use tokio::task::coop;
 
+/// The future that serves one stream.
+pub(super) type Serving<'a> = BoxFuture<'a, Result<(), h2::Error>>;
+
 /// The futures of the open streams.
 #[derive(Default)]
 pub(super) struct Streams<'a> {
@@ -28,7 +31,7 @@ pub(super) struct Streams<'a> {
 
 /// A slot keeps its waker when it is reused. A late wakeup then causes one needless poll.
 struct Slot<'a> {
-    future: Option<BoxFuture<'a, ()>>,
+    future: Option<Serving<'a>>,
     signal: Arc<Signal>,
     waker: Waker,
 }
@@ -67,7 +70,7 @@ impl Wake for Signal {
 
 impl<'a> Streams<'a> {
     /// Adds a stream, which is first polled in the next round.
-    pub fn add(&mut self, future: BoxFuture<'a, ()>) {
+    pub fn add(&mut self, future: Serving<'a>) {
         let slot = self.vacant.pop().unwrap_or(self.slots.len());
         if slot == self.slots.len() {
             let signal = Arc::new(Signal {
@@ -108,10 +111,13 @@ impl<'a> Streams<'a> {
             let Some(future) = &mut slot.future else { continue };
             // A panic ends only its own stream, which is reset when the future is dropped.
             let poll = AssertUnwindSafe(|| future.as_mut().poll(&mut Context::from_waker(&slot.waker)));
-            if !matches!(catch_unwind(poll), Ok(Poll::Pending)) {
-                slot.future = None;
-                self.vacant.push(index);
+            match catch_unwind(poll) {
+                Ok(Poll::Pending) => continue,
+                Ok(Poll::Ready(Err(error))) => tracing::debug!(%error, "a response was not completed"),
+                Ok(Poll::Ready(Ok(()))) | Err(_) => {}
             }
+            slot.future = None;
+            self.vacant.push(index);
         }
         Poll::Ready(())
     }
@@ -141,7 +147,7 @@ mod tests {
         for _ in 0..3 {
             let (sender, receiver) = oneshot::channel::<()>();
             streams.add(Box::pin(async { panic!("injected") }));
-            streams.add(receiver.map(drop).boxed());
+            streams.add(receiver.map(|_| Ok(())).boxed());
             run_round(&mut streams).await;
             assert_eq!(streams.vacant.len(), 1);
             tokio::spawn(async { drop(sender) });
