@@ -30,7 +30,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = FILES.map(|file| Path::new(ROOT).join(file));
     let descriptors = protox::compile(files, [ROOT])?;
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
-    std::fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
+    // Only the generated code needs the comments and their positions. Decoded, they would occupy megabytes.
+    let mut embedded = descriptors.clone();
+    for file in &mut embedded.file {
+        file.source_code_info = None;
+    }
+    std::fs::write(out.join("descriptors.bin"), embedded.encode_to_vec())?;
     tonic_prost_build::configure()
         // Keys and values share the buffer they arrived in instead of being copied out of it.
         .bytes(".")
