@@ -3,10 +3,13 @@
 //! Reads use the state whose events were dispatched last, and wait while a dispatch is in progress. A client
 //! therefore receives an event before any response that shows its change, every read after an event shows the
 //! change, and a watch misses nothing after the read that registered it.
+//!
+//! The hub keeps that state alive only for requests that wait. Otherwise the applier frees it, which is cheaper
+//! because it has just copied the same memory.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
@@ -34,6 +37,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Hub {
     table: Mutex<Table>,
     dispatched: Notify,
+    /// Each request that waits for a view holds a clone.
+    waiting: Arc<()>,
     last_warning: Mutex<Option<Instant>>,
     pub(super) renewals: Renewals,
     /// The memory for unsent output and the threads for large reads. The other protocols have their own, because
@@ -43,8 +48,8 @@ pub(crate) struct Hub {
 }
 
 struct Table {
-    /// The state whose events are all queued. It is `None` during a dispatch and without a listener.
-    state: Option<Arc<State>>,
+    /// The state whose events are all queued. It is absent only during or shortly before a dispatch.
+    state: Weak<State>,
     watches: Watches,
     links: HashMap<LinkId, Arc<Link>>,
 }
@@ -81,11 +86,12 @@ impl Hub {
     pub fn new(config: &Config) -> Hub {
         Hub {
             table: Mutex::new(Table {
-                state: None,
+                state: Weak::new(),
                 watches: Watches::new(config.max_watches),
                 links: HashMap::new(),
             }),
             dispatched: Notify::new(),
+            waiting: Arc::default(),
             last_warning: Mutex::new(None),
             renewals: Renewals::default(),
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
@@ -152,7 +158,7 @@ impl Hub {
     /// Returns the view if it has reached `min_zxid` and the newest users and roles that this member knows of.
     pub(super) fn try_view(&self, member: &Member, min_zxid: i64) -> Option<View<'_>> {
         let table = self.lock();
-        let state = table.state.clone()?;
+        let state = table.state.upgrade()?;
         let zxid = state.tree()?.zxid();
         let is_current = zxid >= min_zxid
             && Arc::ptr_eq(state.auth(), member.state().auth())
@@ -162,6 +168,7 @@ impl Hub {
 
     /// Waits until [`try_view`](Hub::try_view) succeeds.
     pub(super) async fn view(&self, member: &Member, min_zxid: i64) -> View<'_> {
+        let _waiting = self.waiting.clone();
         loop {
             let dispatched = self.dispatched.notified();
             if let Some(view) = self.try_view(member, min_zxid) {
@@ -174,23 +181,28 @@ impl Hub {
     /// Follows the member's state until the task is aborted.
     pub(super) async fn dispatch(&self, member: &Member) {
         let mut applied = member.applied_index();
+        let mut revision = None;
+        let mut kept: Option<Arc<State>> = None;
         loop {
             let state = member.state();
-            let previous = self.lock().state.take();
-            let mut has_yielded = false;
-            if let (Some(previous), Some(tree)) = (previous, state.tree()) {
-                let outcome = self.dispatch_after(previous.revision(), tree).await;
-                has_yielded = outcome == Dispatch::InSlices;
-                // After a snapshot or a compaction, this may be the last reference to much memory.
-                if outcome == Dispatch::Lost
-                    || previous.size_bytes() > state.size_bytes() + LARGE_RELEASE_BYTES
-                {
-                    tokio::task::spawn_blocking(move || drop(previous));
-                }
+            self.lock().state = Weak::new();
+            let outcome = match (revision.replace(state.revision()), state.tree()) {
+                (Some(previous), Some(tree)) => self.dispatch_after(previous, tree).await,
+                _ => Dispatch::AtOnce,
+            };
+            self.lock().state = Arc::downgrade(&state);
+            // After a snapshot or a compaction, this may be the last reference to much memory.
+            if let Some(previous) = kept.take()
+                && (outcome == Dispatch::Lost
+                    || previous.size_bytes() > state.size_bytes() + LARGE_RELEASE_BYTES)
+            {
+                tokio::task::spawn_blocking(move || drop(previous));
             }
-            self.lock().state = Some(state);
+            // A waiting request could starve if each state were freed before its turn. A long dispatch may have
+            // outlasted all other references.
+            kept = (Arc::strong_count(&self.waiting) > 1 || outcome != Dispatch::AtOnce).then_some(state);
             self.dispatched.notify_waiters();
-            if has_yielded {
+            if outcome == Dispatch::InSlices {
                 // The waiting reads get their turn before the next dispatch begins.
                 yield_now().await;
             }
