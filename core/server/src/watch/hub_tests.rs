@@ -549,7 +549,8 @@ fn an_interest_is_woken_only_by_changes_in_its_range() {
 
 #[test]
 fn an_idle_hub_ignores_writes_and_resumes_without_missing_one() {
-    let subscribers: [fn(&Hub) -> Box<dyn Send>; 3] = [
+    type Subscribe = fn(&Hub) -> Box<dyn Send>;
+    let subscribers: [Subscribe; 3] = [
         |hub| Box::new(hub.admit().unwrap()),
         |hub| Box::new(hub.interest(b"k", b"").unwrap()),
         |hub| Box::new(hub.deletion(&"k".into())),

@@ -3,15 +3,17 @@
 use super::node::{Node, find};
 use super::{BTree, Entry};
 
+/// Two bounds with no entry strictly between them. `None` is the start or the end of the tree.
+type Gap<'a, K> = (Option<&'a K>, Option<&'a K>);
+
 /// A cursor that continues from its previous lookup. Lookups in key order then take one or two comparisons,
 /// whether they find an entry or not. Other lookups cost little more than [`BTree::get`].
 pub(crate) struct Finder<'a, E: Entry> {
     tree: &'a BTree<E>,
     /// The entries that follow the previous key in its leaf.
     rest: &'a [E],
-    /// The bounds around the last key that was missing: the tree has no entry strictly between them. An inner
-    /// `None` is the start or the end of the tree.
-    gap: Option<(Option<&'a E::Key>, Option<&'a E::Key>)>,
+    /// The gap around the last key that was missing.
+    gap: Option<Gap<'a, E::Key>>,
 }
 
 impl<E: Entry> BTree<E> {
