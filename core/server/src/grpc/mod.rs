@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::header::CONTENT_TYPE;
 use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, Response};
+use tonic::{Code, Status};
 
 use crate::metrics::Calls;
 use crate::net::caller::Peer;
@@ -69,6 +69,17 @@ impl Server {
             running.end_with(&mut response);
         }
         response
+    }
+
+    /// Counts a request that the transport has refused, and returns the refusal.
+    pub fn refuse(&self, row: Option<usize>, mut body: Body, refusal: Response<Body>) -> Response<Body> {
+        if let Some(row) = row {
+            // A refusal without a gRPC status is meant for a browser.
+            let code = Status::from_header_map(refusal.headers())
+                .map_or(Code::PermissionDenied, |status| status.code());
+            self.calls.start(row, &mut body).end(code);
+        }
+        refusal
     }
 }
 

@@ -27,16 +27,11 @@ impl Endpoint {
         body: Body,
         peer: &Arc<Peer>,
     ) -> (Response<Body>, Option<OwnedSemaphorePermit>) {
-        // Over TLS a browser uses HTTP/2, so a page can post a gRPC message as if it were a form.
-        if head.headers.contains_key(ORIGIN)
-            && let Some(refusal) = http::refuse_origin(&head.headers, &self.role.config().cors)
-        {
-            return (refusal, None);
-        }
-        let Ok(permit) = peer.streams.clone().map(Semaphore::try_acquire_owned).transpose() else {
-            return (http::too_many_streams(&head.headers), None);
-        };
         let row = rpc::row_of(head.uri.path());
+        let permit = match self.admit(head, peer) {
+            Ok(permit) => permit,
+            Err(refusal) => return (self.grpc.refuse(row, body, *refusal), None),
+        };
         // A call of an unknown method needs a gRPC status, not an HTTP error.
         if row.is_some() || grpc::is_grpc(&head.headers) {
             return (self.grpc.call(row, head, body, peer).await, permit);
@@ -45,5 +40,21 @@ impl Endpoint {
         // Boxing keeps this large future out of every gRPC call.
         let response = Box::pin(self.http.respond(Request::from_parts(head.clone(), body)));
         (response.await, permit)
+    }
+
+    /// Returns the permit for a request, or the response that refuses it.
+    fn admit(
+        &self,
+        head: &request::Parts,
+        peer: &Peer,
+    ) -> Result<Option<OwnedSemaphorePermit>, Box<Response<Body>>> {
+        // Over TLS a browser uses HTTP/2, so a page can post a gRPC message as if it were a form.
+        if head.headers.contains_key(ORIGIN)
+            && let Some(refusal) = http::refuse_origin(&head.headers, &self.role.config().cors)
+        {
+            return Err(Box::new(refusal));
+        }
+        let permit = peer.streams.clone().map(Semaphore::try_acquire_owned).transpose();
+        permit.map_err(|_| Box::new(http::too_many_streams(&head.headers)))
     }
 }

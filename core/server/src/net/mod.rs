@@ -36,3 +36,6 @@ pub(crate) mod routes;
 pub(crate) mod slots;
 mod socket;
 mod zookeeper;
+
+/// Unread responses up to this size are bounded only by the limits on streams. Larger ones also have a time limit.
+pub(crate) const SMALL_DATA_BYTES: usize = 16 << 10;

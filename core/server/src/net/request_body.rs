@@ -38,7 +38,7 @@ struct Arriving {
 }
 
 impl<B> Counted<B> {
-    /// Wraps a unary request. Its bytes are charged until the share is dropped.
+    /// Wraps a request of one message. Its bytes are charged until the share is dropped.
     pub fn new(body: B, share: Arc<Share>) -> Counted<B> {
         Counted {
             body,
@@ -47,7 +47,7 @@ impl<B> Counted<B> {
         }
     }
 
-    /// Wraps a long-running request. Each message is charged until it is complete, and must be complete
+    /// Wraps a stream of requests. Each message is charged until it is complete, and must be complete
     /// within `timeout`.
     pub fn message_by_message(body: B, share: Arc<Share>, timeout: Duration) -> Counted<B> {
         let arriving = Arriving {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::request::Parts;
@@ -76,18 +77,23 @@ impl Gate {
         // The request is charged to the budget until the service responds.
         let share =
             auth::request_budget(&self.ctx, Some(call), &self.request_budget).share(peer.requests.clone());
-        let body = match call.rpc.long_running {
-            true => Counted::message_by_message(body, share, CALL_TIMEOUT),
-            false => Counted::new(body, share),
-        };
         let (method, max_message_bytes) = self.methods[row];
-        let mut reader = Reader::new(headers, body, max_message_bytes)?;
         let serving = match method {
             Method::OneRequest(serve) => {
-                serve(&self.services, reader.single().await?, call.clone(), peer.clone())
+                let mut reader = Reader::new(headers, Counted::new(body, share.clone()), max_message_bytes)?;
+                let message = match call.rpc.long_running {
+                    // Such a call has no deadline that would end an unfinished request.
+                    true => Box::pin(timeout(CALL_TIMEOUT, reader.single()))
+                        .await
+                        .map_err(|_| errors::call_timed_out(CALL_TIMEOUT))??,
+                    false => reader.single().await?,
+                };
+                serve(&self.services, message, call.clone(), peer.clone())
             }
             Method::RequestStream(serve) => {
-                serve(&self.services, reader.into_stream(), call.clone(), peer.clone())
+                let body = Counted::message_by_message(body, share, CALL_TIMEOUT);
+                let messages = Reader::new(headers, body, max_message_bytes)?.into_stream();
+                serve(&self.services, messages, call.clone(), peer.clone())
             }
         };
         serving.await
@@ -134,7 +140,10 @@ impl Backend for Gate {
                 Content::Encoded(body) => (body, None),
                 Content::Large(large, encode) => {
                     let reservation = large.reserve(&ctx.response_budget, peer.responses.clone())?;
-                    let message = Box::pin(ctx.short_work.run_when_free(encode)).await?;
+                    let message = match large.needs_worker() {
+                        true => Box::pin(ctx.short_work.run_when_free(encode)).await?,
+                        false => encode(),
+                    };
                     (ResponseBody::Single(Some(message)), Some(reservation))
                 }
             };

@@ -92,7 +92,7 @@ type Serve<T> = fn(&Services, T, Arc<Call>, Arc<Peer>) -> BoxFuture<'_, Result<R
 /// The messages of a response.
 pub(super) enum Content {
     Encoded(ResponseBody),
-    /// A message that must be encoded on a worker thread, once its memory is reserved.
+    /// A message that is encoded once its memory is reserved.
     Large(LargeMessage, Box<dyn FnOnce() -> Bytes + Send>),
 }
 

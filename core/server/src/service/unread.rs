@@ -12,18 +12,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
-use http_body::{Body, Frame, SizeHint};
+use http_body::{Body, Frame};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::Status;
 
 use crate::errors;
+use crate::net::SMALL_DATA_BYTES;
 use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 use crate::net::framing::trailers;
 
 /// Size of each piece. Pieces are copied, so that a pending piece does not keep the whole message in memory.
 const PIECE_BYTES: usize = 64 * 1024;
-/// Responses up to this size are not split, because a connection buffers that much anyway.
+/// Messages of a stream are not split up to this size, because a connection buffers that much anyway. A larger
+/// response is encoded on a worker thread.
 const MAX_WHOLE_BYTES: usize = 4 * PIECE_BYTES;
 /// Minimum rate at which a client must read a large message.
 const MIN_BYTES_PER_SECOND: usize = 256 << 10;
@@ -45,7 +47,12 @@ pub(super) struct Reservation {
 impl LargeMessage {
     /// Returns the extension for a message of this size, or `None` if the message is small.
     pub fn of(bytes: usize, is_read: bool) -> Option<LargeMessage> {
-        (bytes > MAX_WHOLE_BYTES).then_some(LargeMessage { bytes, is_read })
+        (bytes > SMALL_DATA_BYTES).then_some(LargeMessage { bytes, is_read })
+    }
+
+    /// Returns whether encoding the message would delay other clients.
+    pub fn needs_worker(self) -> bool {
+        self.bytes > MAX_WHOLE_BYTES
     }
 
     /// Reserves memory for the message, at most half of the budget.
@@ -195,10 +202,12 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
     }
 
     fn next_piece(&mut self) -> Bytes {
-        if self.rest.len() <= PIECE_BYTES {
-            return std::mem::take(&mut self.rest);
-        }
-        Bytes::copy_from_slice(&self.rest.split_to(PIECE_BYTES))
+        // The last piece takes the rest with it, so that an empty slice does not keep the message either.
+        let piece = match self.rest.len() <= PIECE_BYTES {
+            true => std::mem::take(&mut self.rest),
+            false => self.rest.split_to(PIECE_BYTES),
+        };
+        Bytes::copy_from_slice(&piece)
     }
 }
 
@@ -233,23 +242,6 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for DeadlineBody<B> {
                 *body = small;
                 Poll::Ready(frame)
             }
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            DeadlineBody::Small { body, .. } => body.as_ref().is_none_or(Body::is_end_stream),
-            DeadlineBody::Large(watched) => {
-                let source = watched.source.lock().ignore_poison();
-                source.rest.is_empty() && source.body.as_ref().is_some_and(|(body, _)| body.is_end_stream())
-            }
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            DeadlineBody::Small { body: Some(body), .. } => body.size_hint(),
-            _ => SizeHint::default(),
         }
     }
 }
@@ -319,6 +311,18 @@ mod tests {
             let trailers = next(&mut unread).await.unwrap().into_trailers().unwrap();
             assert_eq!(trailers["grpc-status"], "14");
         }
+    }
+
+    #[tokio::test]
+    async fn no_piece_keeps_the_whole_message_in_memory() {
+        let message: Arc<[u8]> = vec![7; MAX_WHOLE_BYTES + 1].into();
+        let (whole, _) = body(vec![Bytes::from_owner(message.clone())]);
+        let mut unread = DeadlineBody::new(whole, None, None, IDLE_TIMEOUT);
+        let mut pieces = Vec::new();
+        while let Some(piece) = next(&mut unread).await {
+            pieces.push(piece);
+        }
+        assert_eq!((pieces.len(), Arc::strong_count(&message)), (5, 1));
     }
 
     fn take(budget: &MemoryBudget, bytes: usize, is_read: bool) -> Result<Reservation, Status> {

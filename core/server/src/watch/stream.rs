@@ -16,7 +16,7 @@ use futures_util::stream::BoxStream;
 use pb::watch_request::RequestUnion;
 use pb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rand::Rng;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, coop};
 use tokio::time::Interval;
 use tonic::Status;
 
@@ -39,6 +39,9 @@ const NO_WATCH_ID: i64 = -1;
 
 /// Responses that are ready are sent together, until they reach this size.
 const BATCH_BYTES: usize = 32 << 10;
+
+/// The part of a task's budget of 128 operations that one step through history uses.
+const HISTORY_STEP_COST: usize = 8;
 
 /// One stream of watches. Each item consists of complete gRPC messages.
 pub(crate) struct WatchStream {
@@ -362,6 +365,9 @@ impl WatchStream {
         match watch.reader.step(&state, &watch.spec) {
             // The watch keeps its turn, so that a stream holds at most one incomplete response.
             Step::Unfinished => self.behind.push_front(watch_id),
+            // If the client did not read the output, nothing would poll the large response, and no time limit
+            // would apply to it. The step is therefore repeated after the output has left.
+            Step::Large(_) if !self.output.is_empty() => self.behind.push_front(watch_id),
             Step::Large(large) => self.build_large(watch_id, *large),
             Step::Compacted { compact_revision } => {
                 self.watches.remove(&watch_id);
@@ -498,6 +504,11 @@ impl WatchStream {
             let had_request = self.poll_control()?;
             self.turn_of_behind = !self.behind.is_empty() && (!self.turn_of_behind || self.queue.is_empty());
             if self.turn_of_behind {
+                // The transport polls again as soon as it has queued the output, so only the task's budget ends a
+                // run of steps that each produce a response.
+                for _ in 0..HISTORY_STEP_COST {
+                    ready!(coop::poll_proceed(cx)).made_progress();
+                }
                 let before = self.output.len();
                 self.send_history()?;
                 if self.output.len() == before {

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
-use h2::client::SendRequest;
+use futures_util::future::{join_all, select_all};
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{Reason, RecvStream, SendStream};
+use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tonic::codegen::http::{Request, request};
+use tonic::codegen::http::{Request, Response, request};
+use tonic::{Code, Status};
 
-use crate::common::{TestServer, soon};
-use crate::http_client::authority;
+use crate::common::{TestServer, get, soon};
+use crate::http_client::{HttpClient, authority};
 
 async fn socket(server: &TestServer) -> TcpStream {
     TcpStream::connect(authority(&server.server.urls()[0]))
@@ -22,6 +25,41 @@ async fn connect(server: &TestServer) -> SendRequest<Bytes> {
     let (client, connection) = h2::client::handshake(socket(server).await).await.unwrap();
     tokio::spawn(connection);
     client
+}
+
+/// Opens a connection on which the server can send no data.
+async fn connect_without_window(server: &TestServer) -> SendRequest<Bytes> {
+    let handshake = h2::client::Builder::new()
+        .initial_window_size(0)
+        .handshake(socket(server).await);
+    let (client, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    client
+}
+
+/// Starts a call with one message.
+async fn send(
+    client: &SendRequest<Bytes>,
+    path: &str,
+    message: impl Message,
+    is_last: bool,
+) -> (ResponseFuture, SendStream<Bytes>) {
+    let mut client = client.clone().ready().await.unwrap();
+    let (response, mut request) = client.send_request(call(path).body(()).unwrap(), false).unwrap();
+    let length = (message.encoded_len() as u32).to_be_bytes();
+    let framed = [&[0], &length[..], &message.encode_to_vec()].concat();
+    request.send_data(framed.into(), is_last).unwrap();
+    (response, request)
+}
+
+/// Returns the code of a call that failed before its first message.
+fn refusal(response: &Response<RecvStream>) -> Option<Code> {
+    Status::from_header_map(response.headers()).map(|status| status.code())
+}
+
+async fn unread_range(client: &SendRequest<Bytes>) -> Response<RecvStream> {
+    let (response, _) = send(client, "/etcdserverpb.KV/Range", get("k"), true).await;
+    soon(response).await.unwrap()
 }
 
 fn call(path: &str) -> request::Builder {
@@ -92,4 +130,65 @@ async fn an_idle_client_that_acknowledges_pings_stays_connected() {
             pings += 1;
         }
     }
+}
+
+#[tokio::test]
+async fn unfinished_requests_of_long_running_calls_are_charged() {
+    let server = TestServer::start_with(|config| {
+        config.max_request_bytes = 1_000;
+        // The budget is raised to its minimum of four requests.
+        config.max_pending_request_bytes = 0;
+    })
+    .await;
+    let (client, mut responses, mut requests) = (connect(&server).await, Vec::new(), Vec::new());
+    for _ in 0..5 {
+        let (response, request) = send(
+            &client,
+            "/grpc.health.v1.Health/Watch",
+            "x".repeat(512_000),
+            false,
+        )
+        .await;
+        responses.push(response);
+        requests.push(request);
+    }
+    let (first, ..) = soon(select_all(responses)).await;
+    assert_eq!(refusal(&first.unwrap()), Some(Code::ResourceExhausted));
+}
+
+#[tokio::test]
+async fn an_unread_response_keeps_its_stream_and_its_budget() {
+    const REFUSALS: &str = r#"grpc_server_handled_total{grpc_code="ResourceExhausted",grpc_method="Range""#;
+    for (streams, budget_bytes, code) in [
+        (2, 1 << 20, Code::ResourceExhausted),
+        (9, 100_000, Code::Unavailable),
+    ] {
+        let server = TestServer::start_with(|config| {
+            config.max_streams_per_address = Some(streams);
+            config.max_pending_response_bytes = budget_bytes;
+        })
+        .await;
+        server.put("k", &"x".repeat(20_000)).await;
+        let client = connect_without_window(&server).await;
+        let unread = [unread_range(&client).await, unread_range(&client).await];
+        assert_eq!(unread.each_ref().map(refusal), [None; 2]);
+        assert_eq!(refusal(&unread_range(&client).await), Some(code));
+        let page = HttpClient::connect(&server).await.get("/metrics").await.body;
+        let is_counted = page
+            .lines()
+            .any(|line| line.starts_with(REFUSALS) && line.ends_with(" 1"));
+        assert_eq!(is_counted, code == Code::ResourceExhausted);
+    }
+}
+
+#[tokio::test]
+async fn a_response_that_stays_in_the_send_queue_is_reset() {
+    let server =
+        TestServer::start_with(|config| config.unread_response_timeout = Duration::from_millis(50)).await;
+    server.put("k", &"x".repeat(20_000)).await;
+    let client = connect_without_window(&server).await;
+    let (response, mut request) = send(&client, "/etcdserverpb.KV/Range", get("k"), true).await;
+    let reason = soon(std::future::poll_fn(|cx| request.poll_reset(cx))).await;
+    assert_eq!(reason.unwrap(), Reason::INTERNAL_ERROR);
+    drop(response);
 }

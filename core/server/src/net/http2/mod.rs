@@ -105,7 +105,9 @@ fn serve_stream<'a>(
         // The response may last for days, and the headers can refer to the connection's read buffer.
         drop(head);
         match send::head(&mut sender, response)? {
-            Some((stream, body)) => send::body(stream, body).await,
+            Some((stream, body)) => {
+                send::body(stream, body, endpoint.role.config().unread_response_timeout).await
+            }
             None => Ok(()),
         }
     })

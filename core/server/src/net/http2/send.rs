@@ -1,19 +1,23 @@
 //! Sends a response over HTTP/2, as fast as the client reads it.
 
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http_body::{Body as _, Frame};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_LENGTH, DATE};
 use tonic::codegen::http::{HeaderMap, Response};
 
 use crate::grpc;
+use crate::net::SMALL_DATA_BYTES;
 
 /// A response checks whether the client is reading each time it has queued this much. Most responses end
 /// before their first check.
@@ -34,19 +38,22 @@ pub(super) fn head(
 }
 
 /// Sends the body of a response. Fails as soon as the client resets the stream.
-pub(super) async fn body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), h2::Error> {
-    let mut unchecked_bytes = 0;
+///
+/// `h2` queues data for as long as the client does not read. A response with large data therefore ends only when
+/// that data has left, so that it counts towards the limits until then. The client has `unread_timeout` for it.
+pub(super) async fn body(
+    mut stream: SendStream<Bytes>,
+    mut body: Body,
+    unread_timeout: Duration,
+) -> Result<(), h2::Error> {
+    let (mut unchecked_bytes, mut newest_large) = (0, None);
     loop {
         let next = poll_fn(|cx| unless_reset(Pin::new(&mut body).poll_frame(cx), || stream.poll_reset(cx)));
-        let data = match next.await?.map(|frame| frame.map(Frame::into_data)) {
+        let mut data = match next.await?.map(|frame| frame.map(Frame::into_data)) {
             Some(Ok(Ok(data))) => data,
-            Some(Ok(Err(last))) => return stream.send_trailers(last.into_trailers().unwrap_or_default()),
-            None => return stream.send_data(Bytes::new(), true),
-            Some(Err(error)) => {
-                let reason = reason_of(&error);
-                stream.send_reset(reason);
-                return Err(reason.into());
-            }
+            Some(Ok(Err(last))) => break stream.send_trailers(last.into_trailers().unwrap_or_default())?,
+            None => break stream.send_data(Bytes::new(), true)?,
+            Some(Err(error)) => return Err(reset(stream, reason_of(&error))),
         };
         if unchecked_bytes >= UNCHECKED_BYTES {
             stream.reserve_capacity(1);
@@ -54,8 +61,37 @@ pub(super) async fn body(mut stream: SendStream<Bytes>, mut body: Body) -> Resul
             unchecked_bytes = 0;
         }
         unchecked_bytes += data.len();
+        if data.len() > SMALL_DATA_BYTES {
+            let (_alive, freed) = oneshot::channel();
+            (data, newest_large) = (Bytes::from_owner(Queued { data, _alive }), Some(freed));
+        }
         stream.send_data(data, false)?;
     }
+    if let Some(freed) = newest_large
+        && Box::pin(timeout(unread_timeout, freed)).await.is_err()
+    {
+        // Unlike a cancellation, this reason lets gRPC clients retry.
+        return Err(reset(stream, Reason::INTERNAL_ERROR));
+    }
+    Ok(())
+}
+
+/// Data that reports when `h2` has written or discarded it.
+struct Queued {
+    data: Bytes,
+    _alive: oneshot::Sender<Infallible>,
+}
+
+impl AsRef<[u8]> for Queued {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+/// Resets the stream, which discards its queued data.
+fn reset(mut stream: SendStream<Bytes>, reason: Reason) -> h2::Error {
+    stream.send_reset(reason);
+    reason.into()
 }
 
 /// Returns `polled`, or an error if it is pending and the stream was reset.
