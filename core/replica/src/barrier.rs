@@ -225,6 +225,10 @@ impl Barrier {
 impl BarrierTask {
     /// Confirms the read index while this member is `leader`.
     async fn own_index(&self, leader: Leader, witnesses: &mut Witnesses) -> Result<LogId, ReadError> {
+        // A request to a witness also acts as a heartbeat.
+        if self.leadership.has_resigned(leader.term) {
+            return Err(no_leader(None));
+        }
         let raft = self.leadership.raft();
         let confirmed = async {
             let mut progress = raft.metrics();

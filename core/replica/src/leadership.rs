@@ -11,11 +11,14 @@ use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tonic::Status;
 
-use crate::raft::types::Raft;
+use crate::raft::types::{Raft, TypeConfig};
 use crate::stats::Counters;
 
 /// A leader of one term.
@@ -63,21 +66,27 @@ impl Contact {
 #[derive(Clone)]
 pub(crate) struct Leadership {
     raft: Raft,
+    /// Raft's vote and leader. Subscribing for each response would cost more than reading them.
+    server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     own_id: u64,
     contact: Contact,
     /// A leader that is silent for this long is considered lost.
     contact_timeout: Duration,
     suspicion: Arc<Notify>,
+    /// The newest term in which this member has asked another one to take over.
+    resigned_term: Arc<AtomicU64>,
 }
 
 impl Leadership {
     pub(crate) fn new(raft: Raft, own_id: u64, contact: Contact, contact_timeout: Duration) -> Self {
         Self {
+            server: raft.server_metrics(),
             raft,
             own_id,
             contact,
             contact_timeout,
             suspicion: Arc::default(),
+            resigned_term: Arc::default(),
         }
     }
 
@@ -89,10 +98,13 @@ impl Leadership {
         self.own_id
     }
 
+    pub(crate) fn term(&self) -> u64 {
+        self.server.borrow_watched().vote.leader_id.term
+    }
+
     /// Returns the leader of the newest term, even if it is unreachable.
     pub(crate) fn newest(&self) -> Option<Leader> {
-        let receiver = self.raft.server_metrics();
-        let metrics = receiver.borrow_watched();
+        let metrics = self.server.borrow_watched();
         let term = metrics.vote.leader_id.term;
         metrics.current_leader.map(|id| Leader { term, id })
     }
@@ -111,6 +123,21 @@ impl Leadership {
             self.contact.within(self.contact_timeout)
         };
         present.then_some(leader)
+    }
+
+    /// Asks member `to` to take over. Raft then accepts no writes and sends no heartbeats for the rest of the
+    /// term, so a transfer that fails ends with the followers' election timeout.
+    pub(crate) async fn resign(&self, to: u64) -> Result<(), Fatal<TypeConfig>> {
+        if let Some(leader) = self.newest().filter(|leader| leader.id == self.own_id) {
+            self.resigned_term.fetch_max(leader.term, Relaxed);
+            self.raft.trigger().transfer_leader(to).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether this member has resigned in `term`. It must then send nothing that postpones an election.
+    pub(crate) fn has_resigned(&self, term: u64) -> bool {
+        self.resigned_term.load(Relaxed) == term
     }
 
     /// Reports a sign that the leader may have died, which [`crate::failover`] then checks.

@@ -275,7 +275,9 @@ impl Member {
     /// equals the Raft group id unless the cluster was restored from a backup. Cheap enough to call for every
     /// response.
     pub fn cluster_id(&self) -> u64 {
-        self.state().cluster_id(self.0.owner.group_id)
+        self.0
+            .published
+            .inspect(|state| state.cluster_id(self.0.owner.group_id))
     }
 
     /// Subscribes to new revisions. Each is sent after [`Member::state`] contains it, and intermediate
@@ -304,7 +306,7 @@ impl Member {
 
     /// Returns the current Raft term. Cheap enough to call for every response.
     pub fn term(&self) -> u64 {
-        self.0.raft.metrics().borrow_watched().current_term
+        self.0.leadership.term()
     }
 
     /// Returns whether there is a live leader: this member with a responding majority, or another member that

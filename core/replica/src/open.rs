@@ -283,20 +283,20 @@ impl Parts {
             log: self.log.clone(),
             reserve_bytes: (config.max_request_bytes + config.max_batch_bytes) as u64 + (32 << 10),
         };
-        let lead = Coordinator::new(
-            config,
-            raft.clone(),
-            appender.clone(),
-            peers.clone(),
-            self.counters.clone(),
-            space.clone(),
-        );
         let contact = Contact::new();
         let leadership = Leadership::new(
             raft.clone(),
             member_id,
             contact.clone(),
             self.timing.contact_timeout,
+        );
+        let lead = Coordinator::new(
+            config,
+            leadership.clone(),
+            appender.clone(),
+            peers.clone(),
+            self.counters.clone(),
+            space.clone(),
         );
         let failover = Failover {
             leadership: leadership.clone(),

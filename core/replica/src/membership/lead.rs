@@ -17,6 +17,7 @@ use super::Change;
 use super::plan::{ClusterHealth, Plan, plan, promotion};
 use crate::MemberConfig;
 use crate::cluster::MembershipError;
+use crate::leadership::Leadership;
 use crate::peer::link::Peers;
 use crate::peer::removal;
 use crate::proposal::append::Appender;
@@ -40,6 +41,7 @@ const FULL_DISK_GRACE: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Coordinator {
     raft: Raft,
+    leadership: Leadership,
     appender: Appender,
     peers: Peers,
     counters: Arc<Counters>,
@@ -68,14 +70,15 @@ enum StepError {
 impl Coordinator {
     pub(crate) fn new(
         config: &MemberConfig,
-        raft: Raft,
+        leadership: Leadership,
         appender: Appender,
         peers: Peers,
         counters: Arc<Counters>,
         space: LogSpace,
     ) -> Self {
         Self {
-            raft,
+            raft: leadership.raft().clone(),
+            leadership,
             appender,
             peers,
             counters,
@@ -266,8 +269,7 @@ impl Coordinator {
         } else {
             return Err(MembershipError::BadTransferee { id: to });
         }
-        let triggered = self.raft.trigger().transfer_leader(to).await;
-        triggered.map_err(|_| ended.clone())?;
+        self.leadership.resign(to).await.map_err(|_| ended.clone())?;
         loop {
             {
                 let metrics = receiver.borrow_watched();

@@ -73,6 +73,11 @@ impl Published {
         self.0.state.load_full()
     }
 
+    /// Reads the newest state briefly, without the cost of a reference count.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.0.state.load())
+    }
+
     /// Returns the newest state with its log position.
     pub(crate) fn position(&self) -> Position {
         self.lock().clone()

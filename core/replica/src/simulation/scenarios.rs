@@ -159,3 +159,21 @@ fn reads_continue_when_either_follower_stalls() {
         }
     });
 }
+
+#[test]
+fn reads_do_not_postpone_the_election_after_a_failed_transfer() {
+    scenario(|world| {
+        let (leader, term) = (world.leader().unwrap(), highest_term(world));
+        let (member, target) = (world.hosts[leader].member().unwrap(), (leader + 1) % FIRST);
+        let target_id = world.hosts[target].member().unwrap().status().member_id;
+        // The target has every entry, but the request to take over never reaches it.
+        workload::rest(true);
+        world.run(world.now_ms + 3_000);
+        world.kill(target);
+        world.hosts[leader].spawn(async move { drop(member.move_leader(target_id).await) });
+        for _ in 0..100 {
+            reads_within(world, leader, 100);
+        }
+        assert!(highest_term(world) > term, "{}", world.describe());
+    });
+}
