@@ -48,6 +48,7 @@ mod outcome;
 mod queues;
 mod range;
 mod record;
+mod relocate;
 mod rollback;
 mod rules;
 mod snapshot;
@@ -88,6 +89,7 @@ pub use outcome::{
     DeleteRangeOutcome, Outcome, PutOutcome, RangeOutcome, RangeView, TxnOpOutcome, TxnOutcome,
 };
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
+pub use relocate::Relocation;
 pub use rollback::RollbackPlan;
 pub use rules::{
     DeadLetter, MAX_DEAD_LETTERS, MAX_NOTIFICATION_BYTES, MAX_NOTIFICATIONS, MAX_REASON_BYTES,

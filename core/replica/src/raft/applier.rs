@@ -3,6 +3,9 @@
 //! Raft hands over the entries in chunks, and each chunk results in one published state. A worker applies
 //! them, so a slow command cannot delay Raft's heartbeats, elections or appends. The exception is a short chunk
 //! of light commands, which Raft's thread applies itself to save two thread switches.
+//!
+//! When compactions have discarded most of the state, the worker also [relocates](Store::relocate) the rest between
+//! chunks, so that the allocator can return the memory.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{Command, Outcome, State, Store};
+use cfgstore_store::{Command, Outcome, Relocation, State, Store};
 use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
 
@@ -32,6 +35,10 @@ use crate::stats::Counters;
 
 /// Size limit of a chunk that Raft's thread applies itself.
 const INLINE_BYTES: usize = 8 << 10;
+
+/// Records are relocated when the state has lost half of its peak size, and at least this much. The work is
+/// therefore smaller than that of writing the discarded records.
+const RELOCATE_AFTER_BYTES: u64 = 16 << 20;
 
 enum Work {
     /// Applies entries, in their order.
@@ -60,7 +67,7 @@ pub(crate) struct Observers {
 /// fail with an unknown outcome.
 pub(crate) struct Applier {
     tasks: mpsc::UnboundedSender<Task>,
-    /// The lock is never contended, because Raft waits for the result of each task.
+    /// Raft's thread never waits for this lock.
     state: Arc<Mutex<Applying>>,
 }
 
@@ -75,6 +82,8 @@ impl Applier {
             log_id: position.log_id.map(from_wal_id),
             membership: position.membership,
             leader: None,
+            peak_bytes: 0,
+            relocation: None,
             observers,
         }));
         let shared = state.clone();
@@ -89,6 +98,8 @@ impl Applier {
                 };
                 // Raft may have stopped.
                 let _ = done.send(result);
+                // Each task is followed by at least one step, so that constant writes cannot prevent the end.
+                while shared.lock().ignore_poison().relocate() && tasks.is_empty() && !tasks.is_closed() {}
             }
         })?;
         Ok(Applier { tasks: sender, state })
@@ -123,6 +134,9 @@ struct Applying {
     membership: Arc<StoredMembership>,
     /// The leader that the lessor follows.
     leader: Option<Leader>,
+    /// The largest size of the state before a compaction, since the last relocation.
+    peak_bytes: u64,
+    relocation: Option<Relocation>,
     observers: Observers,
 }
 
@@ -193,6 +207,7 @@ impl Applying {
         // The lessor is updated before the state is published, so that every visible lease has a deadline.
         // The state is published before clients get responses, so that they can read their writes.
         self.update_lessor(leader_of(last), &effects.leases);
+        self.plan_relocation(&effects.compacted);
         let published = &self.observers.published;
         let replaced = (!effects.compacted.is_empty()).then(|| (published.state(), effects.compacted));
         published.publish(self.position());
@@ -207,6 +222,31 @@ impl Applying {
                 pending.applied(term, origin, reply);
             }
         }
+    }
+
+    /// Starts a relocation if it is worthwhile after the compaction of these states.
+    fn plan_relocation(&mut self, compacted: &[State]) {
+        let Some(largest_bytes) = compacted.iter().map(State::size_bytes).max() else {
+            return;
+        };
+        self.peak_bytes = self.peak_bytes.max(largest_bytes);
+        let size_bytes = self.store.state().size_bytes();
+        if self.relocation.is_none()
+            && self.peak_bytes.saturating_sub(size_bytes) >= size_bytes.max(RELOCATE_AFTER_BYTES)
+        {
+            (self.peak_bytes, self.relocation) = (0, Some(Relocation::default()));
+        }
+    }
+
+    /// Makes one step of the relocation, if there is one. Returns whether more steps remain.
+    fn relocate(&mut self) -> bool {
+        let Some(from) = self.relocation.take() else {
+            return false;
+        };
+        self.relocation = self.store.relocate(from);
+        // The published state keeps the original records.
+        self.observers.published.publish(self.position());
+        self.relocation.is_some()
     }
 
     /// Adopts the position and any membership of an entry.
@@ -294,7 +334,7 @@ impl Applying {
         let replaced = std::mem::replace(&mut self.store, store);
         self.log_id = Some(from_wal_id(log_id));
         self.membership = Arc::new(membership);
-        self.leader = None;
+        (self.leader, self.peak_bytes, self.relocation) = (None, 0, None);
         self.observers.lessor.follow_another();
         self.observers.published.publish(self.position());
         platform::free(replaced);

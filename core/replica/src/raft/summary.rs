@@ -25,7 +25,8 @@ impl Summary {
     }
 }
 
-/// Returns whether a command visits only the keys that it names, and copies only the values that it carries.
+/// Returns whether a command visits only the keys that it names, and copies only the values that it carries. It
+/// may also prune the change log, whose size limit bounds that work.
 fn is_light(command: &Command) -> bool {
     match command {
         Command::Put(put) => is_light_put(put),

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use cfgstore_proto::cfgstore::v1::AtRequest;
 use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
-use cfgstore_proto::etcdserverpb::CompactionRequest;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
+use cfgstore_proto::etcdserverpb::request_op::Request;
+use cfgstore_proto::etcdserverpb::{CompactionRequest, RequestOp, TxnRequest};
 use tempfile::TempDir;
 
 use crate::common::{eventually, put, soon};
@@ -258,7 +259,7 @@ async fn keeps_serving_when_no_thread_can_be_created() {
 #[tokio::test]
 async fn resident_memory_falls_after_a_compaction() {
     const HISTORY_KIB: usize = 48 << 10;
-    const VALUE_KIB: usize = 32;
+    const PUTS: usize = 100;
     let dir = tempfile::tempdir().unwrap();
     let process = Process::start(&dir, &["--listen-client-urls", "http://127.0.0.1:0"]);
     let resident_kib = || -> usize {
@@ -268,11 +269,20 @@ async fn resident_memory_falls_after_a_compaction() {
     };
     let empty = resident_kib();
     let mut kv = KvClient::connect(process.url().to_owned()).await.unwrap();
-    let request = put("key", &"v".repeat(VALUE_KIB << 10));
-    let mut revision = 0;
-    for _ in 0..HISTORY_KIB / VALUE_KIB {
-        let response = kv.put(request.clone()).await.unwrap().into_inner();
-        revision = response.header.unwrap().revision;
+    let (value, mut revision) = ("v".repeat(500), 0);
+    // In each transaction, one put survives among many that are compacted.
+    for number in 0..2 * HISTORY_KIB / PUTS {
+        let keys = (1..PUTS)
+            .map(|hot| format!("hot/{hot}"))
+            .chain([format!("cold/{number}")]);
+        let puts = keys.map(|key| RequestOp {
+            request: Some(Request::RequestPut(put(&key, &value))),
+        });
+        let txn = TxnRequest {
+            success: puts.collect(),
+            ..Default::default()
+        };
+        revision = kv.txn(txn).await.unwrap().into_inner().header.unwrap().revision;
     }
     assert!(resident_kib() > HISTORY_KIB);
     let compaction = CompactionRequest {

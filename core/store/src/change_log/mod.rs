@@ -314,6 +314,25 @@ impl ChangeLog {
         })
     }
 
+    /// Returns the records of the changes after a position, oldest first.
+    pub fn records_after(&self, position: Position) -> impl Iterator<Item = (Position, &Record)> {
+        let later = self.changes.range((Bound::Excluded(position), Bound::Unbounded));
+        later.map(|(position, change)| (*position, &change.record))
+    }
+
+    /// Replaces a record by its copy, if it is logged.
+    pub fn replace_record(&mut self, copy: Record) {
+        let position = position_of(&copy);
+        // `get_mut` copies shared nodes even for a missing position.
+        if self
+            .changes
+            .get(&position)
+            .is_some_and(|change| change.record == copy)
+        {
+            self.changes.get_mut(&position).expect("the change exists").record = copy;
+        }
+    }
+
     /// Checks the next `count` changes and prunes those that the rules no longer retain.
     fn sweep(&mut self, live: &Live, count: usize) {
         for _ in 0..count {

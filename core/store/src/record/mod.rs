@@ -133,6 +133,14 @@ impl Record {
         Record(ThinArc::from_header_and_slice(long_key, &bytes))
     }
 
+    /// Returns an equal record in a new allocation.
+    pub(crate) fn copy(&self) -> Record {
+        Record(ThinArc::from_header_and_slice(
+            self.long_key().cloned(),
+            &self.0.slice,
+        ))
+    }
+
     #[inline]
     fn long_key(&self) -> Option<&Key> {
         self.0.header.header.as_ref()

@@ -8,7 +8,11 @@ use proptest::sample::select;
 
 /// The names of users and of roles.
 pub const NAMES: [&str; 3] = ["alice", "bob", ROOT];
-pub const KEYS: [&[u8]; 8] = [b"\0", b"a", b"a\0", b"ab", b"b", b"b\xff", b"c", b"\xff"];
+/// The records of this key share it, because it is too long to be repeated in each one.
+const LONG_KEY: &[u8] = &[b'b'; 50];
+pub const KEYS: [&[u8]; 9] = [
+    b"\0", b"a", b"a\0", b"ab", b"b", LONG_KEY, b"b\xff", b"c", b"\xff",
+];
 pub const ENDS: [&[u8]; 9] = [b"", b"", b"\0", b"a", b"a\0", b"b", b"c", b"\xff", b"\xff\xff"];
 const VALUES: [&[u8]; 4] = [b"", b"x", b"y", b"longer"];
 
