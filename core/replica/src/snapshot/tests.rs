@@ -240,7 +240,6 @@ fn a_full_disk_leaves_nothing_behind_and_the_next_attempt_succeeds() {
     assert!(snapshots.write(&position(9)).unwrap().is_some());
 }
 
-/// The log may be purged as soon as a snapshot is written, so a finished snapshot must survive any power cut.
 #[test]
 fn closing_abandons_a_write_and_keeps_the_earlier_snapshot() {
     let disk = SimDisk::default();
@@ -253,6 +252,7 @@ fn closing_abandons_a_write_and_keeps_the_earlier_snapshot() {
     assert_eq!(snapshots.newest().unwrap().log_id, log_id(1));
 }
 
+/// The log may be purged as soon as a snapshot is written, so a finished snapshot must survive any power cut.
 #[test]
 fn a_finished_snapshot_survives_power_cuts_anywhere() {
     let disk = SimDisk::default();

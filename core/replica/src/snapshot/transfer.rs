@@ -338,9 +338,18 @@ impl Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
+        // Removing or closing the file frees its blocks, which takes too long for Raft's thread.
+        let leftover = Leftover(self.snapshots.clone(), std::mem::take(&mut self.path));
+        platform::free((self.file.take(), leftover));
+    }
+}
+
+/// Removes a file when it is dropped.
+struct Leftover(SnapshotDir, PathBuf);
+
+impl Drop for Leftover {
+    fn drop(&mut self) {
         // An installed file has already been renamed. The next start removes any leftover.
-        let _ = self.snapshots.disk().remove(&self.path);
-        // Closing a removed file frees its blocks, which takes too long for Raft's thread.
-        platform::free(self.file.take());
+        let _ = self.0.disk().remove(&self.1);
     }
 }
