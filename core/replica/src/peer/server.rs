@@ -121,6 +121,8 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
         .http2_keepalive_timeout(Some(services.keep_alive))
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_stream_window_size(WINDOW_BYTES)
+        // Each frame costs both members a system call, and the default is smaller than the entry of a busy cluster.
+        .max_frame_size(WINDOW_BYTES / 4)
         .add_service(InterceptedService::new(
             Counting::new(raft, counted.clone()),
             check.clone(),

@@ -79,7 +79,7 @@ async fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
     cluster.end(away).await;
-    let seen = cluster.member(leader).status().applied_index;
+    let seen = cluster.member(leader).status().last_log_index;
     let mut last = 0;
     while cluster.member(leader).status().purged_index <= seen {
         last += 1;
@@ -96,10 +96,14 @@ async fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
         read(cluster.member(away), &format!("k{last}"))
     })
     .await;
-    let received = cluster.member(away).stats().peers;
-    let tries = received
-        .iter()
-        .map(|peer| peer.snapshots_received.succeeded + peer.snapshots_received.failed);
-    assert_eq!(tries.sum::<u64>(), 1);
+    // The member publishes the state before it counts the transfer.
+    let attempts = wait_for("the transfer to be counted", || async {
+        let peers = cluster.member(away).stats().peers;
+        let received = || peers.iter().map(|peer| &peer.snapshots_received);
+        let succeeded: u64 = received().map(|transfers| transfers.succeeded).sum();
+        (succeeded > 0).then(|| succeeded + received().map(|transfers| transfers.failed).sum::<u64>())
+    })
+    .await;
+    assert_eq!(attempts, 1);
     cluster.shutdown().await;
 }

@@ -386,7 +386,7 @@ async fn one_far_behind() -> (Cluster, usize, Load) {
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
     cluster.end(away).await;
-    let seen = cluster.member(leader).status().applied_index;
+    let seen = cluster.member(leader).status().last_log_index;
     let load = Load::start(cluster.running().map(|(_, member)| member.clone()).collect());
     wait_for("the log to be purged", || async {
         let gone = |member: &Member| member.status().purged_index > seen;
