@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures three members of cfgstored beside Debian's etcd, the newest etcd and ZooKeeper, and compares the ratios with
 # their targets. docs/performance.md lists the sections and explains the method.
-# usage: bench-cluster.sh [smoke|short|full] [alone] [SECTION…]
+# usage: bench-cluster.sh [smoke|short|full] [alone|baseline] [SECTION…]
 # CFGSTORE_BUILD_DIR is the directory with a release build of cfgstored (default: build/).
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -10,7 +10,7 @@ CFGSTORE_BUILD_DIR=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
 CFGSTORE_FOREIGN_DIR=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}")
 export CFGSTORE_BUILD_DIR CFGSTORE_FOREIGN_DIR
 
-if [[ " $* " != *" alone "* ]]; then
+if [[ " $* " != *" alone "* && " $* " != *" baseline "* ]]; then
     tests/foreign/zookeeper/fetch.sh zookeeper
     # Like etcd's releases, and unlike the programs of foreign.sh, this build is optimised.
     (cd tests/foreign/etcd && CGO_ENABLED=0 "$root/scripts/go.sh" build -gcflags=all=-dwarf=false -ldflags=-w \

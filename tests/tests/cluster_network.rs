@@ -69,7 +69,7 @@ fn lagging_follower(compact: bool) {
     );
     let options = match kind {
         Kind::Etcd | Kind::NewestEtcd => HEAVY,
-        Kind::Cfgstored => LoadOptions::default(),
+        Kind::Cfgstored | Kind::Baseline => LoadOptions::default(),
     };
     let load = Load::without_watchers(&cluster.endpoints(), options);
     load.wait_for_writes(100);

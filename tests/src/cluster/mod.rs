@@ -26,6 +26,8 @@ use tls::ClusterTls;
 pub enum Kind {
     /// The `cfgstored` that `scripts/build.sh` built.
     Cfgstored,
+    /// The `cfgstored` in `$CFGSTORE_BASELINE_DIR`, with which a benchmark compares a change.
+    Baseline,
     /// The `etcd` of the search path.
     Etcd,
     /// The newest release of etcd, which only `scripts/bench-cluster.sh` builds.
@@ -46,6 +48,11 @@ impl Kind {
     /// Returns the path of the program, or its name in the search path.
     pub fn program(self) -> PathBuf {
         match self {
+            Kind::Baseline => {
+                let directory = std::env::var_os("CFGSTORE_BASELINE_DIR");
+                Path::new(&directory.expect("CFGSTORE_BASELINE_DIR names a directory with a cfgstored"))
+                    .join("cfgstored")
+            }
             Kind::Etcd => PathBuf::from("etcd"),
             Kind::NewestEtcd => crate::host::foreign("etcd/etcd"),
             Kind::Cfgstored => crate::host::build_dir().join("cfgstored"),
@@ -264,10 +271,18 @@ impl Cluster {
     }
 
     /// Sends SIGTERM to a member and waits for it to exit.
+    ///
+    /// # Panics
+    /// Panics if cfgstored does not exit successfully.
     pub fn stop(&mut self, index: usize) {
         let process = self.members[index].process.take().expect("a running member");
         process.signal(libc::SIGTERM);
-        process.wait();
+        let status = process.wait();
+        // etcd raises the signal again.
+        assert!(
+            status.success() || self.kind != Kind::Cfgstored,
+            "the member ended with {status}"
+        );
     }
 
     /// Waits for a member to exit by itself and returns its exit status.

@@ -13,6 +13,11 @@ pub const MANY_CLIENTS: usize = 256;
 /// History is kept, so a fast machine would exceed the default quota.
 pub const FLAGS: &[&str] = &["--quota-backend-bytes=8589934592"];
 
+/// The servers of a run.
+pub const WITH_PEERS: &[Kind] = &[Kind::Cfgstored, Kind::Etcd, Kind::NewestEtcd];
+pub const WITH_BASELINE: &[Kind] = &[Kind::Cfgstored, Kind::Baseline];
+pub const ALONE: &[Kind] = &[Kind::Cfgstored];
+
 pub struct Bench {
     pub plan: &'static Plan,
     /// cfgstored, followed by its peers.
@@ -23,9 +28,7 @@ pub struct Bench {
 }
 
 impl Bench {
-    pub fn new(plan: &'static Plan, has_peers: bool) -> Bench {
-        let all = &[Kind::Cfgstored, Kind::Etcd, Kind::NewestEtcd];
-        let kinds = if has_peers { all } else { &all[..1] };
+    pub fn new(plan: &'static Plan, kinds: &'static [Kind]) -> Bench {
         Bench {
             plan,
             kinds,
@@ -51,11 +54,14 @@ impl Bench {
 }
 
 fn name(kind: Kind) -> String {
-    if kind == Kind::Cfgstored {
-        return "cfgstored".to_owned();
+    match kind {
+        Kind::Cfgstored => "cfgstored".to_owned(),
+        Kind::Baseline => "baseline".to_owned(),
+        Kind::Etcd | Kind::NewestEtcd => {
+            let output = succeed(Command::new(kind.program()).arg("--version"));
+            output.lines().next().expect("a version").replace(" Version:", "")
+        }
     }
-    let output = succeed(Command::new(kind.program()).arg("--version"));
-    output.lines().next().expect("a version").replace(" Version:", "")
 }
 
 pub fn pids(cluster: &Cluster) -> Vec<i32> {

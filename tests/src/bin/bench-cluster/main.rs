@@ -16,11 +16,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use bench::Bench;
+use bench::{ALONE, Bench, WITH_BASELINE, WITH_PEERS};
 use report::Report;
 
 fn main() -> ExitCode {
-    let (mut plan, mut has_peers, mut chosen) = (&plan::SHORT, true, Vec::new());
+    let (mut plan, mut kinds, mut chosen) = (&plan::SHORT, WITH_PEERS, Vec::new());
     for word in std::env::args().skip(1) {
         match (
             word.as_str(),
@@ -29,12 +29,13 @@ fn main() -> ExitCode {
             ("smoke", _) => plan = &plan::SMOKE,
             ("short", _) => plan = &plan::SHORT,
             ("full", _) => plan = &plan::FULL,
-            ("alone", _) => has_peers = false,
+            ("alone", _) => kinds = ALONE,
+            ("baseline", _) => kinds = WITH_BASELINE,
             (_, Some(&section)) => chosen.push(section),
             (_, None) => {
                 let names = sections::ALL.map(|(name, _)| name).join("|");
                 eprintln!(
-                    "unknown mode {word:?}\nusage: bench-cluster [smoke|short|full] [alone] [{names}]…"
+                    "unknown mode {word:?}\nusage: bench-cluster [smoke|short|full] [alone|baseline] [{names}]…"
                 );
                 return ExitCode::FAILURE;
             }
@@ -49,16 +50,12 @@ fn main() -> ExitCode {
         "CPU time and memory are sums over three servers.\n\
          A ratio compares the first column with the best of the others."
     );
-    let (mut report, mut failed, start) = (Report::default(), Vec::new(), Instant::now());
+    let (mut report, mut failed, start) = (Report::new(kinds != WITH_BASELINE), Vec::new(), Instant::now());
     for (name, run) in chosen {
         println!("\n== {name}");
         let begun = Instant::now();
         // The test library reports failures by panicking, and unwinding stops the section's servers.
-        if catch_unwind(AssertUnwindSafe(|| {
-            run(&Bench::new(plan, has_peers), &mut report)
-        }))
-        .is_err()
-        {
+        if catch_unwind(AssertUnwindSafe(|| run(&Bench::new(plan, kinds), &mut report))).is_err() {
             failed.push(name);
         }
         println!("({name} took {} s)", begun.elapsed().as_secs());

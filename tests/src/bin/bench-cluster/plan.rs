@@ -58,7 +58,7 @@ pub const SHORT: Plan = Plan {
 };
 
 pub const FULL: Plan = Plan {
-    note: "Figures are medians of 7 rounds, or of 3 in `keys`, `background` and etcd's failovers.\n\
+    note: "Figures are medians of 7 rounds, or of 5 in `keys`, `background` and etcd's failovers.\n\
            `overwrites` runs once.",
     rounds: 7,
     round: Duration::from_secs(4),
@@ -67,7 +67,7 @@ pub const FULL: Plan = Plan {
     zookeeper_warm_up: 1_000_000,
     keys: 1_000_000,
     snapshot_keys: 1_000_000,
-    long_rounds: 3,
+    long_rounds: 5,
     single_overwrites: true,
     // An idle Go program collects its garbage only every two minutes.
     rest: Duration::from_secs(150),

@@ -38,14 +38,24 @@ impl Goal {
 
 #[derive(Default)]
 pub struct Report {
+    has_targets: bool,
     title: String,
-    met: usize,
+    /// The title of the table of each target that is met.
+    met: Vec<String>,
     missed: Vec<String>,
     /// The titles of the tables that show failed calls.
     with_failures: Vec<String>,
 }
 
 impl Report {
+    /// Without `has_targets`, the report shows only figures and ratios.
+    pub fn new(has_targets: bool) -> Report {
+        Report {
+            has_targets,
+            ..Report::default()
+        }
+    }
+
     /// Starts a table.
     pub fn table(&mut self, title: &str, columns: &[impl AsRef<str>]) {
         self.title = title.to_owned();
@@ -65,13 +75,13 @@ impl Report {
         let ratio = goal
             .ratio(figures)
             .map_or_else(String::new, |ratio| format!("{ratio:>9.3}×"));
-        let Some((target, is_met)) = goal.verdict(figures) else {
+        let Some((target, is_met)) = goal.verdict(figures).filter(|_| self.has_targets) else {
             println!("{ratio}");
             return;
         };
         println!("{ratio}  {target:<8} {}", if is_met { "met" } else { "MISSED" });
         if is_met {
-            self.met += 1;
+            self.met.push(self.title.clone());
         } else {
             self.missed.push(format!(
                 "{}: {label}: {}{ratio}  {target}",
@@ -105,12 +115,18 @@ impl Report {
         );
     }
 
-    /// Prints the number of failed calls of each column, if there are any.
+    /// Prints the number of failed calls of each column, if there are any. A failed call of the first column voids
+    /// the targets of the table, because the figures cover only successful calls.
     pub fn failures(&mut self, counts: impl IntoIterator<Item = u64>) {
         let counts = Vec::from_iter(counts.into_iter().map(|count| count as f64));
         if counts.iter().any(|&count| count > 0.0) {
             self.row("FAILED calls", Goal::Unrated, &counts);
             self.with_failures.push(self.title.clone());
+        }
+        if counts[0] > 0.0 {
+            let void = self.met.extract_if(.., |title| *title == self.title);
+            self.missed
+                .extend(void.map(|title| format!("{title}: a target is void, because calls failed")));
         }
     }
 
@@ -123,12 +139,8 @@ impl Report {
         } else {
             println!("Calls FAILED in: {}", self.with_failures.join("; "));
         }
-        let missed = self.missed.len();
-        println!(
-            "{} of {} targets met, {missed} missed",
-            self.met,
-            self.met + missed
-        );
+        let (met, missed) = (self.met.len(), self.missed.len());
+        println!("{met} of {} targets met, {missed} missed", met + missed);
     }
 }
 
@@ -151,6 +163,17 @@ fn median(mut figures: Vec<f64>) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_failures_of_the_first_column_void_its_targets() {
+        let mut report = Report::new(true);
+        for (title, failures) in [("a", [0, 1]), ("b", [1, 0])] {
+            report.table(title, &["ours", "peer"]);
+            report.row("figure", Goal::Lower(Some(1.0)), &[1.0, 2.0]);
+            report.failures(failures);
+        }
+        assert_eq!((report.met, report.missed.len()), (vec!["a".to_owned()], 1));
+    }
 
     #[test]
     fn targets_refer_to_the_best_peer() {

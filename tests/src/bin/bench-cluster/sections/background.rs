@@ -15,8 +15,8 @@ use crate::wire::Endpoint;
 use crate::{data, rounds, usage};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Members free the compacted history after they respond, so this time counts as part of a compaction.
-const AFTER_COMPACTION: Duration = Duration::from_millis(200);
+/// The threads of cfgstored that serve a put. Its other threads hash and free the compacted history.
+const PUT_THREADS: [&str; 4] = ["cfgstored", "cfgstore-raft", "cfgstore-wal", "cfgstore-apply"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Event {
@@ -120,7 +120,7 @@ fn large_store(bench: &Bench) -> Run {
                 cluster.metric(index, "etcd_debugging_mvcc_compact_revision") >= revision
             });
         }
-        std::thread::sleep(AFTER_COMPACTION);
+        wait_for_background_work(&pids(&cluster));
         timeline.0.push((Event::Compaction, Span::since(begun)));
     });
 
@@ -138,6 +138,20 @@ fn large_store(bench: &Bench) -> Run {
     });
     run.timeline.0.push((Event::Transfer, Span::since(begun)));
     run
+}
+
+/// Waits until the members use their time almost only for puts.
+fn wait_for_background_work(pids: &[i32]) {
+    let background = || {
+        let threads = usage::cpu_by_thread(pids);
+        let puts = PUT_THREADS.iter().filter_map(|name| threads.get(*name)).sum();
+        usage::cpu(pids).saturating_sub(puts)
+    };
+    wait_until("the end of the background work", || {
+        let before = background();
+        std::thread::sleep(POLL_INTERVAL);
+        background().saturating_sub(before) < POLL_INTERVAL / 10
+    });
 }
 
 /// Writes until the leader has purged all of its present log. The state keeps its size.

@@ -12,7 +12,7 @@ use crate::data::{KEYS, random_key, random_value};
 use crate::load::{self, Driver, Limit, Outcome, Span};
 use crate::report::{Goal, Report};
 
-/// Time between two puts, and thus the resolution of the measurement.
+/// Time between two puts. The followers take turns, so the measurement resolves twice this time.
 const INTERVAL: Duration = Duration::from_millis(2);
 /// Time of load before the signal and after the leader's exit. The last puts may take as long.
 const MARGIN: Duration = Duration::from_millis(200);
@@ -68,14 +68,13 @@ fn measure(bench: &Bench, cluster: &mut Cluster, end: End) -> Failover {
     let leader = cluster.leader();
     let mut followers = cluster.endpoints();
     followers.remove(leader);
-    let succeeded = Arc::new(Mutex::new(Vec::<Span>::new()));
+    let succeeded = Arc::new(Mutex::new([Vec::<Span>::new(), Vec::new()]));
     let wait_for_put = |after: Instant| {
-        wait_until("a put to succeed", || {
-            succeeded
-                .lock()
-                .expect("no panic")
-                .last()
-                .is_some_and(|put| put.begun > after)
+        wait_until("a put to succeed at each follower", || {
+            let followers = succeeded.lock().expect("no panic");
+            followers
+                .iter()
+                .all(|puts| puts.last().is_some_and(|put| put.begun > after))
         });
     };
     let writer = Writer {
@@ -92,9 +91,10 @@ fn measure(bench: &Bench, cluster: &mut Cluster, end: End) -> Failover {
     cluster.start_member(leader);
     cluster.wait_serving(leader);
 
-    let later = outcome
-        .succeeded
-        .windows(2)
+    let followers = succeeded.lock().expect("no panic");
+    let later = followers
+        .iter()
+        .flat_map(|puts| puts.windows(2))
         .filter(|pair| pair[1].ended > signalled);
     let pause = later.map(|pair| pair[1].ended - pair[0].ended).max();
     Failover {
@@ -107,8 +107,8 @@ fn measure(bench: &Bench, cluster: &mut Cluster, end: End) -> Failover {
 /// a put that was forwarded to the old leader may get no response for seconds.
 struct Writer {
     followers: Vec<String>,
-    /// In order of completion.
-    succeeded: Arc<Mutex<Vec<Span>>>,
+    /// The puts at each follower, in order of completion.
+    succeeded: Arc<Mutex<[Vec<Span>; MEMBERS - 1]>>,
 }
 
 impl Driver for Writer {
@@ -116,21 +116,19 @@ impl Driver for Writer {
         let clients = Vec::from_iter(self.followers.iter().map(|url| Calls::new(url, TIMEOUT)));
         let (mut puts, mut ticks) = (JoinSet::new(), tokio::time::interval(INTERVAL));
         while !limit.is_reached(puts.len(), ticks.tick().await.into_std()) {
-            let (client, succeeded) = (
-                clients[puts.len() % clients.len()].clone(),
-                self.succeeded.clone(),
-            );
+            let follower = puts.len() % clients.len();
+            let (client, succeeded) = (clients[follower].clone(), self.succeeded.clone());
             puts.spawn(async move {
                 let (key, value) = (random_key(KEYS).to_vec(), random_value().to_vec());
                 let begun = Instant::now();
                 if client.put(key.into(), value.into()).await.is_ok() {
-                    succeeded.lock().expect("no panic").push(Span::since(begun));
+                    succeeded.lock().expect("no panic")[follower].push(Span::since(begun));
                 }
             });
         }
         let started = puts.len();
         let _ = tokio::time::timeout(MARGIN, puts.join_all()).await;
-        let succeeded = self.succeeded.lock().expect("no panic").clone();
+        let succeeded = self.succeeded.lock().expect("no panic").concat();
         Ok(Outcome {
             failed: (started - succeeded.len()) as u64,
             succeeded,

@@ -25,9 +25,10 @@ pub fn run(bench: &Bench, report: &mut Report) {
         &bench.names,
     );
     let mut columns = Vec::from_iter(bench.kinds.iter().map(|_| Vec::new()));
-    for _ in 0..bench.plan.long_rounds {
-        for (&kind, rounds) in bench.kinds.iter().zip(&mut columns) {
-            rounds.push(measure(bench, kind));
+    for round in 0..bench.plan.long_rounds {
+        for turn in 0..columns.len() {
+            let index = (round + turn) % columns.len();
+            columns[index].push(measure(bench, bench.kinds[index]));
         }
     }
     let third = Some(1.0 / 3.0);

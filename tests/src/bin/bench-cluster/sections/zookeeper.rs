@@ -7,11 +7,11 @@
 use std::io;
 use std::time::Instant;
 
-use cfgstore_tests::{Cluster, Ensemble, zookeeper_mode, zookeeper_session};
+use cfgstore_tests::{Cluster, Ensemble, Kind, zookeeper_mode, zookeeper_session};
 use cfgstore_zookeeper::{Client, ClientError, Create, CreateMode, Read, Request, Write};
 use tokio::runtime::Runtime;
 
-use crate::bench::{Bench, MANY_CLIENTS, MEMBERS, pids};
+use crate::bench::{Bench, MANY_CLIENTS, MEMBERS, WITH_PEERS, pids};
 use crate::data::{KEYS, key, random_key, random_value};
 use crate::load::{self, Driver, Limit, Outcome, Span};
 use crate::report::Report;
@@ -29,16 +29,23 @@ enum Operation {
 
 pub fn run(bench: &Bench, report: &mut Report) {
     let Bench { plan, runtime, .. } = bench;
-    let cluster = Cluster::with_zookeeper(MEMBERS, &[]);
-    let ensemble = (bench.kinds.len() > 1).then(|| Ensemble::start(MEMBERS, JAVA_OPTIONS, ""));
-    let addresses = (0..MEMBERS).map(|index| cluster.member(index).zookeeper_address().to_owned());
-    let mut all = vec![Servers::new(addresses.collect(), pids(&cluster))];
-    all.extend(
-        ensemble
-            .iter()
-            .map(|ensemble| Servers::new(ensemble.addresses().to_vec(), ensemble.pids())),
-    );
-    let names = &["cfgstored", "ZooKeeper"][..all.len()];
+    let builds = bench
+        .kinds
+        .iter()
+        .filter(|kind| matches!(kind, Kind::Cfgstored | Kind::Baseline));
+    let clusters =
+        Vec::from_iter(builds.map(|&kind| Cluster::not_started(MEMBERS, kind, &[], None).serve_zookeeper()));
+    let mut names = bench.names[..clusters.len()].to_vec();
+    let mut all = Vec::from_iter(clusters.iter().map(|cluster| {
+        let addresses = (0..MEMBERS).map(|index| cluster.member(index).zookeeper_address().to_owned());
+        Servers::new(addresses.collect(), pids(cluster))
+    }));
+    let ensemble = (bench.kinds == WITH_PEERS).then(|| Ensemble::start(MEMBERS, JAVA_OPTIONS, ""));
+    if let Some(ensemble) = &ensemble {
+        all.push(Servers::new(ensemble.addresses().to_vec(), ensemble.pids()));
+        names.push("ZooKeeper".to_owned());
+    }
+    let names = &names;
 
     let requests = plan.zookeeper_warm_up;
     report.table(&format!("after {requests} writes to {KEYS} nodes"), names);
