@@ -29,14 +29,15 @@ impl State {
     /// Returns the skip for a record whose predecessor is `prev`.
     pub(crate) fn skip_after(&self, prev: Option<&Record>) -> Skip {
         let Some(prev) = prev else { return Skip::default() };
-        let depth = prev.skip().depth.wrapping_add(1);
+        let skip = prev.skip();
+        let depth = skip.depth.wrapping_add(1);
         let seq = match position_in_run(depth) {
             0 => self
                 .log
-                .get(prev.skip().seq)
+                .get(skip.seq)
                 .map_or(prev.seq(), |second| second.skip().seq),
             1 => prev.seq(),
-            _ => prev.skip().seq,
+            _ => skip.seq,
         };
         Skip { depth, seq }
     }

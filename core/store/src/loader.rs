@@ -221,7 +221,11 @@ impl StateLoader {
 
         let record = Record::new(key, value, meta, self.state.skip_after(newest), newest);
         let before = loaded.push(record.clone(), linked);
-        let next = NextRecord { record, before };
+        let next = NextRecord {
+            record,
+            before,
+            live_index: None,
+        };
         self.state.count(&next);
         if is_in_log(&self.header, meta) {
             if !is_in_log(&self.header, &self.last) {

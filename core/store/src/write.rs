@@ -69,13 +69,13 @@ impl<'a> Writer<'a> {
 
     /// Puts a key. The put must have passed `check_put_can_run`.
     pub fn put(&mut self, put: &Put) -> PutOutcome {
-        let before = self.state.newest(&put.key).cloned();
+        let (live_index, before) = self.state.locate(&put.key);
         let prev = before.clone().filter(|record| !record.is_tombstone());
         let kept = |keeps: bool| if keeps { prev.as_ref() } else { None };
         let lease = kept(put.ignore_lease).map_or(put.lease, Record::lease);
         let value = kept(put.ignore_value).map_or(put.value.as_ref(), Record::value);
         let next = self.next_put(0, &put.key, value, lease, before);
-        self.install(&[next]);
+        self.install(&[NextRecord { live_index, ..next }]);
         PutOutcome {
             revision: self.state.revision,
             prev: prev.filter(|_| put.prev_kv),
@@ -98,7 +98,7 @@ impl<'a> Writer<'a> {
     /// updated the tree and taken it out of the state.
     pub fn write_all(&mut self, writes: BTreeMap<Key, Option<(Bytes, i64)>>) {
         self.install_all(writes, |writer, offset, (key, put)| {
-            let before = writer.state.newest(key.as_bytes()).cloned();
+            let (live_index, before) = writer.state.locate(key.as_bytes());
             let tombstone = put.is_none();
             let (value, lease) = put.unwrap_or_default();
             let meta = RecordMeta {
@@ -106,7 +106,8 @@ impl<'a> Writer<'a> {
                 lease,
                 ..RecordMeta::default()
             };
-            writer.next(offset, key.as_bytes(), &value, before, meta)
+            let next = writer.next(offset, key.as_bytes(), &value, before, meta);
+            NextRecord { live_index, ..next }
         });
     }
 
@@ -201,7 +202,11 @@ impl<'a> Writer<'a> {
             self.state.skip_after(before.as_ref()),
             before.as_ref(),
         );
-        NextRecord { record, before }
+        NextRecord {
+            record,
+            before,
+            live_index: None,
+        }
     }
 
     /// Adds records to the state. The keys must be distinct and sorted.
@@ -236,6 +241,8 @@ pub(crate) struct NextRecord {
     pub record: Record,
     /// The key's previous record, live or a tombstone, if it is retained.
     pub before: Option<Record>,
+    /// The index of `before` among the live records, if the search for it has found that.
+    pub live_index: Option<usize>,
 }
 
 impl NextRecord {
@@ -249,6 +256,14 @@ impl State {
     /// Returns the newest record of a key, live or a tombstone, if one is kept.
     pub(crate) fn newest(&self, key: &[u8]) -> Option<&Record> {
         self.live.get(key).or_else(|| self.tombstones.get(key))
+    }
+
+    /// Like [`State::newest`], and also returns the index of a live record.
+    fn locate(&self, key: &[u8]) -> (Option<usize>, Option<Record>) {
+        match self.live.get_indexed(key) {
+            Some((index, live)) => (Some(index), Some(live.clone())),
+            None => (None, self.tombstones.get(key).cloned()),
+        }
     }
 
     /// Adds records with distinct, sorted keys to every index except the log.
@@ -268,9 +283,20 @@ impl State {
                 }
             }
         }
-        self.live.follow(next.iter().map(|next| &next.record), |record| {
-            !record.is_tombstone()
-        });
+        match next {
+            [
+                NextRecord {
+                    record,
+                    live_index: Some(index),
+                    ..
+                },
+            ] if !record.is_tombstone() => {
+                self.live.replace_at(*index, record.clone());
+            }
+            _ => self.live.follow(next.iter().map(|next| &next.record), |record| {
+                !record.is_tombstone()
+            }),
+        }
         let is_or_was_deleted = |next: &&NextRecord| {
             next.record.is_tombstone() || next.before.as_ref().is_some_and(Record::is_tombstone)
         };

@@ -72,6 +72,18 @@ impl<E: Entry> BTree<E> {
         self.root.as_mut()?.get_mut(key)
     }
 
+    /// Returns an entry with its index in key order.
+    pub fn get_indexed(&self, key: &E::Key) -> Option<(usize, &E)> {
+        self.root.as_ref()?.get_indexed(key)
+    }
+
+    /// Replaces the entry at an index by one with the same key. This is cheaper than a search.
+    pub fn replace_at(&mut self, index: usize, entry: E) {
+        let present = self.root.as_mut().expect("the entry exists").at_mut(index);
+        assert!(present.key() == entry.key(), "the index belongs to the key");
+        *present = entry;
+    }
+
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         E::Key: Borrow<Q>,

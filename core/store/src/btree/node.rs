@@ -131,6 +131,31 @@ impl<E: Entry> Node<E> {
         }
     }
 
+    pub fn get_indexed(&self, key: &E::Key) -> Option<(usize, &E)> {
+        let (mut node, mut before) = (self, 0);
+        loop {
+            match node {
+                Node::Leaf(leaf) => return find(leaf, key).ok().map(|at| (before + at, &leaf[at])),
+                Node::Branch(branch) => {
+                    let at = branch.child_of(key);
+                    before += branch.children[..at].iter().map(|child| child.len).sum::<usize>();
+                    node = &branch.children[at].node;
+                }
+            }
+        }
+    }
+
+    /// Returns entry number `index` for a change.
+    pub fn at_mut(&mut self, index: usize) -> &mut E {
+        match self {
+            Node::Leaf(leaf) => &mut Arc::make_mut(leaf)[index],
+            Node::Branch(branch) => {
+                let (at, index) = branch.child_at(index);
+                Arc::make_mut(branch).children[at].node.at_mut(index)
+            }
+        }
+    }
+
     /// Returns the range of entry indexes that have `key`. It is empty if the key is absent.
     pub fn indexes_of<Q: Ord + ?Sized>(&self, key: &Q) -> Range<usize>
     where

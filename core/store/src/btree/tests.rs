@@ -220,3 +220,15 @@ fn inverted_bounds_give_an_empty_range() {
     let (start, end) = (70, 30);
     assert_eq!(map.range(start..end).count(), 0);
 }
+
+#[test]
+fn an_entry_is_replaced_by_its_index_without_changing_earlier_versions() {
+    let mut map = of_keys((0..KEYS).step_by(2));
+    let before = map.clone();
+    for (index, key) in (0..KEYS).step_by(2).enumerate() {
+        assert_eq!(map.get_indexed(&key), Some((index, &(key, 0))));
+        assert_eq!(map.get_indexed(&(key + 1)), None);
+        map.replace_at(index, (key, 1));
+    }
+    assert!(map.iter().all(|(_, value)| *value == 1) && before.iter().all(|(_, value)| *value == 0));
+}

@@ -1,13 +1,12 @@
 //! Lets the commits of one connection share their caller, which is about as large as a typical change.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use crate::caller::Caller;
 use crate::map::Map;
 
-/// Maximum number of cached callers.
-const SLOTS: u64 = 4_096;
+/// Maximum number of cached callers. It is a prime, so that every character of an address affects its slot.
+const SLOTS: u64 = 4_093;
 
 /// The most recent caller of each address. Addresses with the same slot displace each other, which only costs
 /// memory. The cache is not part of the replicated state.
@@ -17,7 +16,10 @@ pub(super) struct RecentCallers(Map<u64, Arc<Caller>>);
 impl RecentCallers {
     /// Returns [`Caller::logged`] in a shared allocation.
     pub fn logged(&mut self, caller: &Caller) -> Arc<Caller> {
-        let slot = BuildHasherDefault::<DefaultHasher>::default().hash_one(&caller.address) % SLOTS;
+        let address = caller.address.as_deref().unwrap_or_default().bytes();
+        let slot = address.fold(0_u64, |hash, byte| {
+            hash.wrapping_mul(10).wrapping_add(byte.into())
+        }) % SLOTS;
         if let Some(recent) = self.0.get(&slot).filter(|recent| caller.is_logged_as(recent)) {
             return recent.clone();
         }

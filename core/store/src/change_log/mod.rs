@@ -200,7 +200,7 @@ impl ChangeLog {
     /// Returns the position and ordinal of each key's newest change before `next`.
     fn newest_before(&self, next: &[NextRecord]) -> Vec<Option<(Position, u32)>> {
         let (mut changes, mut deleted) = (self.changes.finder(), self.deleted.finder());
-        let newest = next.iter().map(|NextRecord { record, before }| {
+        let newest = next.iter().map(|NextRecord { record, before, .. }| {
             let entry = before
                 .as_ref()
                 .and_then(|before| changes.get(&position_of(before)));
@@ -219,7 +219,7 @@ impl ChangeLog {
         commit: &Commit,
         level: FeatureLevel,
     ) -> Option<LoggedChange> {
-        let NextRecord { record, before } = next;
+        let NextRecord { record, before, .. } = next;
         let before = before.as_ref();
         let key = record.key();
         if newest.is_none() && is_ephemeral(record, before, level) {

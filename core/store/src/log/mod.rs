@@ -166,6 +166,7 @@ mod tests {
         let next = seqs.map(|seq| NextRecord {
             record: record(seq),
             before: Some(record(seq - 1)),
+            live_index: None,
         });
         log.extend(&Vec::from_iter(next));
     }
