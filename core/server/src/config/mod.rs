@@ -116,7 +116,7 @@ pub struct Config {
     /// Maximum total size of the requests in progress; further requests are rejected. Default 256 MiB. The
     /// effective limit always fits eight requests of the maximum size. One connection may use half of it.
     pub max_pending_request_bytes: usize,
-    /// Maximum total size of the responses above 16 KiB being sent; further large reads are rejected. Default 512
+    /// Maximum total size of the responses of at least 16 KiB being sent; further large reads are rejected. Default 512
     /// MiB. One connection may use half of it, and no response counts as more than half. ZooKeeper's clients
     /// have a separate budget of this size.
     pub max_pending_response_bytes: usize,

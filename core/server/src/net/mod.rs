@@ -37,5 +37,13 @@ pub(crate) mod slots;
 mod socket;
 mod zookeeper;
 
-/// Unread responses up to this size are bounded only by the limits on streams. Larger ones also have a time limit.
+use std::time::Duration;
+
+/// Unread responses below this size are bounded only by the limits on streams. Others also have a time limit.
 pub(crate) const SMALL_DATA_BYTES: usize = 16 << 10;
+
+/// Returns the time in which a client must read this much, if it may pause for `idle_timeout`.
+pub(crate) fn time_to_read(bytes: usize, idle_timeout: Duration) -> Duration {
+    const MIN_BYTES_PER_SECOND: usize = 256 << 10;
+    idle_timeout + Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64)
+}

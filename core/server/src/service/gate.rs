@@ -140,7 +140,7 @@ impl Backend for Gate {
                 Content::Encoded(body) => (body, None),
                 Content::Large(large, encode) => {
                     let reservation = large.reserve(&ctx.response_budget, peer.responses.clone())?;
-                    let message = match large.needs_worker() {
+                    let message = match large.is_split() {
                         true => Box::pin(ctx.short_work.run_when_free(encode)).await?,
                         false => encode(),
                     };

@@ -18,17 +18,14 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::errors;
-use crate::net::SMALL_DATA_BYTES;
 use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 use crate::net::framing::trailers;
+use crate::net::{SMALL_DATA_BYTES, time_to_read};
 
 /// Size of each piece. Pieces are copied, so that a pending piece does not keep the whole message in memory.
 const PIECE_BYTES: usize = 64 * 1024;
-/// Messages of a stream are not split up to this size, because a connection buffers that much anyway. A larger
-/// response is encoded on a worker thread.
+/// Responses up to this size are not split, because a connection buffers that much anyway.
 const MAX_WHOLE_BYTES: usize = 4 * PIECE_BYTES;
-/// Minimum rate at which a client must read a large message.
-const MIN_BYTES_PER_SECOND: usize = 256 << 10;
 
 /// A response extension that announces a large message before it is encoded.
 #[derive(Clone, Copy, Debug)]
@@ -47,11 +44,11 @@ pub(super) struct Reservation {
 impl LargeMessage {
     /// Returns the extension for a message of this size, or `None` if the message is small.
     pub fn of(bytes: usize, is_read: bool) -> Option<LargeMessage> {
-        (bytes > SMALL_DATA_BYTES).then_some(LargeMessage { bytes, is_read })
+        (bytes >= SMALL_DATA_BYTES).then_some(LargeMessage { bytes, is_read })
     }
 
-    /// Returns whether encoding the message would delay other clients.
-    pub fn needs_worker(self) -> bool {
+    /// Returns whether the message is sent in pieces. Encoding it would also delay other clients.
+    pub fn is_split(self) -> bool {
         self.bytes > MAX_WHOLE_BYTES
     }
 
@@ -74,11 +71,6 @@ impl LargeMessage {
             _share: share,
         })
     }
-
-    /// Returns the time limit for reading the whole message.
-    fn time(self, idle_timeout: Duration) -> Duration {
-        idle_timeout + Duration::from_secs((self.bytes / MIN_BYTES_PER_SECOND) as u64)
-    }
 }
 
 /// A response extension for a finite stream that holds significant resources. The stream is dropped if its
@@ -92,6 +84,7 @@ pub(super) enum DeadlineBody<B> {
     Small {
         body: Option<B>,
         idle_timeout: Duration,
+        _taken: Option<Reservation>,
     },
     Large(Watched<B>),
 }
@@ -111,6 +104,8 @@ struct Source<B> {
     /// Whether the body has not been polled since its last frame or its creation. Any delay is then caused by
     /// the client.
     waits_for_client: bool,
+    /// Whether the transport has all frames. It then keeps the reservation until they have left.
+    is_complete: bool,
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
@@ -121,12 +116,13 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
         finite: Option<Finite>,
         idle_timeout: Duration,
     ) -> DeadlineBody<B> {
-        if finite.is_some() || taken.is_some() {
+        if finite.is_some() || taken.as_ref().is_some_and(|taken| taken.message.is_split()) {
             return DeadlineBody::Large(Watched::new((body, taken), Bytes::new(), idle_timeout));
         }
         DeadlineBody::Small {
             body: Some(body),
             idle_timeout,
+            _taken: taken,
         }
     }
 }
@@ -134,7 +130,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
 impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Watched<B> {
     fn new(body: (B, Option<Reservation>), rest: Bytes, idle_timeout: Duration) -> Watched<B> {
         let time = match &body.1 {
-            Some(taken) => taken.message.time(idle_timeout),
+            Some(taken) => time_to_read(taken.message.bytes, idle_timeout),
             None => Duration::MAX,
         };
         let source = Arc::new(Mutex::new(Source {
@@ -142,6 +138,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Watched<B> {
             rest,
             frames_sent: 0,
             waits_for_client: true,
+            is_complete: false,
         }));
         let watchdog = tokio::spawn(watch(Arc::downgrade(&source), idle_timeout, time));
         Watched { source, watchdog }
@@ -160,6 +157,9 @@ async fn watch<B>(source: Weak<Mutex<Source<B>>>, idle_timeout: Duration, time: 
     let _ = timeout(time, stalled(&source, idle_timeout)).await;
     let Some(source) = source.upgrade() else { return };
     let mut source = source.lock().ignore_poison();
+    if source.is_complete {
+        return;
+    }
     source.rest = Bytes::new();
     let body = source.body.take();
     drop(source);
@@ -191,7 +191,10 @@ impl<B: Body<Data = Bytes> + Unpin> Source<B> {
             let frame = ready!(Pin::new(body).poll_frame(cx));
             match frame.map(|frame| frame.map(Frame::into_data)) {
                 Some(Ok(Ok(data))) => self.rest = data,
-                Some(Ok(Err(frame))) => return Poll::Ready(Some(Ok(frame))),
+                Some(Ok(Err(trailers))) => {
+                    self.is_complete = true;
+                    return Poll::Ready(Some(Ok(trailers)));
+                }
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 None => return Poll::Ready(None),
             }
@@ -222,7 +225,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for DeadlineBody<B> {
         let this = &mut *self;
         let (body, idle_timeout) = match this {
             DeadlineBody::Large(watched) => return watched.source.lock().ignore_poison().poll(cx),
-            DeadlineBody::Small { body, idle_timeout } => (body, *idle_timeout),
+            DeadlineBody::Small {
+                body, idle_timeout, ..
+            } => (body, *idle_timeout),
         };
         let Some(small) = body else {
             return Poll::Ready(None);

@@ -8,6 +8,7 @@ mod keepalive;
 mod receive;
 mod send;
 mod streams;
+mod unsent;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -28,6 +29,7 @@ use crate::net::endpoint::Endpoint;
 pub(super) use keepalive::LastRead;
 use receive::RequestBody;
 use streams::{Serving, Streams};
+use unsent::Unsent;
 
 /// The flow control window of the connection and of each stream.
 const WINDOW_BYTES: u32 = 1 << 20;
@@ -60,6 +62,7 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
         }
     });
     let mut stopped = pin!(endpoint.role.stop().stopped().fuse());
+    let unsent = &Unsent::new(config.unread_response_timeout);
     let mut streams = Streams::default();
     poll_fn(|cx| {
         loop {
@@ -73,7 +76,7 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
                 let Some((request, sender)) = accepted.transpose()? else {
                     return Poll::Ready(Ok(()));
                 };
-                streams.add(serve_stream(endpoint, peer, request, sender));
+                streams.add(serve_stream(endpoint, peer, unsent, request, sender));
             }
             if unresponsive.poll_unpin(cx).is_ready() {
                 // The socket may never accept the last frame, so there is only one attempt to write it.
@@ -93,6 +96,7 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
 fn serve_stream<'a>(
     endpoint: &'a Endpoint,
     peer: &'a Arc<Peer>,
+    unsent: &'a Unsent,
     request: Request<RecvStream>,
     mut sender: SendResponse<Bytes>,
 ) -> Serving<'a> {
@@ -105,9 +109,7 @@ fn serve_stream<'a>(
         // The response may last for days, and the headers can refer to the connection's read buffer.
         drop(head);
         match send::head(&mut sender, response)? {
-            Some((stream, body)) => {
-                send::body(stream, body, endpoint.role.config().unread_response_timeout).await
-            }
+            Some((stream, body)) => send::body(stream, body, unsent).await,
             None => Ok(()),
         }
     })

@@ -1,21 +1,19 @@
 //! Sends a response over HTTP/2, as fast as the client reads it.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http_body::{Body as _, Frame};
-use tokio::sync::oneshot;
-use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_LENGTH, DATE};
 use tonic::codegen::http::{HeaderMap, Response};
 
+use super::unsent::Unsent;
 use crate::grpc;
 use crate::net::SMALL_DATA_BYTES;
 
@@ -40,11 +38,11 @@ pub(super) fn head(
 /// Sends the body of a response. Fails as soon as the client resets the stream.
 ///
 /// `h2` queues data for as long as the client does not read. A response with large data therefore ends only when
-/// that data has left, so that it counts towards the limits until then. The client has `unread_timeout` for it.
+/// that data has left, so that it counts towards the limits until then.
 pub(super) async fn body(
     mut stream: SendStream<Bytes>,
     mut body: Body,
-    unread_timeout: Duration,
+    unsent: &Unsent,
 ) -> Result<(), h2::Error> {
     let (mut unchecked_bytes, mut newest_large) = (0, None);
     loop {
@@ -61,31 +59,19 @@ pub(super) async fn body(
             unchecked_bytes = 0;
         }
         unchecked_bytes += data.len();
-        if data.len() > SMALL_DATA_BYTES {
-            let (_alive, freed) = oneshot::channel();
-            (data, newest_large) = (Bytes::from_owner(Queued { data, _alive }), Some(freed));
+        if data.len() >= SMALL_DATA_BYTES {
+            let (tracked, freed) = unsent.track(data);
+            (data, newest_large) = (tracked, Some(freed));
         }
         stream.send_data(data, false)?;
     }
     if let Some(freed) = newest_large
-        && Box::pin(timeout(unread_timeout, freed)).await.is_err()
+        && !Box::pin(unsent.leaves_in_time(freed)).await
     {
-        // Unlike a cancellation, this reason lets gRPC clients retry.
+        // A client would take the reason `CANCEL` for its own cancellation.
         return Err(reset(stream, Reason::INTERNAL_ERROR));
     }
     Ok(())
-}
-
-/// Data that reports when `h2` has written or discarded it.
-struct Queued {
-    data: Bytes,
-    _alive: oneshot::Sender<Infallible>,
-}
-
-impl AsRef<[u8]> for Queued {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
 }
 
 /// Resets the stream, which discards its queued data.
