@@ -129,8 +129,9 @@ impl Leadership {
     /// term, so a transfer that fails ends with the followers' election timeout.
     pub(crate) async fn resign(&self, to: u64) -> Result<(), Fatal<TypeConfig>> {
         if let Some(leader) = self.newest().filter(|leader| leader.id == self.own_id) {
-            self.resigned_term.fetch_max(leader.term, Relaxed);
             self.raft.trigger().transfer_leader(to).await?;
+            // If the caller cancels before Raft has the request, this member still leads.
+            self.resigned_term.fetch_max(leader.term, Relaxed);
         }
         Ok(())
     }
