@@ -2,6 +2,8 @@
 SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
+# LTO=no leaves out the link-time optimisation of cfgstored, which takes half of the time of `make build`.
+LTO ?= yes
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
 .PHONY: test-zookeeper soak
@@ -32,7 +34,7 @@ setup-test:
 	@scripts/setup.sh test
 
 build: setup
-	@scripts/build.sh $(BUILD)
+	@scripts/build.sh $(BUILD) $(if $(filter no,$(LTO)),,--lto)
 
 demo: setup
 	@scripts/build-demo.py $(BUILD)/demo

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the release and copies the files that users install into one directory.
-# usage: build.sh DIRECTORY
+# usage: build.sh DIRECTORY [--lto]    --lto builds cfgstored again, with link-time optimisation
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-build}
@@ -8,9 +8,14 @@ target=${CARGO_TARGET_DIR:-target}/release
 
 packages=(--workspace --exclude cfgstore-tests)
 cargo build --release --locked "${packages[@]}"
+server=$target/cfgstored
+if [ "${2:-}" = --lto ]; then
+    cargo build --profile server --locked -p cfgstore-server --bin cfgstored
+    server=$target/../server/cfgstored
+fi
 mkdir -p "$out/python"
 # install replaces the file: a running process keeps the one it has mapped
-install -m 755 "$target/cfgstored" "$target/cfgctl" "$out/"
+install -m 755 "$server" "$target/cfgctl" "$out/"
 install -m 755 "$target/libcfgstore.so" "$out/libcfgstore.so"
 install -m 644 "$target/libcfgstore.a" "$out/libcfgstore.a"
 install -m 755 "$target/libcfgstore_php.so" "$out/cfgstore.so"
