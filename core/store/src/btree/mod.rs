@@ -74,7 +74,8 @@ impl<E: Entry> BTree<E> {
 
     /// Returns an entry with its index in key order.
     pub fn get_indexed(&self, key: &E::Key) -> Option<(usize, &E)> {
-        self.root.as_ref()?.get_indexed(key)
+        let (index, entry) = self.root.as_ref()?.locate::<E::Key>(key);
+        Some((index, entry?))
     }
 
     /// Replaces the entry at an index by one with the same key. This is cheaper than a search.

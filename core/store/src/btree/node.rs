@@ -131,11 +131,20 @@ impl<E: Entry> Node<E> {
         }
     }
 
-    pub fn get_indexed(&self, key: &E::Key) -> Option<(usize, &E)> {
+    /// Returns the number of entries before `key`, and its entry if there is one.
+    pub fn locate<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Option<&E>)
+    where
+        E::Key: Borrow<Q>,
+    {
         let (mut node, mut before) = (self, 0);
         loop {
             match node {
-                Node::Leaf(leaf) => return find(leaf, key).ok().map(|at| (before + at, &leaf[at])),
+                Node::Leaf(leaf) => {
+                    return match find(leaf, key) {
+                        Ok(at) => (before + at, Some(&leaf[at])),
+                        Err(at) => (before + at, None),
+                    };
+                }
                 Node::Branch(branch) => {
                     let at = branch.child_of(key);
                     before += branch.children[..at].iter().map(|child| child.len).sum::<usize>();
@@ -161,15 +170,8 @@ impl<E: Entry> Node<E> {
     where
         E::Key: Borrow<Q>,
     {
-        match self {
-            Node::Leaf(leaf) => find(leaf, key).map_or_else(|at| at..at, |at| at..at + 1),
-            Node::Branch(branch) => {
-                let at = branch.child_of(key);
-                let before: usize = branch.children[..at].iter().map(|child| child.len).sum();
-                let within = branch.children[at].node.indexes_of(key);
-                before + within.start..before + within.end
-            }
-        }
+        let (index, entry) = self.locate(key);
+        index..index + usize::from(entry.is_some())
     }
 
     /// Returns the leaf that contains entry number `index`, and the entry's index in it.
