@@ -121,17 +121,24 @@ impl HttpSink {
     }
 }
 
-fn read_request(connection: &TcpStream) -> io::Result<Posted> {
-    let mut reader = BufReader::new(connection);
+/// Reads a line without its ending. A connection that ends first is an error, so that the sinks never record
+/// the incomplete message of a sender that was killed.
+fn read_line(reader: &mut impl BufRead) -> io::Result<String> {
     let mut line = String::new();
     reader.read_line(&mut line)?;
+    let complete = line.strip_suffix("\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok(complete.to_owned())
+}
+
+fn read_request(connection: &TcpStream) -> io::Result<Posted> {
+    let mut reader = BufReader::new(connection);
+    let line = read_line(&mut reader)?;
     let path = line.split(' ').nth(1).unwrap_or_default().to_owned();
     let mut headers = Vec::new();
     let mut length = 0;
     loop {
-        line.clear();
-        reader.read_line(&mut line)?;
-        let Some((name, value)) = line.trim_end().split_once(": ") else {
+        let line = read_line(&mut reader)?;
+        let Some((name, value)) = line.split_once(": ") else {
             break;
         };
         let name = name.to_ascii_lowercase();
@@ -204,11 +211,12 @@ fn serve_smtp(
     refuse: &impl Fn(&str) -> Option<String>,
     mails: &Sender<Mail>,
 ) -> io::Result<()> {
-    let mut lines = BufReader::new(connection.try_clone()?).lines();
+    let mut reader = BufReader::new(connection.try_clone()?);
     let mut mail = Mail::default();
     let mut reply = |text: &str| write!(connection, "{text}\r\n");
     reply("220 sink")?;
-    while let Some(line) = lines.next().transpose()? {
+    loop {
+        let line = read_line(&mut reader)?;
         if let Some(refusal) = refuse(&line) {
             reply(&refusal)?;
             continue;
@@ -230,8 +238,8 @@ fn serve_smtp(
             }
             "DATA" => {
                 reply("354 start mail input")?;
-                for line in lines.by_ref() {
-                    let line = line?;
+                loop {
+                    let line = read_line(&mut reader)?;
                     if line == "." {
                         break;
                     }
@@ -245,5 +253,43 @@ fn serve_smtp(
             _ => reply("250 ok")?,
         }
     }
-    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Shutdown;
+
+    use super::*;
+
+    /// Sends `text`, and waits until the sink has closed the connection.
+    fn send(port: u16, text: &str) {
+        let mut connection = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        connection.write_all(text.as_bytes()).unwrap();
+        connection.shutdown(Shutdown::Write).unwrap();
+        connection.read_to_end(&mut Vec::new()).unwrap();
+    }
+
+    #[test]
+    fn only_a_complete_request_is_recorded() {
+        let sink = HttpSink::start();
+        let request = "POST /hook HTTP/1.1\r\nHost: sink\r\nContent-Length: 2\r\n\r\n{}";
+        for length in 0..request.len() {
+            send(sink.port(), &request[..length]);
+            assert!(sink.try_next().is_none(), "{length} bytes were recorded");
+        }
+        send(sink.port(), request);
+        assert_eq!(sink.next().body, b"{}");
+    }
+
+    #[test]
+    fn only_a_complete_mail_is_recorded() {
+        let sink = SmtpSink::start();
+        let session = "MAIL FROM:<a@example.com>\r\nDATA\r\ntext\r\n.\r\n";
+        for length in 0..session.len() {
+            send(sink.port(), &session[..length]);
+            assert!(sink.try_next().is_none(), "{length} bytes were recorded");
+        }
+        send(sink.port(), session);
+        assert_eq!(sink.next().data, "text\n");
+    }
 }
