@@ -113,9 +113,8 @@ fn check_lease_grant(grant: &LeaseGrant) -> Result<(), CommandError> {
 /// Checks a transaction: its operations, their number and nesting, and that no path can write a key twice.
 pub(crate) fn check_txn(txn: &Txn, limits: &CheckLimits) -> Result<(), CommandError> {
     check_txn_ops(txn, limits.max_txn_ops, 1)?;
-    WriteSet::of_ops(&txn.success)?;
-    WriteSet::of_ops(&txn.failure)?;
-    Ok(())
+    WriteSet::check(&txn.success)?;
+    WriteSet::check(&txn.failure)
 }
 
 fn check_txn_ops(txn: &Txn, limit: usize, depth: usize) -> Result<(), CommandError> {

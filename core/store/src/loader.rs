@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::alarm::Alarm;
 use crate::btree::Change;
+use crate::btree::Route;
 use crate::change_log::LoggedChange;
 use crate::check::MAX_LEASE_TTL_SECS;
 use crate::codec::{ChangeView, LeaseView, RecordView, RuleItem};
@@ -224,7 +225,7 @@ impl StateLoader {
         let next = NextRecord {
             record,
             before,
-            live_index: None,
+            route: Route::default(),
         };
         self.state.count(&next);
         if is_in_log(&self.header, meta) {
@@ -375,12 +376,8 @@ impl StateLoader {
             Record::new(key, value, &meta, Skip::default(), sibling)
         });
         let commit = state.change_log.past_commit(change.time_unix_ms, &change.caller);
-        state.change_log.insert(vec![LoggedChange {
-            record,
-            commit,
-            previous: change.previous,
-            ordinal: change.ordinal,
-        }]);
+        let change = LoggedChange::new(record, commit, change.previous, change.ordinal);
+        state.change_log.insert(vec![change]);
         Ok(())
     }
 

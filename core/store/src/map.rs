@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::ops::RangeBounds;
 
-use crate::btree::{self, BTree, Change, Entry, Finder};
+use crate::btree::{self, BTree, Change, Entry};
 
 /// A [`BTree`] of keys and values.
 #[derive(Clone)]
@@ -68,13 +68,24 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.0.contains_key(key)
     }
 
-    pub fn finder(&self) -> Finder<'_, (K, V)> {
-        self.0.finder()
-    }
-
     /// Inserts an entry and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.0.insert((key, value)).map(|(_, value)| value)
+    }
+
+    /// See [`BTree::push`].
+    pub fn push(&mut self, key: K, value: V) {
+        self.0.push((key, value));
+    }
+
+    /// Returns the entry with the greatest key.
+    pub fn last(&self) -> Option<(&K, &V)> {
+        self.0.last().map(parts)
+    }
+
+    /// Like [`Map::last`], for a change of the value.
+    pub fn last_mut(&mut self) -> Option<(&K, &mut V)> {
+        self.0.last_mut().map(|(key, value)| (&*key, value))
     }
 
     /// Removes an entry and returns its value.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::btree::Route;
 use crate::caller::Caller;
 use crate::change_log::Commit;
 use crate::command::{DeleteRange, Put};
@@ -69,13 +70,13 @@ impl<'a> Writer<'a> {
 
     /// Puts a key. The put must have passed `check_put_can_run`.
     pub fn put(&mut self, put: &Put) -> PutOutcome {
-        let (live_index, before) = self.state.locate(&put.key);
+        let (route, before) = self.state.locate(&put.key);
         let prev = before.clone().filter(|record| !record.is_tombstone());
         let kept = |keeps: bool| if keeps { prev.as_ref() } else { None };
         let lease = kept(put.ignore_lease).map_or(put.lease, Record::lease);
         let value = kept(put.ignore_value).map_or(put.value.as_ref(), Record::value);
         let next = self.next_put(0, &put.key, value, lease, before);
-        self.install(&[NextRecord { live_index, ..next }]);
+        self.install(&[NextRecord { route, ..next }]);
         PutOutcome {
             revision: self.state.revision,
             prev: prev.filter(|_| put.prev_kv),
@@ -98,7 +99,7 @@ impl<'a> Writer<'a> {
     /// updated the tree and taken it out of the state.
     pub fn write_all(&mut self, writes: BTreeMap<Key, Option<(Bytes, i64)>>) {
         self.install_all(writes, |writer, offset, (key, put)| {
-            let (live_index, before) = writer.state.locate(key.as_bytes());
+            let (route, before) = writer.state.locate(key.as_bytes());
             let tombstone = put.is_none();
             let (value, lease) = put.unwrap_or_default();
             let meta = RecordMeta {
@@ -107,7 +108,7 @@ impl<'a> Writer<'a> {
                 ..RecordMeta::default()
             };
             let next = writer.next(offset, key.as_bytes(), &value, before, meta);
-            NextRecord { live_index, ..next }
+            NextRecord { route, ..next }
         });
     }
 
@@ -205,7 +206,7 @@ impl<'a> Writer<'a> {
         NextRecord {
             record,
             before,
-            live_index: None,
+            route: Route::default(),
         }
     }
 
@@ -241,8 +242,8 @@ pub(crate) struct NextRecord {
     pub record: Record,
     /// The key's previous record, live or a tombstone, if it is retained.
     pub before: Option<Record>,
-    /// The index of `before` among the live records, if the search for it has found that.
-    pub live_index: Option<usize>,
+    /// The route to the key among the live records, as far as it is known.
+    pub route: Route,
 }
 
 impl NextRecord {
@@ -258,12 +259,10 @@ impl State {
         self.live.get(key).or_else(|| self.tombstones.get(key))
     }
 
-    /// Like [`State::newest`], and also returns the index of a live record.
-    fn locate(&self, key: &[u8]) -> (Option<usize>, Option<Record>) {
-        match self.live.get_indexed(key) {
-            Some((index, live)) => (Some(index), Some(live.clone())),
-            None => (None, self.tombstones.get(key).cloned()),
-        }
+    /// Like [`State::newest`], and also returns the route to the key among the live records.
+    fn locate(&self, key: &[u8]) -> (Route, Option<Record>) {
+        let (live, route) = self.live.get_with_route(key);
+        (route, live.or_else(|| self.tombstones.get(key)).cloned())
     }
 
     /// Adds records with distinct, sorted keys to every index except the log.
@@ -284,14 +283,8 @@ impl State {
             }
         }
         match next {
-            [
-                NextRecord {
-                    record,
-                    live_index: Some(index),
-                    ..
-                },
-            ] if !record.is_tombstone() => {
-                self.live.replace_at(*index, record.clone());
+            [only] if !only.record.is_tombstone() => {
+                self.live.insert_along(&only.route, only.record.clone());
             }
             _ => self.live.follow(next.iter().map(|next| &next.record), |record| {
                 !record.is_tombstone()

@@ -20,9 +20,27 @@ pub(crate) struct WriteSet<'a> {
 }
 
 impl<'a> WriteSet<'a> {
-    /// Collects the writes of operations that run together. Returns [`CommandError::DuplicateKey`] if two of
-    /// them could write the same key. Deletes may overlap, because the second one finds nothing.
-    pub fn of_ops(ops: &'a [TxnOp]) -> Result<WriteSet<'a>, CommandError> {
+    /// Returns [`CommandError::DuplicateKey`] if two operations that run together could write the same key.
+    /// Deletes may overlap, because the second one finds nothing.
+    pub fn check(ops: &'a [TxnOp]) -> Result<(), CommandError> {
+        // Most transactions have no other writes than puts, and sorting their keys is cheaper than a set.
+        let mut keys = Vec::new();
+        for op in ops {
+            match op {
+                TxnOp::Range(_) => {}
+                TxnOp::Put(put) => keys.push(&put.key[..]),
+                TxnOp::DeleteRange(_) | TxnOp::Txn(_) => return WriteSet::of_ops(ops).map(drop),
+            }
+        }
+        keys.sort_unstable();
+        if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err(CommandError::DuplicateKey);
+        }
+        Ok(())
+    }
+
+    /// Collects the writes of operations that run together, and makes the same check.
+    fn of_ops(ops: &'a [TxnOp]) -> Result<WriteSet<'a>, CommandError> {
         let mut all = WriteSet::default();
         for op in ops {
             let one = match op {

@@ -119,13 +119,16 @@ impl<E: Entry> Branch<E> {
     }
 
     /// See [`Node::insert`].
-    pub fn insert(&mut self, entry: E) -> (Option<E>, Option<Subtree<E>>) {
-        let at = self.child_of::<E::Key>(entry.key());
+    pub fn insert(&mut self, route: &[u8], entry: E) -> (Option<E>, Option<Subtree<E>>) {
+        let (at, route) = match route {
+            [at, rest @ ..] => (usize::from(*at), rest),
+            [] => (self.child_of::<E::Key>(entry.key()), route),
+        };
         if at == 0 && Some(entry.key()) < self.least(0) {
             Arc::make_mut(&mut self.least)[0] = entry.to_key();
         }
         let child = &mut self.children[at];
-        let (replaced, split) = child.node.insert(entry);
+        let (replaced, split) = child.node.insert(route, entry);
         child.len += usize::from(replaced.is_none());
         (replaced, split.and_then(|end| self.adopt(at, end)))
     }

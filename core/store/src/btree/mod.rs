@@ -18,9 +18,11 @@ mod update;
 use std::borrow::Borrow;
 use std::ops::{Bound, RangeBounds};
 
+use arrayvec::ArrayVec;
+
 pub(crate) use finder::Finder;
 pub(crate) use iter::Iter;
-use node::Node;
+use node::{Node, WIDTH, find};
 pub(crate) use update::Change;
 
 /// An item of a [`BTree`], which contains its own key.
@@ -37,6 +39,11 @@ pub(crate) trait Entry: Clone {
     /// misses overlap instead of following each other.
     fn prefetch(&self) {}
 }
+
+/// The steps of a search from the root: the index of a child in each branch, and then an index in the leaf.
+/// Missing steps are searched for, so the default suits every key.
+#[derive(Clone, Default)]
+pub(crate) struct Route(ArrayVec<u8, 12>);
 
 /// A persistent set of entries, ordered by their distinct keys.
 #[derive(Clone)]
@@ -72,17 +79,26 @@ impl<E: Entry> BTree<E> {
         self.root.as_mut()?.get_mut(key)
     }
 
-    /// Returns an entry with its index in key order.
-    pub fn get_indexed(&self, key: &E::Key) -> Option<(usize, &E)> {
-        let (index, entry) = self.root.as_ref()?.locate::<E::Key>(key);
-        Some((index, entry?))
-    }
-
-    /// Replaces the entry at an index by one with the same key. This is cheaper than a search.
-    pub fn replace_at(&mut self, index: usize, entry: E) {
-        let present = self.root.as_mut().expect("the entry exists").at_mut(index);
-        assert!(present.key() == entry.key(), "the index belongs to the key");
-        *present = entry;
+    /// Like [`BTree::get`], and also returns the route for [`BTree::insert_along`].
+    pub fn get_with_route(&self, key: &E::Key) -> (Option<&E>, Route) {
+        let mut route = Route::default();
+        let Some(mut node) = self.root.as_ref() else {
+            return (None, route);
+        };
+        loop {
+            match node {
+                Node::Branch(branch) => {
+                    let at = branch.child_of::<E::Key>(key);
+                    let _ = route.0.try_push(at as u8);
+                    node = &branch.children[at].node;
+                }
+                Node::Leaf(leaf) => {
+                    let found = find::<E, E::Key>(leaf, key);
+                    let _ = route.0.try_push(found.unwrap_or_else(|at| at) as u8);
+                    return (found.ok().map(|at| &leaf[at]), route);
+                }
+            }
+        }
     }
 
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
@@ -94,9 +110,43 @@ impl<E: Entry> BTree<E> {
 
     /// Inserts an entry and returns the one that it replaces.
     pub fn insert(&mut self, entry: E) -> Option<E> {
-        let replaced = self.root.get_or_insert_with(Node::empty).insert_into_root(entry);
+        self.insert_along(&Route::default(), entry)
+    }
+
+    /// Like [`BTree::insert`], without a second search. The tree must be unchanged since it returned the route.
+    pub fn insert_along(&mut self, route: &Route, entry: E) -> Option<E> {
+        debug_assert!(self.get_with_route(entry.key()).1.0.starts_with(&route.0));
+        let root = self.root.get_or_insert_with(Node::empty);
+        let replaced = root.insert_into_root(&route.0, entry);
         self.len += usize::from(replaced.is_none());
         replaced
+    }
+
+    /// Adds an entry whose key is greater than all others. This is cheaper than [`BTree::insert`].
+    pub fn push(&mut self, entry: E) {
+        let leaf = self.root.as_ref().map_or(&[][..], Node::last_leaf);
+        assert!(
+            leaf.last().is_none_or(|last| last.key() < entry.key()),
+            "keys are pushed in ascending order"
+        );
+        if (1..WIDTH).contains(&leaf.len())
+            && let Some(root) = &mut self.root
+        {
+            root.last_leaf_mut(1).push(entry);
+            self.len += 1;
+        } else {
+            self.insert(entry);
+        }
+    }
+
+    /// Returns the entry with the greatest key.
+    pub fn last(&self) -> Option<&E> {
+        self.root.as_ref()?.last_leaf().last()
+    }
+
+    /// Like [`BTree::get_mut`], for the entry with the greatest key.
+    pub fn last_mut(&mut self) -> Option<&mut E> {
+        self.root.as_mut()?.last_leaf_mut(0).last_mut()
     }
 
     /// Removes an entry and returns it.

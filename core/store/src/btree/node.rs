@@ -131,8 +131,8 @@ impl<E: Entry> Node<E> {
         }
     }
 
-    /// Returns the number of entries before `key`, and its entry if there is one.
-    pub fn locate<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Option<&E>)
+    /// Returns the range of entry indexes that have `key`. It is empty if the key is absent.
+    pub fn indexes_of<Q: Ord + ?Sized>(&self, key: &Q) -> Range<usize>
     where
         E::Key: Borrow<Q>,
     {
@@ -141,8 +141,8 @@ impl<E: Entry> Node<E> {
             match node {
                 Node::Leaf(leaf) => {
                     return match find(leaf, key) {
-                        Ok(at) => (before + at, Some(&leaf[at])),
-                        Err(at) => (before + at, None),
+                        Ok(at) => before + at..before + at + 1,
+                        Err(at) => before + at..before + at,
                     };
                 }
                 Node::Branch(branch) => {
@@ -152,26 +152,6 @@ impl<E: Entry> Node<E> {
                 }
             }
         }
-    }
-
-    /// Returns entry number `index` for a change.
-    pub fn at_mut(&mut self, index: usize) -> &mut E {
-        match self {
-            Node::Leaf(leaf) => &mut Arc::make_mut(leaf)[index],
-            Node::Branch(branch) => {
-                let (at, index) = branch.child_at(index);
-                Arc::make_mut(branch).children[at].node.at_mut(index)
-            }
-        }
-    }
-
-    /// Returns the range of entry indexes that have `key`. It is empty if the key is absent.
-    pub fn indexes_of<Q: Ord + ?Sized>(&self, key: &Q) -> Range<usize>
-    where
-        E::Key: Borrow<Q>,
-    {
-        let (index, entry) = self.locate(key);
-        index..index + usize::from(entry.is_some())
     }
 
     /// Returns the leaf that contains entry number `index`, and the entry's index in it.
@@ -185,9 +165,29 @@ impl<E: Entry> Node<E> {
         }
     }
 
+    pub fn last_leaf(&self) -> &[E] {
+        match self {
+            Node::Leaf(leaf) => leaf,
+            Node::Branch(branch) => branch.children[branch.children.len() - 1].node.last_leaf(),
+        }
+    }
+
+    /// Returns the last leaf for a change, which must add exactly `added` entries.
+    pub fn last_leaf_mut(&mut self, added: usize) -> &mut Leaf<E> {
+        match self {
+            Node::Leaf(leaf) => Arc::make_mut(leaf),
+            Node::Branch(branch) => {
+                let last = Arc::make_mut(branch).children.last_mut();
+                let last = last.expect("no node is empty");
+                last.len += added;
+                last.node.last_leaf_mut(added)
+            }
+        }
+    }
+
     /// Inserts an entry, and grows a level if the root has to be split.
-    pub fn insert_into_root(&mut self, entry: E) -> Option<E> {
-        let (replaced, split) = self.insert(entry);
+    pub fn insert_into_root(&mut self, route: &[u8], entry: E) -> Option<E> {
+        let (replaced, split) = self.insert(route, entry);
         if let Some(end) = split {
             let start = match self {
                 Node::Leaf(leaf) => leaf_subtree(Leaf::clone(leaf)),
@@ -199,13 +199,19 @@ impl<E: Entry> Node<E> {
     }
 
     /// Returns the replaced entry, and the new right sibling if the node was split.
-    pub fn insert(&mut self, entry: E) -> (Option<E>, Option<Subtree<E>>) {
-        match self {
-            Node::Leaf(leaf) => match (find::<E, E::Key>(leaf, entry.key()), Arc::make_mut(leaf)) {
-                (Ok(at), leaf) => (Some(std::mem::replace(&mut leaf[at], entry)), None),
-                (Err(at), leaf) => (None, insert_or_split(leaf, at, entry, WIDTH).map(leaf_subtree)),
-            },
-            Node::Branch(branch) => Arc::make_mut(branch).insert(entry),
+    pub fn insert(&mut self, route: &[u8], entry: E) -> (Option<E>, Option<Subtree<E>>) {
+        let leaf = match self {
+            Node::Leaf(leaf) => leaf,
+            Node::Branch(branch) => return Arc::make_mut(branch).insert(route, entry),
+        };
+        let found = match route.first().map(|&at| usize::from(at)) {
+            Some(at) if leaf.get(at).is_some_and(|present| present.key() == entry.key()) => Ok(at),
+            Some(at) => Err(at),
+            None => find::<E, E::Key>(leaf, entry.key()),
+        };
+        match (found, Arc::make_mut(leaf)) {
+            (Ok(at), leaf) => (Some(std::mem::replace(&mut leaf[at], entry)), None),
+            (Err(at), leaf) => (None, insert_or_split(leaf, at, entry, WIDTH).map(leaf_subtree)),
         }
     }
 

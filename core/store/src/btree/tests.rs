@@ -28,6 +28,8 @@ fn parts((key, value): &(u16, u32)) -> (&u16, &u32) {
 #[derive(Clone, Debug)]
 enum Step {
     Insert(u16, u32),
+    /// Pushes the keys that follow the last one, and changes the value of each.
+    Push(u16),
     Remove(u16),
     RemoveFirst(usize),
     Replace(u16, u32),
@@ -52,6 +54,7 @@ fn step() -> impl Strategy<Value = Step> {
     let key = 0..KEYS;
     prop_oneof![
         2 => (key.clone(), any::<u32>()).prop_map(|(key, value)| Step::Insert(key, value)),
+        2 => (0..300u16).prop_map(Step::Push),
         2 => key.clone().prop_map(Step::Remove),
         1 => (key.clone(), any::<u32>()).prop_map(|(key, value)| Step::Replace(key, value)),
         3 => (key.clone(), 0..1_500u16, any::<bool>())
@@ -69,6 +72,15 @@ fn apply(map: &mut Pairs, model: &mut BTreeMap<u16, u32>, step: &Step) {
         Step::Insert(key, value) => {
             assert_eq!(value_of(map.insert((*key, *value))), model.insert(*key, *value))
         }
+        Step::Push(count) => {
+            let next = model.last_key_value().map_or(0, |(last, _)| last + 1);
+            for key in (next..KEYS).take(usize::from(*count)) {
+                map.push((key, 0));
+                map.last_mut().unwrap().1 = 1;
+                model.insert(key, 1);
+            }
+            assert_eq!(map.last().map(parts), model.last_key_value());
+        }
         Step::Remove(key) => assert_eq!(value_of(map.remove(key)), model.remove(key)),
         Step::Replace(key, value) => {
             let (mine, models) = (map.get_mut(key).map(|(_, value)| value), model.get_mut(key));
@@ -78,7 +90,11 @@ fn apply(map: &mut Pairs, model: &mut BTreeMap<u16, u32>, step: &Step) {
         Step::Run { from, count, insert } => {
             for key in (*from..KEYS).take(usize::from(*count)) {
                 if *insert {
-                    assert_eq!(value_of(map.insert((key, 0))), model.insert(key, 0));
+                    let (found, mut route) = map.get_with_route(&key);
+                    assert_eq!(value_of(found.copied()), model.get(&key).copied());
+                    // A route in a very deep tree lacks its last steps.
+                    route.0.truncate(usize::from(key % 6));
+                    assert_eq!(value_of(map.insert_along(&route, (key, 0))), model.insert(key, 0));
                 } else {
                     assert_eq!(value_of(map.remove(&key)), model.remove(&key));
                 }
@@ -219,16 +235,4 @@ fn inverted_bounds_give_an_empty_range() {
     let map = of_keys(0..100);
     let (start, end) = (70, 30);
     assert_eq!(map.range(start..end).count(), 0);
-}
-
-#[test]
-fn an_entry_is_replaced_by_its_index_without_changing_earlier_versions() {
-    let mut map = of_keys((0..KEYS).step_by(2));
-    let before = map.clone();
-    for (index, key) in (0..KEYS).step_by(2).enumerate() {
-        assert_eq!(map.get_indexed(&key), Some((index, &(key, 0))));
-        assert_eq!(map.get_indexed(&(key + 1)), None);
-        map.replace_at(index, (key, 1));
-    }
-    assert!(map.iter().all(|(_, value)| *value == 1) && before.iter().all(|(_, value)| *value == 0));
 }

@@ -12,6 +12,7 @@
 //! Keys created with a lease (locks, registrations) are not logged, because they are not configuration and
 //! can change very often. A key that gets a lease later is still logged. [Jobs](crate::jobs) count as leased.
 
+mod cache;
 mod callers;
 mod read;
 mod retention;
@@ -27,7 +28,7 @@ use crate::map::Map;
 use crate::record::{Record, RecordMap};
 use crate::write::NextRecord;
 
-use callers::RecentCallers;
+use cache::{Bucket, Cache};
 pub use read::ChangeFilter;
 pub(crate) use retention::RetentionRules;
 pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention};
@@ -65,9 +66,20 @@ pub struct LoggedChange {
     pub(crate) previous: Position,
     /// Per-key counter, modulo 2^32. The retained changes of a key have consecutive ordinals.
     pub(crate) ordinal: u32,
+    bucket: Bucket,
 }
 
 impl LoggedChange {
+    pub(crate) fn new(record: Record, commit: Commit, previous: Position, ordinal: u32) -> LoggedChange {
+        LoggedChange {
+            bucket: Bucket::of(record.key()),
+            record,
+            commit,
+            previous,
+            ordinal,
+        }
+    }
+
     /// Returns the revision of the key's previous change, which may be pruned. Returns 0 if the key did not
     /// exist before, or existed only with a lease.
     pub fn previous_revision(&self) -> i64 {
@@ -128,7 +140,7 @@ pub(crate) struct ChangeLog {
     surplus: u64,
     /// No change after this revision has been pruned. This is local to a member and not in snapshots.
     pub pruned_through: i64,
-    callers: RecentCallers,
+    cache: Cache,
 }
 
 /// A limit of a [`Retention`] rule.
@@ -153,7 +165,7 @@ impl ChangeLog {
             swept: (0, 0),
             surplus: 0,
             pruned_through: 0,
-            callers: RecentCallers::default(),
+            cache: Cache::default(),
         }
     }
 
@@ -175,21 +187,26 @@ impl ChangeLog {
     pub fn past_commit(&mut self, time_unix_ms: i64, caller: &Caller) -> Commit {
         Commit {
             time_unix_ms,
-            caller: self.callers.logged(caller),
+            caller: self.cache.callers.logged(caller),
         }
     }
 
     /// Logs new records, which must have distinct, sorted keys. The puts must already be in `live`.
     pub fn push(&mut self, live: &Live, next: &[NextRecord], commit: &Commit, level: FeatureLevel) {
-        let changes: Vec<LoggedChange> = next
-            .iter()
-            .zip(self.newest_before(next))
-            .filter_map(|(next, newest)| self.next_change(next, newest, commit, level))
-            .collect();
+        let mut changes = Vec::with_capacity(next.len());
+        // The finder makes the lookups of many sorted keys cheap.
+        let deleted = self.deleted.clone();
+        let mut tombstones = deleted.finder();
+        for next in next {
+            let newest = self.newest_before(next, &mut tombstones);
+            changes.extend(self.next_change(next, newest, commit, level));
+        }
+        drop(deleted);
         if changes.is_empty() {
             return;
         }
         let count = changes.len();
+        changes.iter().for_each(|change| self.cache.keep_ordinal(change));
         self.insert(changes);
         if self.surplus > 0 || self.retention.has_ages() {
             // Checking two changes per new one ensures that the sweep reaches the end of a growing log.
@@ -197,18 +214,17 @@ impl ChangeLog {
         }
     }
 
-    /// Returns the position and ordinal of each key's newest change before `next`.
-    fn newest_before(&self, next: &[NextRecord]) -> Vec<Option<(Position, u32)>> {
-        let (mut changes, mut deleted) = (self.changes.finder(), self.deleted.finder());
-        let newest = next.iter().map(|NextRecord { record, before, .. }| {
-            let entry = before
-                .as_ref()
-                .and_then(|before| changes.get(&position_of(before)));
-            let (position, change) =
-                entry.or_else(|| changes.get(&position_of(deleted.get(record.key())?)))?;
-            Some((*position, change.ordinal))
-        });
-        newest.collect()
+    /// Returns the position and ordinal of a key's newest change before `next`.
+    fn newest_before(&self, next: &NextRecord, deleted: &mut Finder<'_, Record>) -> Option<(Position, u32)> {
+        let logged = |record: &Record| {
+            let position = position_of(record);
+            let search = || Some(self.changes.get(&position)?.ordinal);
+            let ordinal = self.cache.ordinal(record).or_else(search);
+            debug_assert_eq!(ordinal, search());
+            Some((position, ordinal?))
+        };
+        let newest = next.before.as_ref().and_then(logged);
+        newest.or_else(|| logged(deleted.get(next.record.key())?))
     }
 
     /// Returns the change for a new record, or `None` if its key is not logged.
@@ -221,13 +237,12 @@ impl ChangeLog {
     ) -> Option<LoggedChange> {
         let NextRecord { record, before, .. } = next;
         let before = before.as_ref();
-        let key = record.key();
         if newest.is_none() && is_ephemeral(record, before, level) {
             return None;
         }
-        let count = self.retention.of(key).count;
+        let count = self.retention.of_record(record).count;
         if count == 0 {
-            self.retention.raise_floor(key, record.mod_revision());
+            self.retention.raise_floor(record.key(), record.mod_revision());
             return None;
         }
         let missing = || {
@@ -237,28 +252,27 @@ impl ChangeLog {
         };
         let ordinal = newest.map_or(0, |(_, ordinal)| ordinal.wrapping_add(1));
         self.surplus += u64::from(ordinal >= count);
-        Some(LoggedChange {
-            record: record.clone(),
-            commit: commit.clone(),
-            previous: newest
-                .map(|(position, _)| position)
-                .or_else(missing)
-                .unwrap_or_default(),
+        let previous = newest.map(|(position, _)| position).or_else(missing);
+        let previous = previous.unwrap_or_default();
+        Some(LoggedChange::new(
+            record.clone(),
+            commit.clone(),
+            previous,
             ordinal,
-        })
+        ))
     }
 
-    /// Appends changes with distinct, sorted keys, then enforces [`MAX_CHANGE_LOG_BYTES`].
+    /// Appends newer changes with distinct, sorted keys, then enforces [`MAX_CHANGE_LOG_BYTES`].
     pub fn insert(&mut self, new: Vec<LoggedChange>) {
         if self.deleted.len() > 0 || new.iter().any(|change| change.record.is_tombstone()) {
             self.deleted
                 .follow(new.iter().map(|change| &change.record), Record::is_tombstone);
         }
-        self.size_bytes += new.iter().map(LoggedChange::cost_bytes).sum::<u64>();
-        let positions = new
-            .into_iter()
-            .map(|change| (position_of(&change.record), Some(change)));
-        self.changes.update(positions);
+        for change in new {
+            self.size_bytes += change.cost_bytes();
+            self.cache.added(&change);
+            self.changes.push(position_of(&change.record), change);
+        }
         if self.size_bytes > MAX_CHANGE_LOG_BYTES {
             self.prune_oldest();
         }
@@ -334,31 +348,42 @@ impl ChangeLog {
     }
 
     /// Checks the next `count` changes and prunes those that the rules no longer retain.
-    fn sweep(&mut self, live: &Live, count: usize) {
-        for _ in 0..count {
-            let rest = (Bound::Excluded(self.swept), Bound::Unbounded);
-            let Some((&position, change)) = self.changes.range(rest).next() else {
-                self.swept = (0, 0);
-                self.surplus = 0;
-                return;
-            };
-            self.swept = position;
-            if let Some(excess) = self.excess(live, change) {
-                self.prune_through(position, excess);
+    fn sweep(&mut self, live: &Live, mut count: usize) {
+        self.cache
+            .start_counting(self.changes.iter().map(|(_, change)| change));
+        while count > 0 {
+            let mut rest = self
+                .changes
+                .range((Bound::Excluded(self.swept), Bound::Unbounded));
+            let mut excess = None;
+            while count > 0 && excess.is_none() {
+                let Some((&position, change)) = rest.next() else {
+                    (self.swept, self.surplus) = ((0, 0), 0);
+                    return;
+                };
+                (self.swept, excess) = (position, self.excess(live, change));
+                count -= 1;
+            }
+            if let Some(excess) = excess {
+                self.prune_through(self.swept, excess);
             }
         }
     }
 
     /// Returns the limit that a change exceeds, if any.
     fn excess(&self, live: &Live, change: &LoggedChange) -> Option<Excess> {
-        let key = change.record.key();
-        let rule = self.retention.of(key);
+        let rule = self.retention.of_record(&change.record);
         let age_ms = self.time.age_ms(change.commit.time_unix_ms);
         if rule.max_age_ms().is_some_and(|max_age_ms| age_ms > max_age_ms) {
             return Some(Excess::Age);
         }
-        let newest = self.newest(live, key).unwrap_or(change);
-        (newest.ordinal.wrapping_sub(change.ordinal) >= rule.count).then_some(Excess::Count)
+        let search = || {
+            let newest = self.newest(live, change.record.key()).unwrap_or(change);
+            newest.ordinal.wrapping_sub(change.ordinal) >= rule.count
+        };
+        let is_excess = self.cache.may_have_more(change, rule.count) && search();
+        debug_assert_eq!(is_excess, search());
+        is_excess.then_some(Excess::Count)
     }
 
     /// Prunes a change and, to leave no gap, the older changes of its key, which the sweep may have passed.
@@ -384,6 +409,7 @@ impl ChangeLog {
     /// a deleted key.
     fn account_for_pruned(&mut self, change: &LoggedChange, is_last: bool) {
         self.size_bytes -= change.cost_bytes();
+        self.cache.pruned(change);
         let revision = change.record.mod_revision();
         self.pruned_through = self.pruned_through.max(revision);
         // For a deleted or leased key, only the floor will show that some history is missing.

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use crate::key::KeyRange;
 use crate::map::Map;
+use crate::record::Record;
 
 /// Number of changes retained per key by default.
 pub const DEFAULT_RETENTION_COUNT: u32 = 100;
@@ -75,6 +76,14 @@ impl RetentionRules {
     /// Returns the rule that applies to `key`.
     pub fn of(&self, key: &[u8]) -> Retention {
         self.find(key).1
+    }
+
+    /// Like [`RetentionRules::of`]. In a store with only one rule, it does not read the record.
+    pub fn of_record(&self, record: &Record) -> Retention {
+        match self.rules.last() {
+            Some((_, only)) if self.rules.len() == 1 => *only,
+            _ => self.of(record.key()),
+        }
     }
 
     /// Returns the longest prefix of `key` that has a rule.

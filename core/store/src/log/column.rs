@@ -65,7 +65,11 @@ impl Column {
     pub fn fill<'a>(&mut self, records: impl Iterator<Item = (u64, &'a Record)>) {
         let mut records = records.peekable();
         while let Some(number) = records.peek().map(|(seq, _)| seq / CHUNK) {
-            let Some(chunk) = self.chunks.get_mut(&number) else {
+            let chunk = match self.chunks.last_mut() {
+                Some((&last, chunk)) if last == number => Some(chunk),
+                _ => self.chunks.get_mut(&number),
+            };
+            let Some(chunk) = chunk else {
                 self.chunks.insert(number, Chunk::default());
                 continue;
             };

@@ -166,7 +166,7 @@ mod tests {
         let next = seqs.map(|seq| NextRecord {
             record: record(seq),
             before: Some(record(seq - 1)),
-            live_index: None,
+            route: Default::default(),
         });
         log.extend(&Vec::from_iter(next));
     }

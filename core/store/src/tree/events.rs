@@ -94,7 +94,7 @@ impl EventLog {
         let newest = &mut self.newest;
         newest.last_revision = revision;
         newest.size_bytes += EVENT_COST_BYTES + event.path.as_bytes().len() + event.acl.size_bytes();
-        newest.events.insert((revision, newest.events.len()), event);
+        newest.events.push((revision, newest.events.len()), event);
         if newest.events.len() > MAX_GENERATION_EVENTS {
             *self = EventLog::starting_after(revision);
         }

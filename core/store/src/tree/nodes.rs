@@ -72,7 +72,8 @@ impl Nodes {
         let (path, number) = (path.clone(), self.next_number);
         self.next_number += 1;
         self.numbers.insert(Numbered { path, number });
-        self.by_number.insert(number, node)
+        self.by_number.push(number, node);
+        None
     }
 
     pub fn remove(&mut self, path: &Key) -> Option<Node> {
