@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use cfgstore_common::IgnorePoison;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -28,7 +29,7 @@ pub(crate) struct LogStore {
     writer: Writer,
     memory: Arc<Mutex<Memory>>,
     /// The index after the last entry that this clone read for replication. Each follower has its own clone.
-    replicated_next: Option<u64>,
+    replicated_next: Option<Arc<AtomicU64>>,
 }
 
 /// The current log state, including changes that are not yet durable, and the entry cache.
@@ -51,6 +52,8 @@ struct Memory {
     truncations: u64,
     /// Bytes of entries appended since the start.
     appended_bytes: u64,
+    /// The [`LogStore::replicated_next`] of each follower, while this member leads.
+    followers: Vec<Weak<AtomicU64>>,
 }
 
 struct Cached {
@@ -58,7 +61,7 @@ struct Cached {
     size_bytes: usize,
 }
 
-/// Applied entries may use `1 / APPLIED_SHARE` of the cache. Only a lagging member still needs them.
+/// Applied entries may use `1 / APPLIED_SHARE` of the cache. Only a lagging follower still needs them.
 const APPLIED_SHARE: usize = 4;
 /// Memory overhead of a cached entry.
 const CACHED_ENTRY_BYTES: usize = 128;
@@ -116,6 +119,7 @@ impl LogStore {
             durable_next: next,
             truncations: 0,
             appended_bytes: 0,
+            followers: Vec::new(),
         };
         Self {
             writer,
@@ -147,9 +151,18 @@ impl LogStore {
         self.lock().trim(upto, 0);
     }
 
-    /// Evicts most of the entries up to `upto`, which are applied.
+    /// Evicts the entries up to `upto`, which are applied, except for a few that a follower has not received.
     pub(crate) fn applied(&self, upto: u64) {
         let mut memory = self.lock();
+        let mut sent_next = upto + 1;
+        memory.followers.retain(|follower| {
+            let next = follower.upgrade().map(|next| next.load(Relaxed));
+            sent_next = sent_next.min(next.unwrap_or(u64::MAX));
+            next.is_some()
+        });
+        if let Some(sent) = sent_next.checked_sub(1) {
+            memory.trim(sent, 0);
+        }
         let keep_bytes = memory.keep_bytes / APPLIED_SHARE;
         memory.trim(upto, keep_bytes);
     }
@@ -293,14 +306,20 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let continues = self.replicated_next == Some(start);
+        let continues = (self.replicated_next.as_ref()).is_some_and(|next| next.load(Relaxed) == start);
         let limit_bytes = if continues {
             LIMITED_READ_BYTES
         } else {
             PROBE_READ_BYTES
         };
         let entries = self.read(start, end, limit_bytes).await?;
-        self.replicated_next = entries.last().map(|last| last.index() + 1);
+        let next = self.replicated_next.get_or_insert_with(|| {
+            let next = Arc::default();
+            let mut memory = self.memory.lock().ignore_poison();
+            memory.followers.push(Arc::downgrade(&next));
+            next
+        });
+        next.store(entries.last().map_or(start, |last| last.index() + 1), Relaxed);
         Ok(entries)
     }
 
@@ -545,14 +564,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn applied_entries_use_only_a_share_of_the_cache() {
+    async fn a_few_applied_entries_stay_cached_for_a_lagging_follower() {
         let mut log = open_keeping(10 * APPLIED_SHARE * CACHED_ENTRY_BYTES);
         log.blocking_append((0..20).map(|index| blank(index, 1)))
             .await
             .unwrap();
-        log.applied(12);
+        let mut follower = log.get_log_reader().await;
+        follower.limited_get_log_entries(0, 1).await.unwrap();
         log.applied(16);
         assert_eq!(log.cached_entries(), 10);
+        follower.limited_get_log_entries(1, 14).await.unwrap();
+        log.applied(16);
+        assert_eq!(log.cached_entries(), 6);
+        drop(follower);
+        log.applied(16);
+        assert_eq!(log.cached_entries(), 3);
         let expected: Vec<_> = (0..20).map(|index| (index, 1)).collect();
         assert_eq!(indexes(&mut log).await, expected);
         log.writer().close();
