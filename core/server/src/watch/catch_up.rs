@@ -111,6 +111,11 @@ impl Reader {
         }
     }
 
+    /// Discards a paused step with its state. The next step begins where that one began.
+    pub fn restart(&mut self) {
+        self.walk = None;
+    }
+
     fn end(&mut self, events: Vec<SharedEvent>, next_revision: i64) -> Step {
         self.next_revision = next_revision;
         Step::Read {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_proto::etcdserverpb as pb;
 use futures_util::future::{join_all, select_all};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, RecvStream, SendStream};
@@ -12,7 +13,7 @@ use tokio::net::TcpStream;
 use tonic::codegen::http::{Request, Response, request};
 use tonic::{Code, Status};
 
-use crate::common::{TestServer, get, soon};
+use crate::common::{TestServer, eventually, get, soon, watch_prefix};
 use crate::http_client::{HttpClient, authority};
 
 async fn socket(server: &TestServer) -> TcpStream {
@@ -27,10 +28,10 @@ async fn connect(server: &TestServer) -> SendRequest<Bytes> {
     client
 }
 
-/// Opens a connection on which the server can send no data.
-async fn connect_without_window(server: &TestServer) -> SendRequest<Bytes> {
+/// Opens a connection on which the server can send only this much data per stream.
+async fn connect_with_window(server: &TestServer, bytes: u32) -> SendRequest<Bytes> {
     let handshake = h2::client::Builder::new()
-        .initial_window_size(0)
+        .initial_window_size(bytes)
         .handshake(socket(server).await);
     let (client, connection) = handshake.await.unwrap();
     tokio::spawn(connection);
@@ -169,7 +170,7 @@ async fn an_unread_response_keeps_its_stream_and_its_budget() {
         })
         .await;
         server.put("k", &"x".repeat(20_000)).await;
-        let client = connect_without_window(&server).await;
+        let client = connect_with_window(&server, 0).await;
         let unread = [unread_range(&client).await, unread_range(&client).await];
         assert_eq!(unread.each_ref().map(refusal), [None; 2]);
         assert_eq!(refusal(&unread_range(&client).await), Some(code));
@@ -186,9 +187,59 @@ async fn a_response_that_stays_in_the_send_queue_is_reset() {
     let server =
         TestServer::start_with(|config| config.unread_response_timeout = Duration::from_millis(50)).await;
     server.put("k", &"x".repeat(20_000)).await;
-    let client = connect_without_window(&server).await;
+    let client = connect_with_window(&server, 0).await;
     let (response, mut request) = send(&client, "/etcdserverpb.KV/Range", get("k"), true).await;
     let reason = soon(std::future::poll_fn(|cx| request.poll_reset(cx))).await;
     assert_eq!(reason.unwrap(), Reason::INTERNAL_ERROR);
     drop(response);
+}
+
+/// Starts a server with a large event, and with a budget in which a connection has room for one copy of it.
+async fn with_large_event(unread_timeout: Duration) -> (TestServer, SendRequest<Bytes>) {
+    let server = TestServer::start_with(|config| {
+        config.max_pending_response_bytes = 200_000;
+        config.unread_response_timeout = unread_timeout;
+    })
+    .await;
+    server.put("k", &"x".repeat(60_000)).await;
+    let client = connect_with_window(&server, 1_000).await;
+    (server, client)
+}
+
+/// Watches the large event and stops reading at its start. Returns the stalled stream, or the code of its error.
+async fn unread_watch(client: &SendRequest<Bytes>) -> Result<RecvStream, Code> {
+    let create = pb::WatchCreateRequest {
+        start_revision: 1,
+        ..watch_prefix("k")
+    };
+    let request = pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+    };
+    let (response, _) = send(client, "/etcdserverpb.Watch/Watch", request, true).await;
+    let mut stream = soon(response).await.unwrap().into_body();
+    while let Some(data) = soon(stream.data()).await {
+        if data.unwrap().ends_with(b"xxxx") {
+            return Ok(stream);
+        }
+    }
+    let trailers = stream.trailers().await.unwrap().unwrap();
+    Err(Status::from_header_map(&trailers).unwrap().code())
+}
+
+#[tokio::test]
+async fn unread_events_count_towards_the_budget_of_their_connection() {
+    let (server, client) = with_large_event(Duration::from_secs(3_600)).await;
+    let stalled = unread_watch(&client).await.unwrap();
+    assert_eq!(unread_watch(&client).await.err(), Some(Code::Unavailable));
+    let other = connect_with_window(&server, 1_000).await;
+    assert_eq!(unread_watch(&other).await.err(), None);
+    drop(stalled);
+    eventually("the budget is free", async || unread_watch(&client).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn a_stalled_watch_returns_its_budget() {
+    let (_server, client) = with_large_event(Duration::from_millis(50)).await;
+    let _stalled = unread_watch(&client).await.unwrap();
+    eventually("the budget is free", async || unread_watch(&client).await.is_ok()).await;
 }
