@@ -4,6 +4,7 @@
 //! and status codes match etcd.
 
 mod access;
+mod discard;
 mod gateway;
 mod health;
 mod metrics;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use tonic::body::Body;
 use tonic::codegen::http::header::CONNECTION;
-use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, request};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, request};
 
 use crate::context::Context;
 use crate::grpc;
@@ -91,26 +92,35 @@ impl HttpService {
 
     /// Handles one request. Errors are returned as HTTP responses.
     pub async fn respond(&self, request: Request<Body>) -> Response<Body> {
-        let (mut head, body) = request.into_parts();
-        let config = self.0.role.config();
+        let (mut head, mut body) = request.into_parts();
+        let response = self.0.respond(&mut head, &mut body).await;
+        // For HTTP/1, hyper reads the rest of a short body itself.
+        if head.version == Version::HTTP_2 {
+            discard::discard(&mut body).await;
+        }
+        response
+    }
+}
+
+impl Inner {
+    async fn respond(&self, head: &mut request::Parts, body: &mut Body) -> Response<Body> {
+        let config = self.role.config();
         if let Some(refusal) =
-            access::refuse_host(&head, config).or_else(|| refuse_origin(&head.headers, &config.cors))
+            access::refuse_host(head, config).or_else(|| refuse_origin(&head.headers, &config.cors))
         {
             return refusal;
         }
         let mut response = if head.method == Method::OPTIONS {
             response::empty(StatusCode::OK)
         } else {
-            access::rename_old_path(&mut head);
-            self.0.route(&head, body).await
+            access::rename_old_path(head);
+            self.route(head, body).await
         };
-        access::allow_origin(&head, &config.cors, response.headers_mut());
+        access::allow_origin(head, &config.cors, response.headers_mut());
         response
     }
-}
 
-impl Inner {
-    async fn route(&self, head: &request::Parts, body: Body) -> Response<Body> {
+    async fn route(&self, head: &request::Parts, body: &mut Body) -> Response<Body> {
         let path = head.uri.path();
         let is_get = head.method == Method::GET;
         if path == METRICS {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::Bytes;
 use tonic::Status;
 
 use crate::errors;
@@ -31,18 +30,6 @@ pub(crate) struct Share {
     budget: MemoryBudget,
     connection: Arc<ConnectionBytes>,
     bytes: AtomicUsize,
-}
-
-/// Data that uses a budget for as long as it exists.
-struct Charged {
-    data: Vec<u8>,
-    _share: Arc<Share>,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
 }
 
 impl MemoryBudget {
@@ -72,14 +59,6 @@ impl MemoryBudget {
             connection,
             bytes: AtomicUsize::new(0),
         })
-    }
-
-    /// Charges data until its last slice is dropped, but at most half of the budget. Returns `None` if the budget
-    /// is exhausted.
-    pub fn charge(&self, data: Vec<u8>, connection: Arc<ConnectionBytes>) -> Option<Bytes> {
-        let share = self.share(connection);
-        share.hold(data.len().min(self.half())).ok()?;
-        Some(Bytes::from_owner(Charged { data, _share: share }))
     }
 }
 

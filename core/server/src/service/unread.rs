@@ -23,10 +23,9 @@ use crate::net::framing::trailers;
 use crate::net::{SMALL_DATA_BYTES, time_to_read};
 
 /// Size of each piece. Pieces are copied, so that a pending piece does not keep the whole message in memory.
-/// The transport holds up to two pieces of a dropped response for as long as its client does not read.
-const PIECE_BYTES: usize = SMALL_DATA_BYTES;
-/// Single messages up to this size are not split, because a connection buffers that much anyway.
-const MAX_WHOLE_BYTES: usize = 256 << 10;
+const PIECE_BYTES: usize = 64 * 1024;
+/// Responses up to this size are not split, because a connection buffers that much anyway.
+const MAX_WHOLE_BYTES: usize = 4 * PIECE_BYTES;
 
 /// A response extension that announces a large message before it is encoded.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +84,7 @@ pub(super) enum DeadlineBody<B> {
     Small {
         body: Option<B>,
         idle_timeout: Duration,
-        taken: Option<Reservation>,
+        _taken: Option<Reservation>,
     },
     Large(Watched<B>),
 }
@@ -123,7 +122,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
         DeadlineBody::Small {
             body: Some(body),
             idle_timeout,
-            taken,
+            _taken: taken,
         }
     }
 }
@@ -224,25 +223,18 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for DeadlineBody<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = &mut *self;
-        let (body, idle_timeout, is_reserved) = match this {
+        let (body, idle_timeout) = match this {
             DeadlineBody::Large(watched) => return watched.source.lock().ignore_poison().poll(cx),
             DeadlineBody::Small {
-                body,
-                idle_timeout,
-                taken,
-            } => (body, *idle_timeout, taken.is_some()),
+                body, idle_timeout, ..
+            } => (body, *idle_timeout),
         };
         let Some(small) = body else {
             return Poll::Ready(None);
         };
         let frame = ready!(Pin::new(small).poll_frame(cx));
-        // A reserved message ends its response, so the transport limits its time.
-        let is_large = |frame: &Frame<Bytes>| {
-            !is_reserved
-                && frame
-                    .data_ref()
-                    .is_some_and(|data| data.len() >= SMALL_DATA_BYTES)
-        };
+        let is_large =
+            |frame: &Frame<Bytes>| frame.data_ref().is_some_and(|data| data.len() > MAX_WHOLE_BYTES);
         match (frame, body.take()) {
             (Some(Ok(frame)), Some(small)) if is_large(&frame) => {
                 let data = frame.into_data().unwrap_or_default();
@@ -335,7 +327,7 @@ mod tests {
         while let Some(piece) = next(&mut unread).await {
             pieces.push(piece);
         }
-        assert_eq!((pieces.len(), Arc::strong_count(&message)), (17, 1));
+        assert_eq!((pieces.len(), Arc::strong_count(&message)), (5, 1));
     }
 
     fn take(budget: &MemoryBudget, bytes: usize, is_read: bool) -> Result<Reservation, Status> {

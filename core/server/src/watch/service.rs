@@ -19,7 +19,7 @@ impl WatchService {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Streaming<Bytes>>, Status> {
         let Request { message, call, peer } = request;
-        let stream = WatchStream::new(self.0.clone(), call, &peer, message);
+        let stream = WatchStream::new(self.0.clone(), call, peer.waiting.clone(), message);
         Ok(Response::new(Box::pin(stream)))
     }
 }

@@ -1,8 +1,7 @@
 //! The response stream of one `Watch` call.
 //!
 //! Requests are read and history is scanned only when the transport polls for the next response. A slow
-//! client therefore costs no more than its bounded queue and one output, which counts towards the budget for
-//! responses if it is large.
+//! client therefore costs no more than its bounded queue.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::{Pin, pin};
@@ -21,7 +20,7 @@ use tokio::task::{JoinSet, coop};
 use tokio::time::Interval;
 use tonic::Status;
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, WaitingBytes};
 use super::catch_up::{LargeRead, Reader, Step};
 use super::event::SharedEvent;
 use super::hub::Admission;
@@ -33,9 +32,6 @@ use super::wake_flag::WakeFlag;
 use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
-use crate::net::SMALL_DATA_BYTES;
-use crate::net::budget::ConnectionBytes;
-use crate::net::caller::Peer;
 use crate::tasks::ticks;
 
 /// The watch id in responses that reject a watch or apply to all watches.
@@ -62,12 +58,10 @@ pub(crate) struct WatchStream {
     behind: VecDeque<i64>,
     /// Whether history or the queue is served in this turn. They alternate.
     turn_of_behind: bool,
-    /// Whether the first watch in `behind` has met a large revision, and keeps its turn until it has read that.
-    keeps_turn: bool,
+    /// Whether the first watch in `behind` needs an empty output for a large response. It keeps its turn until then.
+    is_large_due: bool,
     /// The encoded responses of the current poll.
     output: Vec<u8>,
-    /// The connection's part of the budget for responses.
-    responses: Arc<ConnectionBytes>,
     /// The task that builds a very large response, while the stream waits for it. It runs on its own, so that a
     /// client that stops reading cannot keep a worker reserved. Dropping the set cancels it.
     building: Option<JoinSet<Result<LargeResponse, Status>>>,
@@ -99,14 +93,14 @@ struct Watch {
 }
 
 impl WatchStream {
-    /// Serves `requests`. Unread events are charged to the connection of `peer`.
+    /// Serves `requests`. Queued events are charged to `connection`.
     pub fn new(
         ctx: Arc<Context>,
         call: Arc<Call>,
-        peer: &Peer,
+        connection: Arc<WaitingBytes>,
         requests: BoxStream<'static, Result<WatchRequest, Status>>,
     ) -> WatchStream {
-        let (connection, member) = (peer.waiting.clone(), ctx.hub.waiting().clone());
+        let member = ctx.hub.waiting().clone();
         WatchStream {
             stopped: Box::pin(ctx.stop.stopped()),
             rights: Rights::new(&ctx, call),
@@ -118,9 +112,8 @@ impl WatchStream {
             watches: HashMap::new(),
             behind: VecDeque::new(),
             turn_of_behind: false,
-            keeps_turn: false,
+            is_large_due: false,
             output: Vec::new(),
-            responses: peer.responses.clone(),
             building: None,
             control: Arc::default(),
             next_watch_id: 0,
@@ -373,18 +366,15 @@ impl WatchStream {
         };
         let state = self.ctx.member.state();
         let step = watch.reader.step(&state, &watch.spec);
-        self.keeps_turn = false;
+        self.is_large_due &= matches!(step, Step::Unfinished);
         match step {
-            // Both steps keep a state alive. If the client did not read the output, nothing would continue them,
-            // and no time limit might apply. They are therefore repeated after the output has left.
-            Step::Unfinished | Step::Large(_) if !self.output.is_empty() => {
-                watch.reader.restart();
+            // The watch keeps its turn, so that a stream holds at most one incomplete response.
+            Step::Unfinished => self.behind.push_front(watch_id),
+            // If the client did not read the output, nothing would poll the large response, and no time limit
+            // would apply to it. The step is therefore repeated after the output has left.
+            Step::Large(_) if !self.output.is_empty() => {
                 self.behind.push_front(watch_id);
-                self.keeps_turn = true;
-            }
-            Step::Unfinished => {
-                self.behind.push_front(watch_id);
-                self.keeps_turn = true;
+                self.is_large_due = true;
             }
             Step::Large(large) => self.build_large(watch_id, *large),
             Step::Compacted { compact_revision } => {
@@ -520,8 +510,8 @@ impl WatchStream {
         while self.output.len() < BATCH_BYTES {
             // Handle one request per turn, so that requests and events cannot starve each other.
             let had_request = self.poll_control()?;
-            self.turn_of_behind =
-                !self.behind.is_empty() && (!self.turn_of_behind || self.keeps_turn || self.queue.is_empty());
+            self.turn_of_behind = !self.behind.is_empty()
+                && (!self.turn_of_behind || self.is_large_due || self.queue.is_empty());
             if self.turn_of_behind {
                 // The transport polls again as soon as it has queued the output, so only the task's budget ends a
                 // run of steps that each produce a response.
@@ -543,19 +533,6 @@ impl WatchStream {
             }
         }
         Poll::Ready(Ok(()))
-    }
-
-    /// Returns the output. If the budget has no room for it, the stream ends and the client resumes its watches.
-    fn take_output(&mut self) -> Result<Bytes, Status> {
-        let output = std::mem::take(&mut self.output);
-        if output.len() < SMALL_DATA_BYTES {
-            return Ok(output.into());
-        }
-        let charged = self.ctx.response_budget.charge(output, self.responses.clone());
-        charged.ok_or_else(|| {
-            (self.ended, self.error) = (true, None);
-            errors::too_many_large_responses()
-        })
     }
 }
 
@@ -587,7 +564,7 @@ impl Stream for WatchStream {
             (this.ended, this.error) = (true, Some(error));
         }
         if !this.output.is_empty() {
-            Poll::Ready(Some(this.take_output()))
+            Poll::Ready(Some(Ok(std::mem::take(&mut this.output).into())))
         } else if this.ended {
             Poll::Ready(this.error.take().map(Err))
         } else {

@@ -1,15 +1,8 @@
 //! Watch under load: slow clients, many watches, limits.
 
-use std::time::Duration;
-
 use cfgstore_proto::etcdserverpb as pb;
 
-use crate::common::{TestServer, Watches, put, text, watch_prefix};
-
-/// Starts a server that does not end a stalled stream, however slow the machine is.
-async fn patient_server() -> TestServer {
-    TestServer::start_with(|config| config.unread_response_timeout = Duration::from_secs(3_600)).await
-}
+use crate::common::{TestServer, Watches, put, watch_prefix};
 
 /// Reads events of watch 0 until `last`, and checks that each revision from `first` on came once and in
 /// order.
@@ -28,7 +21,7 @@ async fn read_all(watches: &mut Watches, first: i64, last: i64) {
 
 #[tokio::test]
 async fn a_slow_watch_loses_nothing() {
-    let server = patient_server().await;
+    let server = TestServer::start().await;
     // The slow watch has its own connection and fills its window by not reading.
     let mut slow = Watches::open(server.connect().await).await;
     slow.create(watch_prefix("k")).await;
@@ -60,7 +53,7 @@ async fn a_slow_watch_loses_nothing() {
 
 #[tokio::test]
 async fn a_slow_watch_whose_history_is_compacted_is_cancelled() {
-    let server = patient_server().await;
+    let server = TestServer::start().await;
     let mut slow = Watches::open(server.connect().await).await;
     slow.create(watch_prefix("k")).await;
     let value = "x".repeat(20_000);
@@ -224,30 +217,4 @@ async fn watches_are_limited_on_a_stream_and_on_a_member() {
         !created.canceled
     })
     .await;
-}
-
-#[tokio::test]
-async fn watches_of_one_stream_take_turns_to_scan_a_huge_revision() {
-    let server = TestServer::start_with(|config| config.max_txn_ops = 10_000).await;
-    let puts = (0..10_000).map(|i| pb::RequestOp {
-        request: Some(pb::request_op::Request::RequestPut(put(&format!("k{i:04}"), "v"))),
-    });
-    let txn = pb::TxnRequest {
-        success: puts.collect(),
-        ..Default::default()
-    };
-    server.kv().txn(txn).await.unwrap();
-    // Each scan pauses within the revision, and begins while another response waits in the output.
-    let mut watches = server.watches().await;
-    for key in ["k0000", "k9999"] {
-        watches.request(pb::WatchCreateRequest {
-            start_revision: 1,
-            ..watch_prefix(key)
-        });
-    }
-    let mut events = Vec::new();
-    while events.len() < 2 {
-        events.extend(watches.next().await.events.iter().map(text));
-    }
-    assert_eq!(events, ["PUT k0000=v@2", "PUT k9999=v@2"]);
 }

@@ -25,6 +25,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{Method, Response, StatusCode, request};
 use tonic::{Code, Status};
 
+use super::discard::discard;
 use super::response::{json, text};
 use crate::auth;
 use crate::context::Context;
@@ -40,11 +41,6 @@ use error::{refusal, too_large};
 
 /// How long one message of a request may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of bytes drained from a rejected body.
-const MAX_DISCARDED_BYTES: usize = 16 << 20;
-/// Draining also stops after a pause of this length, or after [`DISCARD_TIMEOUT`] in total.
-const DISCARD_PAUSE: Duration = Duration::from_millis(100);
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Gateway {
     ctx: Arc<Context>,
@@ -76,7 +72,7 @@ impl Gateway {
     }
 
     /// Handles a request to a path below `/v3/`.
-    pub async fn respond(&self, head: &request::Parts, body: Body) -> Response<Body> {
+    pub async fn respond(&self, head: &request::Parts, body: &mut Body) -> Response<Body> {
         let Some(call) = self.calls.get(head.uri.path()) else {
             return text(StatusCode::NOT_FOUND, "Not Found\n");
         };
@@ -88,6 +84,7 @@ impl Gateway {
         if grpc.ready().await.is_err() {
             return refusal(&Status::unavailable("the server is shutting down"));
         }
+        let body = std::mem::take(body);
         if call.method.is_client_streaming() || call.method.is_server_streaming() {
             return stream::respond(self, grpc, call, head, body).await;
         }
@@ -154,21 +151,6 @@ fn with_head<T>(mut request: tonic::Request<T>, head: &request::Parts) -> tonic:
     request
 }
 
-/// Drains the body of a rejected request, within limits. Closing with unread data would reset the connection,
-/// and the client might miss the error.
-async fn discard(body: &mut Body) {
-    let mut discarded = 0;
-    let discarding = async {
-        while discarded <= MAX_DISCARDED_BYTES
-            && let Ok(Some(Ok(frame))) = tokio::time::timeout(DISCARD_PAUSE, body.frame()).await
-        {
-            discarded += frame.data_ref().map_or(0, Bytes::len);
-        }
-    };
-    // The error response is sent in any case.
-    let _ = tokio::time::timeout(DISCARD_TIMEOUT, discarding).await;
-}
-
 async fn read_all(mut body: Body, share: &Arc<Share>, limit: usize) -> Result<Bytes, Box<Response<Body>>> {
     let reading = Limited::new(Counted::new(&mut body, share.clone()), limit).collect();
     match tokio::time::timeout(BODY_TIMEOUT, reading).await {
@@ -195,12 +177,6 @@ async fn read_all(mut body: Body, share: &Arc<Share>, limit: usize) -> Result<By
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-
-    use futures_util::stream;
-    use http_body_util::StreamBody;
-    use hyper::body::Frame;
-
     use super::*;
 
     #[test]
@@ -208,16 +184,5 @@ mod tests {
         let of = |path| conversion_failure(path, Status::resource_exhausted("too large")).code();
         assert_eq!(of("/etcdserverpb.KV/Range"), Code::ResourceExhausted);
         assert_eq!(of("/etcdserverpb.KV/DeleteRange"), Code::Unknown);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn draining_a_slow_body_times_out() {
-        let drops = stream::unfold((), async |()| {
-            tokio::time::sleep(DISCARD_PAUSE / 2).await;
-            Some((Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x"))), ()))
-        });
-        let began = tokio::time::Instant::now();
-        discard(&mut Body::new(StreamBody::new(drops))).await;
-        assert_eq!(began.elapsed(), DISCARD_TIMEOUT);
     }
 }
