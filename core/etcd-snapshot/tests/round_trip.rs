@@ -69,6 +69,30 @@ fn a_state_without_records_is_kept() {
     assert_kept(&store);
 }
 
+/// A restore renumbers the records, but a compacted tombstone in the change log keeps its old number.
+#[test]
+fn a_restored_store_continues_its_change_log_like_the_original() {
+    let mut store = Store::new();
+    let write = |store: &mut Store, key| apply(store, Command::Put(put(key, "v", 0)));
+    write(&mut store, "a");
+    write(&mut store, "a");
+    apply(&mut store, Command::DeleteRange(delete("a")));
+    write(&mut store, "b");
+    apply(&mut store, Command::Compact(Compact { revision: 5 }));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot.db");
+    save(&store.state(), &path);
+    let mut warm = SnapshotFile::open(&path, false).unwrap().load().unwrap().store;
+    for key in ["c", "d", "e", "a"] {
+        // A clone has none of the writer's caches, like a member that has just restarted.
+        let mut cold = warm.clone();
+        write(&mut warm, key);
+        write(&mut cold, key);
+        let changes = [&warm, &cold].map(|store| store.state().last_change(key.as_bytes()).cloned());
+        assert_eq!(changes[0], changes[1]);
+    }
+}
+
 /// Uses enough keys for several branch levels, and all value sizes near the page size.
 #[test]
 fn trees_of_several_levels_are_kept() {

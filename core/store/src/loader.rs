@@ -24,6 +24,9 @@ use crate::tree::{NodeItem, Tree};
 use crate::write::NextRecord;
 use newest::Newest;
 
+/// The highest revision and sequence number that can be loaded. No store lives long enough to overflow them then.
+const MAX_LOADED_NUMBER: i64 = i64::MAX - (1 << 60);
+
 /// The counters at the start of a snapshot or checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateHeader {
@@ -139,7 +142,8 @@ impl StateLoader {
         } = header;
         let is_empty = revision == 1 && next_seq == 1;
         let is_written = revision > 1 && next_seq > 1;
-        if !(is_empty || is_written) || compact_revision < -1 || compact_revision > revision {
+        let can_grow = revision <= MAX_LOADED_NUMBER && next_seq <= MAX_LOADED_NUMBER as u64;
+        if !(is_empty || is_written) || !can_grow || compact_revision < -1 || compact_revision > revision {
             return Err(LoadError::Header(header));
         }
         let mut state = State::empty();

@@ -427,3 +427,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn numbers_that_writes_would_overflow_are_refused() {
+    for (revision, next_seq) in [(i64::MAX, 2), (2, u64::MAX)] {
+        let header = StateHeader {
+            revision,
+            compact_revision: -1,
+            next_seq,
+        };
+        assert_eq!(StateLoader::new(header).err(), Some(LoadError::Header(header)));
+    }
+}

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::LoggedChange;
 use super::callers::RecentCallers;
+use super::{LoggedChange, Position, position_of};
 use crate::record::Record;
 
 /// Maximum number of recent records whose ordinals are kept. A full log has fewer changes.
@@ -16,15 +16,16 @@ const BUCKET_BITS: u32 = 12;
 
 /// The writer's tables. They never change the result of a command, and they are not in snapshots.
 ///
-/// Readers have no use for them, so a clone is empty. The tables therefore need not be persistent.
+/// The tables cover only the changes that were written since their creation, because a loaded change may have the
+/// sequence number of another record, or any ordinal. Readers have no use for the tables, so a clone is empty.
 #[derive(Default)]
 pub(super) struct Cache {
     pub callers: RecentCallers,
     /// The ordinals of the retained changes by the sequence numbers of their records, from `first_seq` onwards.
     ordinals: VecDeque<u32>,
     first_seq: u64,
-    /// The number of retained changes in each bucket. It is empty until the first sweep.
-    counts: Vec<u32>,
+    /// The position of the first written change, and the number of retained changes since then in each bucket.
+    counts: Option<(Position, Vec<u32>)>,
 }
 
 impl Clone for Cache {
@@ -48,7 +49,8 @@ impl Bucket {
 }
 
 impl Cache {
-    /// Returns the ordinal of a record's change if that is certainly retained.
+    /// Returns the ordinal of a record's change if that is certainly retained. The record must come from the
+    /// state's keys, and not from the change log.
     pub fn ordinal(&self, record: &Record) -> Option<u32> {
         let ordinal = *self.ordinals.get(self.index_of(record)?)?;
         (ordinal != UNKNOWN).then_some(ordinal)
@@ -58,8 +60,11 @@ impl Cache {
         usize::try_from(record.seq().checked_sub(self.first_seq)?).ok()
     }
 
-    /// Keeps the ordinal of a change whose record is newer than all earlier ones.
-    pub fn keep_ordinal(&mut self, change: &LoggedChange) {
+    /// Notes a change whose record is newer than all earlier ones.
+    pub fn written(&mut self, change: &LoggedChange) {
+        let empty = || (position_of(&change.record), vec![0; 1 << BUCKET_BITS]);
+        self.counts.get_or_insert_with(empty).1[usize::from(change.bucket.0)] += 1;
+
         let seq = change.record.seq();
         while let Some(&oldest) = self.ordinals.front()
             && (oldest == UNKNOWN || seq - self.first_seq >= MAX_ORDINALS)
@@ -76,33 +81,67 @@ impl Cache {
         self.ordinals.push_back(change.ordinal);
     }
 
-    /// Counts all retained changes, unless they are counted already.
-    pub fn start_counting<'a>(&mut self, changes: impl Iterator<Item = &'a LoggedChange>) {
-        if self.counts.is_empty() {
-            self.counts = vec![0; 1 << BUCKET_BITS];
-            changes.for_each(|change| self.added(change));
-        }
-    }
-
-    /// Returns whether the key of a change may have more than `count` retained changes.
-    pub fn may_have_more(&self, change: &LoggedChange, count: u32) -> bool {
-        let in_bucket = self.counts.get(usize::from(change.bucket.0));
-        in_bucket.is_none_or(|&in_bucket| in_bucket > count)
-    }
-
-    pub fn added(&mut self, change: &LoggedChange) {
-        if let Some(count) = self.counts.get_mut(usize::from(change.bucket.0)) {
-            *count += 1;
+    /// Returns whether a change may be followed by at least `count` changes of its key.
+    pub fn may_be_followed_by(&self, position: Position, change: &LoggedChange, count: u32) -> bool {
+        match &self.counts {
+            Some((first, counts)) if position >= *first => counts[usize::from(change.bucket.0)] > count,
+            _ => true,
         }
     }
 
     pub fn pruned(&mut self, change: &LoggedChange) {
-        if let Some(count) = self.counts.get_mut(usize::from(change.bucket.0)) {
-            *count -= 1;
+        if let Some((first, counts)) = &mut self.counts
+            && position_of(&change.record) >= *first
+        {
+            counts[usize::from(change.bucket.0)] -= 1;
+            let index = self.index_of(&change.record);
+            if let Some(ordinal) = index.and_then(|index| self.ordinals.get_mut(index)) {
+                *ordinal = UNKNOWN;
+            }
         }
-        let index = self.index_of(&change.record);
-        if let Some(ordinal) = index.and_then(|index| self.ordinals.get_mut(index)) {
-            *ordinal = UNKNOWN;
-        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change_log::Commit;
+    use crate::record::{RecordMeta, Skip};
+
+    fn change(seq: u64) -> LoggedChange {
+        let meta = RecordMeta {
+            seq,
+            mod_revision: seq as i64,
+            ..RecordMeta::default()
+        };
+        let commit = Commit {
+            time_unix_ms: 0,
+            caller: Default::default(),
+        };
+        let record = Record::new(b"k", b"", &meta, Skip::default(), None);
+        LoggedChange::new(record, commit, (0, 0), seq as u32)
+    }
+
+    #[test]
+    fn only_recent_retained_changes_have_ordinals() {
+        let mut cache = Cache::default();
+        let ordinals = |cache: &Cache| [4, 5, 6, 7, 8, 9].map(|seq| cache.ordinal(&change(seq).record));
+        [5, 7, 8].into_iter().for_each(|seq| cache.written(&change(seq)));
+        cache.pruned(&change(7));
+        assert_eq!(ordinals(&cache), [None, Some(5), None, None, Some(8), None]);
+        cache.written(&change(5 + MAX_ORDINALS));
+        assert_eq!(ordinals(&cache), [None, None, None, None, Some(8), None]);
+        cache.written(&change(1 << 31));
+        assert_eq!(cache.ordinals, [1 << 31]);
+    }
+
+    #[test]
+    fn loaded_changes_are_not_counted() {
+        let mut cache = Cache::default();
+        [5, 6].into_iter().for_each(|seq| cache.written(&change(seq)));
+        cache.pruned(&change(3));
+        let is_followed = |seq, count| cache.may_be_followed_by((seq, 0), &change(seq as u64), count);
+        assert!(is_followed(5, 1) && !is_followed(5, 2));
+        assert!(is_followed(4, 100));
     }
 }

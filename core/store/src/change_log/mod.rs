@@ -206,7 +206,7 @@ impl ChangeLog {
             return;
         }
         let count = changes.len();
-        changes.iter().for_each(|change| self.cache.keep_ordinal(change));
+        changes.iter().for_each(|change| self.cache.written(change));
         self.insert(changes);
         if self.surplus > 0 || self.retention.has_ages() {
             // Checking two changes per new one ensures that the sweep reaches the end of a growing log.
@@ -216,15 +216,19 @@ impl ChangeLog {
 
     /// Returns the position and ordinal of a key's newest change before `next`.
     fn newest_before(&self, next: &NextRecord, deleted: &mut Finder<'_, Record>) -> Option<(Position, u32)> {
-        let logged = |record: &Record| {
+        let search = |record: &Record| {
             let position = position_of(record);
-            let search = || Some(self.changes.get(&position)?.ordinal);
-            let ordinal = self.cache.ordinal(record).or_else(search);
-            debug_assert_eq!(ordinal, search());
-            Some((position, ordinal?))
+            Some((position, self.changes.get(&position)?.ordinal))
         };
-        let newest = next.before.as_ref().and_then(logged);
-        newest.or_else(|| logged(deleted.get(next.record.key())?))
+        let newest = next.before.as_ref().and_then(|before| {
+            let cached = self
+                .cache
+                .ordinal(before)
+                .map(|ordinal| (position_of(before), ordinal));
+            debug_assert!(cached.is_none() || cached == search(before));
+            cached.or_else(|| search(before))
+        });
+        newest.or_else(|| search(deleted.get(next.record.key())?))
     }
 
     /// Returns the change for a new record, or `None` if its key is not logged.
@@ -270,7 +274,6 @@ impl ChangeLog {
         }
         for change in new {
             self.size_bytes += change.cost_bytes();
-            self.cache.added(&change);
             self.changes.push(position_of(&change.record), change);
         }
         if self.size_bytes > MAX_CHANGE_LOG_BYTES {
@@ -307,7 +310,7 @@ impl ChangeLog {
             if let Some(excess) = self
                 .changes
                 .get(&position)
-                .and_then(|change| self.excess(live, change))
+                .and_then(|change| self.excess(live, position, change))
             {
                 self.prune_through(position, excess);
             }
@@ -349,8 +352,6 @@ impl ChangeLog {
 
     /// Checks the next `count` changes and prunes those that the rules no longer retain.
     fn sweep(&mut self, live: &Live, mut count: usize) {
-        self.cache
-            .start_counting(self.changes.iter().map(|(_, change)| change));
         while count > 0 {
             let mut rest = self
                 .changes
@@ -361,7 +362,7 @@ impl ChangeLog {
                     (self.swept, self.surplus) = ((0, 0), 0);
                     return;
                 };
-                (self.swept, excess) = (position, self.excess(live, change));
+                (self.swept, excess) = (position, self.excess(live, position, change));
                 count -= 1;
             }
             if let Some(excess) = excess {
@@ -371,7 +372,7 @@ impl ChangeLog {
     }
 
     /// Returns the limit that a change exceeds, if any.
-    fn excess(&self, live: &Live, change: &LoggedChange) -> Option<Excess> {
+    fn excess(&self, live: &Live, position: Position, change: &LoggedChange) -> Option<Excess> {
         let rule = self.retention.of_record(&change.record);
         let age_ms = self.time.age_ms(change.commit.time_unix_ms);
         if rule.max_age_ms().is_some_and(|max_age_ms| age_ms > max_age_ms) {
@@ -381,7 +382,7 @@ impl ChangeLog {
             let newest = self.newest(live, change.record.key()).unwrap_or(change);
             newest.ordinal.wrapping_sub(change.ordinal) >= rule.count
         };
-        let is_excess = self.cache.may_have_more(change, rule.count) && search();
+        let is_excess = self.cache.may_be_followed_by(position, change, rule.count) && search();
         debug_assert_eq!(is_excess, search());
         is_excess.then_some(Excess::Count)
     }
