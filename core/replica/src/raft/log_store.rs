@@ -63,6 +63,8 @@ struct Cached {
 
 /// Applied entries may use `1 / APPLIED_SHARE` of the cache. Only a lagging follower still needs them.
 const APPLIED_SHARE: usize = 4;
+/// Entries that were also sent may use `1 / SENT_SHARE`. They are needed after a failover or a broken connection.
+const SENT_SHARE: usize = 64;
 /// Memory overhead of a cached entry.
 const CACHED_ENTRY_BYTES: usize = 128;
 /// A read for replication, or for applying, stops after this many bytes; the rest follows with the next read.
@@ -151,7 +153,7 @@ impl LogStore {
         self.lock().trim(upto, 0);
     }
 
-    /// Evicts the entries up to `upto`, which are applied, except for a few that a follower has not received.
+    /// Evicts most of the entries up to `upto`, which are applied.
     pub(crate) fn applied(&self, upto: u64) {
         let mut memory = self.lock();
         let mut sent_next = upto + 1;
@@ -161,7 +163,8 @@ impl LogStore {
             next.is_some()
         });
         if let Some(sent) = sent_next.checked_sub(1) {
-            memory.trim(sent, 0);
+            let keep_bytes = memory.keep_bytes / SENT_SHARE;
+            memory.trim(sent, keep_bytes);
         }
         let keep_bytes = memory.keep_bytes / APPLIED_SHARE;
         memory.trim(upto, keep_bytes);
