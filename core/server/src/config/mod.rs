@@ -118,7 +118,7 @@ pub struct Config {
     pub max_pending_request_bytes: usize,
     /// Maximum total size of the responses of at least 16 KiB being sent; further large reads are rejected. Default 512
     /// MiB. One connection may use half of it, and no response counts as more than half. ZooKeeper's clients
-    /// have a separate budget of this size.
+    /// have a separate budget of this size. Streams that are not read are reset while HTTP/2 connections hold more.
     pub max_pending_response_bytes: usize,
     /// Maximum number of comparisons in a transaction, and of operations in each branch. Default 128.
     pub max_txn_ops: usize,

@@ -9,6 +9,7 @@ use tonic::codegen::http::{Request, Response, request};
 
 use crate::http::{self, HttpService};
 use crate::net::caller::Peer;
+use crate::net::http2::UnsentBytes;
 use crate::role::Role;
 use crate::{grpc, rpc};
 
@@ -17,6 +18,7 @@ pub(super) struct Endpoint {
     pub role: Role,
     pub grpc: Arc<grpc::Server>,
     pub http: HttpService,
+    pub unsent: Arc<UnsentBytes>,
 }
 
 impl Endpoint {

@@ -147,6 +147,7 @@ impl Serving {
             role: role.clone(),
             grpc: Arc::new(grpc),
             http: HttpService::for_monitoring(role.clone()),
+            unsent: Arc::default(),
         });
         for port in listeners.clients {
             let services = ListenerServices {
@@ -212,5 +213,6 @@ fn endpoint(ctx: &Arc<Context>, mirror: &Mirror, local: bool) -> Arc<Endpoint> {
         role: Role::Member(ctx.clone()),
         http: HttpService::new(ctx.clone(), request_budget, grpc.clone()),
         grpc,
+        unsent: Arc::default(),
     })
 }

@@ -4,6 +4,8 @@
 //! Large responses are therefore sent in pieces, and dropped if the client stalls or reads too slowly. Large
 //! messages also share a [`MemoryBudget`]. A read is rejected if its response does not fit, but the response
 //! to a write is always sent.
+//!
+//! Endless streams such as watches may pause for any time. The HTTP/2 transport bounds their unread data.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
@@ -78,14 +80,9 @@ impl LargeMessage {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Finite;
 
-/// A response body that enforces read deadlines once it is known to be large.
+/// A response body that enforces read deadlines if it is large.
 pub(super) enum DeadlineBody<B> {
-    /// The body has not produced a large frame so far.
-    Small {
-        body: Option<B>,
-        idle_timeout: Duration,
-        _taken: Option<Reservation>,
-    },
+    Small { body: B, _taken: Option<Reservation> },
     Large(Watched<B>),
 }
 
@@ -117,25 +114,21 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> DeadlineBody<B> {
         idle_timeout: Duration,
     ) -> DeadlineBody<B> {
         if finite.is_some() || taken.as_ref().is_some_and(|taken| taken.message.is_split()) {
-            return DeadlineBody::Large(Watched::new((body, taken), Bytes::new(), idle_timeout));
+            return DeadlineBody::Large(Watched::new((body, taken), idle_timeout));
         }
-        DeadlineBody::Small {
-            body: Some(body),
-            idle_timeout,
-            _taken: taken,
-        }
+        DeadlineBody::Small { body, _taken: taken }
     }
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Watched<B> {
-    fn new(body: (B, Option<Reservation>), rest: Bytes, idle_timeout: Duration) -> Watched<B> {
+    fn new(body: (B, Option<Reservation>), idle_timeout: Duration) -> Watched<B> {
         let time = match &body.1 {
             Some(taken) => time_to_read(taken.message.bytes, idle_timeout),
             None => Duration::MAX,
         };
         let source = Arc::new(Mutex::new(Source {
             body: Some(body),
-            rest,
+            rest: Bytes::new(),
             frames_sent: 0,
             waits_for_client: true,
             is_complete: false,
@@ -222,31 +215,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Body for DeadlineBody<B> {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let this = &mut *self;
-        let (body, idle_timeout) = match this {
-            DeadlineBody::Large(watched) => return watched.source.lock().ignore_poison().poll(cx),
-            DeadlineBody::Small {
-                body, idle_timeout, ..
-            } => (body, *idle_timeout),
-        };
-        let Some(small) = body else {
-            return Poll::Ready(None);
-        };
-        let frame = ready!(Pin::new(small).poll_frame(cx));
-        let is_large =
-            |frame: &Frame<Bytes>| frame.data_ref().is_some_and(|data| data.len() > MAX_WHOLE_BYTES);
-        match (frame, body.take()) {
-            (Some(Ok(frame)), Some(small)) if is_large(&frame) => {
-                let data = frame.into_data().unwrap_or_default();
-                let watched = Watched::new((small, None), data, idle_timeout);
-                let first = watched.source.lock().ignore_poison().poll(cx);
-                *this = DeadlineBody::Large(watched);
-                first
-            }
-            (frame, small) => {
-                *body = small;
-                Poll::Ready(frame)
-            }
+        match &mut *self {
+            DeadlineBody::Small { body, .. } => Pin::new(body).poll_frame(cx),
+            DeadlineBody::Large(watched) => watched.source.lock().ignore_poison().poll(cx),
         }
     }
 }
@@ -292,7 +263,7 @@ mod tests {
             sent.clone().into(),
             Bytes::from_static(b"last"),
         ]);
-        let mut unread = DeadlineBody::new(whole, None, None, IDLE_TIMEOUT);
+        let mut unread = DeadlineBody::new(whole, None, Some(Finite), IDLE_TIMEOUT);
         let mut read = Vec::new();
         while let Some(frame) = next(&mut unread).await {
             let data = frame.into_data().unwrap();
@@ -307,22 +278,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_unread_response_is_dropped_with_its_resources() {
         let piece = || Bytes::from(vec![7; 2 * MAX_WHOLE_BYTES]);
-        for finite in [None, Some(Finite)] {
-            let (whole, holds) = body(vec![piece(), piece()]);
-            let mut unread = DeadlineBody::new(whole, None, finite, IDLE_TIMEOUT);
-            next(&mut unread).await.unwrap();
-            tokio::time::sleep(IDLE_TIMEOUT * 3).await;
-            assert_eq!(holds.strong_count(), 0);
-            let trailers = next(&mut unread).await.unwrap().into_trailers().unwrap();
-            assert_eq!(trailers["grpc-status"], "14");
-        }
+        let (whole, holds) = body(vec![piece(), piece()]);
+        let mut unread = DeadlineBody::new(whole, None, Some(Finite), IDLE_TIMEOUT);
+        next(&mut unread).await.unwrap();
+        tokio::time::sleep(IDLE_TIMEOUT * 3).await;
+        assert_eq!(holds.strong_count(), 0);
+        let trailers = next(&mut unread).await.unwrap().into_trailers().unwrap();
+        assert_eq!(trailers["grpc-status"], "14");
     }
 
     #[tokio::test]
     async fn no_piece_keeps_the_whole_message_in_memory() {
         let message: Arc<[u8]> = vec![7; MAX_WHOLE_BYTES + 1].into();
         let (whole, _) = body(vec![Bytes::from_owner(message.clone())]);
-        let mut unread = DeadlineBody::new(whole, None, None, IDLE_TIMEOUT);
+        let mut unread = DeadlineBody::new(whole, None, Some(Finite), IDLE_TIMEOUT);
         let mut pieces = Vec::new();
         while let Some(piece) = next(&mut unread).await {
             pieces.push(piece);

@@ -58,8 +58,8 @@ pub(crate) struct WatchStream {
     behind: VecDeque<i64>,
     /// Whether history or the queue is served in this turn. They alternate.
     turn_of_behind: bool,
-    /// Whether the first watch in `behind` needs an empty output for a large response. It keeps its turn until then.
-    is_large_due: bool,
+    /// Whether the first watch in `behind` has met a large revision, and keeps its turn until it has read that.
+    keeps_turn: bool,
     /// The encoded responses of the current poll.
     output: Vec<u8>,
     /// The task that builds a very large response, while the stream waits for it. It runs on its own, so that a
@@ -112,7 +112,7 @@ impl WatchStream {
             watches: HashMap::new(),
             behind: VecDeque::new(),
             turn_of_behind: false,
-            is_large_due: false,
+            keeps_turn: false,
             output: Vec::new(),
             building: None,
             control: Arc::default(),
@@ -366,15 +366,18 @@ impl WatchStream {
         };
         let state = self.ctx.member.state();
         let step = watch.reader.step(&state, &watch.spec);
-        self.is_large_due &= matches!(step, Step::Unfinished);
+        self.keeps_turn = false;
         match step {
-            // The watch keeps its turn, so that a stream holds at most one incomplete response.
-            Step::Unfinished => self.behind.push_front(watch_id),
-            // If the client did not read the output, nothing would poll the large response, and no time limit
-            // would apply to it. The step is therefore repeated after the output has left.
-            Step::Large(_) if !self.output.is_empty() => {
+            // Both steps keep a state alive, and a client that did not read the output would keep it indefinitely.
+            // They are therefore repeated after the output has left.
+            Step::Unfinished | Step::Large(_) if !self.output.is_empty() => {
+                watch.reader.restart();
                 self.behind.push_front(watch_id);
-                self.is_large_due = true;
+                self.keeps_turn = true;
+            }
+            Step::Unfinished => {
+                self.behind.push_front(watch_id);
+                self.keeps_turn = true;
             }
             Step::Large(large) => self.build_large(watch_id, *large),
             Step::Compacted { compact_revision } => {
@@ -510,8 +513,8 @@ impl WatchStream {
         while self.output.len() < BATCH_BYTES {
             // Handle one request per turn, so that requests and events cannot starve each other.
             let had_request = self.poll_control()?;
-            self.turn_of_behind = !self.behind.is_empty()
-                && (!self.turn_of_behind || self.is_large_due || self.queue.is_empty());
+            self.turn_of_behind =
+                !self.behind.is_empty() && (!self.turn_of_behind || self.keeps_turn || self.queue.is_empty());
             if self.turn_of_behind {
                 // The transport polls again as soon as it has queued the output, so only the task's budget ends a
                 // run of steps that each produce a response.

@@ -28,10 +28,10 @@ async fn connect(server: &TestServer) -> SendRequest<Bytes> {
     client
 }
 
-/// Opens a connection on which the server can send only this much data per stream.
-async fn connect_with_window(server: &TestServer, bytes: u32) -> SendRequest<Bytes> {
+/// Opens a connection on which the server can send no data.
+async fn connect_without_window(server: &TestServer) -> SendRequest<Bytes> {
     let handshake = h2::client::Builder::new()
-        .initial_window_size(bytes)
+        .initial_window_size(0)
         .handshake(socket(server).await);
     let (client, connection) = handshake.await.unwrap();
     tokio::spawn(connection);
@@ -98,6 +98,27 @@ async fn a_refused_request_leaves_its_connection_usable() {
     let text = soon(body.data()).await.unwrap().unwrap();
     assert_eq!(head.headers["content-length"], text.len().to_string());
     assert!(head.headers.contains_key("date"));
+}
+
+#[tokio::test]
+async fn a_refused_post_is_not_reset_if_its_body_is_late() {
+    let server = TestServer::start().await;
+    let client = connect(&server).await;
+    let start = async |request: request::Builder, is_last| {
+        let mut client = client.clone().ready().await.unwrap();
+        client.send_request(request.body(()).unwrap(), is_last).unwrap()
+    };
+    // The server does not wait long, so a busy machine may need another attempt.
+    eventually("the body is accepted", async || {
+        let (response, mut request) = start(Request::post("http://localhost/v3/unknown"), false).await;
+        // The server has seen the post when it responds to a later request.
+        let (version, _) = start(Request::get("http://localhost/version"), true).await;
+        soon(version).await.unwrap();
+        let is_accepted = request.send_data("{}".into(), true).is_ok();
+        assert_eq!(soon(response).await.unwrap().status(), 404);
+        is_accepted
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -170,7 +191,7 @@ async fn an_unread_response_keeps_its_stream_and_its_budget() {
         })
         .await;
         server.put("k", &"x".repeat(20_000)).await;
-        let client = connect_with_window(&server, 0).await;
+        let client = connect_without_window(&server).await;
         let unread = [unread_range(&client).await, unread_range(&client).await];
         assert_eq!(unread.each_ref().map(refusal), [None; 2]);
         assert_eq!(refusal(&unread_range(&client).await), Some(code));
@@ -187,27 +208,17 @@ async fn a_response_that_stays_in_the_send_queue_is_reset() {
     let server =
         TestServer::start_with(|config| config.unread_response_timeout = Duration::from_millis(50)).await;
     server.put("k", &"x".repeat(20_000)).await;
-    let client = connect_with_window(&server, 0).await;
+    let client = connect_without_window(&server).await;
     let (response, mut request) = send(&client, "/etcdserverpb.KV/Range", get("k"), true).await;
     let reason = soon(std::future::poll_fn(|cx| request.poll_reset(cx))).await;
     assert_eq!(reason.unwrap(), Reason::INTERNAL_ERROR);
     drop(response);
 }
 
-/// Starts a server with a large event, and with a budget in which a connection has room for one copy of it.
-async fn with_large_event(unread_timeout: Duration) -> (TestServer, SendRequest<Bytes>) {
-    let server = TestServer::start_with(|config| {
-        config.max_pending_response_bytes = 200_000;
-        config.unread_response_timeout = unread_timeout;
-    })
-    .await;
-    server.put("k", &"x".repeat(60_000)).await;
-    let client = connect_with_window(&server, 1_000).await;
-    (server, client)
-}
-
-/// Watches the large event and stops reading at its start. Returns the stalled stream, or the code of its error.
-async fn unread_watch(client: &SendRequest<Bytes>) -> Result<RecvStream, Code> {
+#[tokio::test]
+async fn unread_watches_are_reset_while_they_hold_too_much() {
+    let server = TestServer::start_with(|config| config.max_pending_response_bytes = 100_000).await;
+    server.put("k", &"x".repeat(120_000)).await;
     let create = pb::WatchCreateRequest {
         start_revision: 1,
         ..watch_prefix("k")
@@ -215,31 +226,16 @@ async fn unread_watch(client: &SendRequest<Bytes>) -> Result<RecvStream, Code> {
     let request = pb::WatchRequest {
         request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
     };
-    let (response, _) = send(client, "/etcdserverpb.Watch/Watch", request, true).await;
-    let mut stream = soon(response).await.unwrap().into_body();
-    while let Some(data) = soon(stream.data()).await {
-        if data.unwrap().ends_with(b"xxxx") {
-            return Ok(stream);
-        }
+    let client = connect_without_window(&server).await;
+    let grpc = send(&client, "/etcdserverpb.Watch/Watch", request, false).await;
+
+    let post = Request::post("http://localhost/v3/watch").body(()).unwrap();
+    let mut gateway = client.ready().await.unwrap().send_request(post, false).unwrap();
+    let json = r#"{"create_request":{"key":"aw==","start_revision":1}}"#;
+    gateway.1.send_data(json.into(), true).unwrap();
+
+    for (_response, mut request) in [grpc, gateway] {
+        let reason = soon(std::future::poll_fn(|cx| request.poll_reset(cx))).await;
+        assert_eq!(reason.unwrap(), Reason::INTERNAL_ERROR);
     }
-    let trailers = stream.trailers().await.unwrap().unwrap();
-    Err(Status::from_header_map(&trailers).unwrap().code())
-}
-
-#[tokio::test]
-async fn unread_events_count_towards_the_budget_of_their_connection() {
-    let (server, client) = with_large_event(Duration::from_secs(3_600)).await;
-    let stalled = unread_watch(&client).await.unwrap();
-    assert_eq!(unread_watch(&client).await.err(), Some(Code::Unavailable));
-    let other = connect_with_window(&server, 1_000).await;
-    assert_eq!(unread_watch(&other).await.err(), None);
-    drop(stalled);
-    eventually("the budget is free", async || unread_watch(&client).await.is_ok()).await;
-}
-
-#[tokio::test]
-async fn a_stalled_watch_returns_its_budget() {
-    let (_server, client) = with_large_event(Duration::from_millis(50)).await;
-    let _stalled = unread_watch(&client).await.unwrap();
-    eventually("the budget is free", async || unread_watch(&client).await.is_ok()).await;
 }

@@ -2,7 +2,7 @@
 
 use cfgstore_proto::etcdserverpb as pb;
 
-use crate::common::{TestServer, Watches, put, watch_prefix};
+use crate::common::{TestServer, Watches, put, text, watch_prefix};
 
 /// Reads events of watch 0 until `last`, and checks that each revision from `first` on came once and in
 /// order.
@@ -217,4 +217,30 @@ async fn watches_are_limited_on_a_stream_and_on_a_member() {
         !created.canceled
     })
     .await;
+}
+
+#[tokio::test]
+async fn watches_of_one_stream_take_turns_to_scan_a_huge_revision() {
+    let server = TestServer::start_with(|config| config.max_txn_ops = 10_000).await;
+    let puts = (0..10_000).map(|i| pb::RequestOp {
+        request: Some(pb::request_op::Request::RequestPut(put(&format!("k{i:04}"), "v"))),
+    });
+    let txn = pb::TxnRequest {
+        success: puts.collect(),
+        ..Default::default()
+    };
+    server.kv().txn(txn).await.unwrap();
+    // Each scan pauses within the revision, and begins while another response waits in the output.
+    let mut watches = server.watches().await;
+    for key in ["k0000", "k9999"] {
+        watches.request(pb::WatchCreateRequest {
+            start_revision: 1,
+            ..watch_prefix(key)
+        });
+    }
+    let mut events = Vec::new();
+    while events.len() < 2 {
+        events.extend(watches.next().await.events.iter().map(text));
+    }
+    assert_eq!(events, ["PUT k0000=v@2", "PUT k9999=v@2"]);
 }

@@ -30,6 +30,7 @@ pub(super) use keepalive::LastRead;
 use receive::RequestBody;
 use streams::{Serving, Streams};
 use unsent::Unsent;
+pub(super) use unsent::UnsentBytes;
 
 /// The flow control window of the connection and of each stream.
 const WINDOW_BYTES: u32 = 1 << 20;
@@ -62,7 +63,7 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
         }
     });
     let mut stopped = pin!(endpoint.role.stop().stopped().fuse());
-    let unsent = &Unsent::new(config.unread_response_timeout);
+    let unsent = &Unsent::new(endpoint.unsent.clone(), config);
     let mut streams = Streams::default();
     poll_fn(|cx| {
         loop {

@@ -13,13 +13,16 @@ use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_LENGTH, DATE};
 use tonic::codegen::http::{HeaderMap, Response};
 
-use super::unsent::Unsent;
+use super::unsent::{Leaving, Unsent};
 use crate::grpc;
 use crate::net::SMALL_DATA_BYTES;
 
 /// A response checks whether the client is reading each time it has queued this much. Most responses end
 /// before their first check.
 const UNCHECKED_BYTES: usize = 1_024;
+
+/// The reason for resetting a stream that is not read. A client would take `CANCEL` for its own cancellation.
+const UNREAD: Reason = Reason::INTERNAL_ERROR;
 
 /// Sends the head of a response. Returns its stream and its body, unless the body is empty.
 pub(super) fn head(
@@ -37,8 +40,7 @@ pub(super) fn head(
 
 /// Sends the body of a response. Fails as soon as the client resets the stream.
 ///
-/// `h2` queues data for as long as the client does not read. A response with large data therefore ends only when
-/// that data has left, so that it counts towards the limits until then.
+/// A response with large data ends only when that data has left, so that it counts towards the limits until then.
 pub(super) async fn body(
     mut stream: SendStream<Bytes>,
     mut body: Body,
@@ -46,36 +48,57 @@ pub(super) async fn body(
 ) -> Result<(), h2::Error> {
     let (mut unchecked_bytes, mut newest_large) = (0, None);
     loop {
-        let next = poll_fn(|cx| unless_reset(Pin::new(&mut body).poll_frame(cx), || stream.poll_reset(cx)));
+        let next = wait(&mut stream, &mut newest_large, |stream, cx| {
+            unless_reset(Pin::new(&mut body).poll_frame(cx), || stream.poll_reset(cx))
+        });
         let mut data = match next.await?.map(|frame| frame.map(Frame::into_data)) {
             Some(Ok(Ok(data))) => data,
             Some(Ok(Err(last))) => break stream.send_trailers(last.into_trailers().unwrap_or_default())?,
             None => break stream.send_data(Bytes::new(), true)?,
-            Some(Err(error)) => return Err(reset(stream, reason_of(&error))),
+            Some(Err(error)) => return Err(reset(&mut stream, reason_of(&error))),
         };
+        if data.len() >= SMALL_DATA_BYTES {
+            let (tracked, leaving) = unsent.track(data);
+            (data, newest_large) = (tracked, Some(leaving));
+        }
         if unchecked_bytes >= UNCHECKED_BYTES {
             stream.reserve_capacity(1);
-            poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
+            wait(&mut stream, &mut newest_large, poll_capacity).await?;
             unchecked_bytes = 0;
         }
         unchecked_bytes += data.len();
-        if data.len() >= SMALL_DATA_BYTES {
-            let (tracked, freed) = unsent.track(data);
-            (data, newest_large) = (tracked, Some(freed));
-        }
         stream.send_data(data, false)?;
     }
-    if let Some(freed) = newest_large
-        && !Box::pin(unsent.leaves_in_time(freed)).await
+    if let Some(leaving) = newest_large
+        && !Box::pin(unsent.leaves_in_time(leaving)).await
     {
-        // A client would take the reason `CANCEL` for its own cancellation.
-        return Err(reset(stream, Reason::INTERNAL_ERROR));
+        return Err(reset(&mut stream, UNREAD));
     }
     Ok(())
 }
 
+/// Waits for `poll`, but resets the stream if its large data may wait no longer.
+fn wait<T>(
+    stream: &mut SendStream<Bytes>,
+    large: &mut Option<Leaving<'_>>,
+    mut poll: impl FnMut(&mut SendStream<Bytes>, &mut Context<'_>) -> Poll<Result<T, h2::Error>>,
+) -> impl Future<Output = Result<T, h2::Error>> {
+    poll_fn(move |cx| {
+        let polled = poll(stream, cx);
+        if polled.is_pending()
+            && let Some(leaving) = large
+        {
+            if !ready!(leaving.as_mut().poll(cx)) {
+                return Poll::Ready(Err(reset(stream, UNREAD)));
+            }
+            *large = None;
+        }
+        polled
+    })
+}
+
 /// Resets the stream, which discards its queued data.
-fn reset(mut stream: SendStream<Bytes>, reason: Reason) -> h2::Error {
+fn reset(stream: &mut SendStream<Bytes>, reason: Reason) -> h2::Error {
     stream.send_reset(reason);
     reason.into()
 }
