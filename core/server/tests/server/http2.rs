@@ -217,7 +217,11 @@ async fn a_response_that_stays_in_the_send_queue_is_reset() {
 
 #[tokio::test]
 async fn unread_watches_are_reset_while_they_hold_too_much() {
-    let server = TestServer::start_with(|config| config.max_pending_response_bytes = 100_000).await;
+    let server = TestServer::start_with(|config| {
+        config.max_pending_response_bytes = 100_000;
+        config.unread_response_timeout = Duration::from_secs(1);
+    })
+    .await;
     server.put("k", &"x".repeat(120_000)).await;
     let create = pb::WatchCreateRequest {
         start_revision: 1,

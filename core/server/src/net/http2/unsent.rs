@@ -1,8 +1,8 @@
 //! Bounds the large data that waits in the send queues of connections.
 //!
 //! `h2` queues data for as long as the client does not read. A response that has ended must leave within a time
-//! limit. A stream that continues, such as a watch, may pause for any time, unless all connections together hold too
-//! much.
+//! limit. A stream that continues, such as a watch, may pause for any time, unless the connections of its endpoint
+//! together hold too much.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,8 +17,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::config::Config;
 use crate::net::time_to_read;
 
-/// How long data may wait while the connections hold too much. A client that reads is rarely affected.
-const GRACE: Duration = Duration::from_secs(1);
+/// While the connections hold too much, data may wait for `1 / GRACE_SHARE` of the idle timeout.
+const GRACE_SHARE: u32 = 6;
+/// No new data is accepted while the connections hold this multiple of their limit.
+const OVERLOAD_FACTOR: usize = 4;
 
 /// Resolves to `true` when `h2` has written or discarded some data, or to `false` if its stream must be reset.
 pub(super) type Leaving<'a> = BoxFuture<'a, bool>;
@@ -55,6 +57,15 @@ impl Unsent {
         }
     }
 
+    fn total_bytes(&self) -> usize {
+        self.counters.total.0.load(Relaxed)
+    }
+
+    /// Returns whether data arrives faster than stalled streams are reset, or is read only very slowly.
+    pub fn is_overloaded(&self) -> bool {
+        self.total_bytes() / OVERLOAD_FACTOR > self.max_total_bytes
+    }
+
     /// Counts data until the returned copy is dropped.
     pub fn track(&self, data: Bytes) -> (Bytes, Leaving<'_>) {
         let counters = self.counters.clone();
@@ -62,8 +73,11 @@ impl Unsent {
         counters.total.0.fetch_add(data.len(), Relaxed);
         let (_alive, mut freed) = oneshot::channel();
         let leaving = async move {
-            while timeout(GRACE, &mut freed).await.is_err() {
-                if self.counters.total.0.load(Relaxed) > self.max_total_bytes {
+            while timeout(self.idle_timeout / GRACE_SHARE, &mut freed)
+                .await
+                .is_err()
+            {
+                if self.total_bytes() > self.max_total_bytes {
                     return false;
                 }
             }
