@@ -131,7 +131,10 @@ fn leadership_moves_under_load() {
             .move_leader(id)
             .expect_err("asked of a follower");
         assert_eq!(refused.message(), "etcdserver: not leader");
-        cluster.client(leader).move_leader(id).expect("move leader");
+        // On a busy machine, the follower may not catch up within the time of one attempt.
+        wait_until("a transfer", || {
+            cluster.client(cluster.leader()).move_leader(id).is_ok()
+        });
         wait_until("the other to lead", || cluster.leader() == next);
         load.wait_for_writes(100);
     }

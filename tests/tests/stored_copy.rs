@@ -78,7 +78,9 @@ fn after_a_reboot_the_last_copy_is_served_until_a_member_answers() {
     assert_eq!(read(&remote, None), "[1,true,true]");
     let code = "$c = new Cfgstore\\Client(timeout: 1); echo json_encode([$c->has('b'), $c->get('b', 7), $c->all(), $c->entry('a')->version, \
          isset($c['a']), $c->status()->synced, is_string($c->status()->lastError)]); \
-         try { $c->put('a', 2); } catch (Cfgstore\\Exception\\UnavailableException $e) { echo $e->mayHaveHappened() ? '?' : ' not written'; }";
+         for ($i = 0; $i < 5; $i++) try { $c->put('a', 2); break; } \
+         catch (Cfgstore\\Exception\\TimeoutException) { /* The deadline fell into the last attempt. */ } \
+         catch (Cfgstore\\Exception\\UnavailableException $e) { echo $e->mayHaveHappened() ? '?' : ' not written'; break; }";
     assert_eq!(
         php(&remote, code, None),
         r#"[false,7,{"a":1},1,true,true,true] not written"#
@@ -195,11 +197,9 @@ fn a_damaged_seed_is_reported_and_does_not_block_syncing() {
 
     reboot(&remote, libc::SIGKILL);
     let missing = remote.host.path("missing.snap");
-    assert_eq!(
-        read(&remote, Some(&missing)),
-        "[1,false,true]",
-        "a member answers"
-    );
+    wait_until("a member to answer", || {
+        read(&remote, Some(&missing)) == "[1,false,true]"
+    });
 
     let refused = remote
         .host

@@ -5,6 +5,12 @@
 # Addresses differ between members.
 members() { ctl "$@" | sed -E 's#http://[0-9.]+:[0-9]+#<url>#g' | sort; }
 
+# A change returns when one member has applied it, and the next command may reach another one.
+lists_agree() {
+    local one
+    for one in "${endpoint[@]}"; do ENDPOINTS=$one quiet member list | sort | cksum; done | sort -u | awk 'END { exit NR != 1 }'
+}
+
 # Newer members add the revision of the hash, and newer versions of etcdctl print it.
 hashes() { ctl "$@" | sed -E 's/^(<endpoint[0-9]>, [0-9]+).*/\1/' | sort; }
 
@@ -65,6 +71,7 @@ members member add
 # Members that have been connected for less than five seconds count as unhealthy, and nothing may change meanwhile.
 added() { quiet member add learner --learner "--peer-urls=$peer" >"$WORK_DIR/added"; }
 until_true added
+until_true lists_agree
 sed -E 's/ID +: [0-9]+//; s/ +[0-9a-f]{12,16}\b/ <id>/g; /^ETCD_INITIAL_CLUSTER=/d' "$WORK_DIR/added"
 learner=$(quiet member list | awk -F', ' -v url="$peer" '$4 == url { print $1 }')
 members member list
@@ -73,9 +80,11 @@ members member add another "--peer-urls=$peer" | sed -E 's/(member ID already ex
 members member promote "$learner"
 members member promote "$(hex "$new")"
 members member update "$learner" --peer-urls=http://127.0.0.1:2
+until_true lists_agree
 # etcd 3.4 loses the learner flag on an update.
 members member list | sed -E 's/(true|false)$/<any>/'
 members member remove "$learner"
+until_true lists_agree
 members member remove "$learner"
 members member update "$learner" "--peer-urls=$peer"
 members member list

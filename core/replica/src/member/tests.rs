@@ -250,12 +250,16 @@ async fn a_failed_sync_is_fatal_and_the_outcome_unknown() {
     });
     let member = Member::open_on(Arc::new(disk.clone()), config).await.unwrap();
     wait_until("the spare segment is there", || disk.has_spare()).await;
-    // The write succeeds, the sync fails.
-    disk.fail_at(disk.operations() + 2);
-    let error = member
-        .propose(Caller::default(), put("a".into(), vec![]))
-        .await
-        .unwrap_err();
+    // The write succeeds, the sync fails. The progress file may take a fault first, which is only logged.
+    let mut attempts = 0;
+    let error = loop {
+        disk.fail_at(disk.operations() + 2);
+        match member.propose(Caller::default(), put("a".into(), vec![])).await {
+            Err(error) => break error,
+            Ok(_) => attempts += 1,
+        }
+        assert!(attempts < 5, "the writes succeed although their syncs fail");
+    };
     assert!(error.maybe_committed(), "{error}");
     wait_until("the hook is called", || !fatal.lock().unwrap().is_empty()).await;
     assert!(

@@ -336,9 +336,9 @@ impl Applying {
         self.membership = Arc::new(membership);
         (self.leader, self.peak_bytes, self.relocation) = (None, 0, None);
         self.observers.lessor.follow_another();
+        self.observers.counters.snapshots_installed.fetch_add(1, Relaxed);
         self.observers.published.publish(self.position());
         platform::free(replaced);
-        self.observers.counters.snapshots_installed.fetch_add(1, Relaxed);
         if let Some(pending) = &self.observers.pending {
             pending.snapshot_installed(log_id.term);
         }

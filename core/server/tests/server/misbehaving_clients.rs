@@ -118,14 +118,20 @@ async fn unread_snapshots_do_not_keep_others_from_a_backup() {
     let is_complete = |size: Result<usize, Status>| {
         match &size {
             Ok(bytes) => assert!(*bytes > 1 << 20),
-            Err(status) => assert_eq!(status.code(), tonic::Code::Unavailable),
+            // The stream is reset if even the chunk before the error is read too slowly.
+            Err(status) => assert!(
+                matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Internal),
+                "{status}"
+            ),
         }
         size.is_ok()
     };
     // On a busy machine, the short timeout can also hit a client that is reading.
     eventually("a complete backup", async || {
-        let backup = soon(server.maintenance().snapshot(pb::SnapshotRequest {})).await;
-        is_complete(snapshot_size(backup.unwrap().into_inner()).await)
+        match soon(server.maintenance().snapshot(pb::SnapshotRequest {})).await {
+            Err(status) if status.code() == tonic::Code::ResourceExhausted => false,
+            backup => is_complete(snapshot_size(backup.unwrap().into_inner()).await),
+        }
     })
     .await;
     for stream in unread {

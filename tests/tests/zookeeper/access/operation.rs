@@ -76,7 +76,14 @@ fn existing_keys_become_nodes_and_the_prefix_is_final() {
 fn the_tree_waits_for_all_members_and_any_leader_maintains_it() {
     let flags = ["--zookeeper-reap-interval=20ms", "--quota-backend-bytes=200000"];
     let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &flags);
-    cluster.wait_caught_up();
+    // A member that has not published itself counts as never started, and the tree would not wait for it.
+    wait_until("all members are published", || {
+        let is_published = |index| {
+            let members = cluster.client(index).members();
+            members.is_ok_and(|members| members.iter().all(|member| !member.client_ur_ls.is_empty()))
+        };
+        (0..3).all(is_published)
+    });
     (0..3).for_each(|index| cluster.kill(index));
     let addresses = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let listen = |cluster: &mut Cluster, index: usize| {

@@ -8,6 +8,11 @@ use crate::raft::applier::requests;
 #[tokio::test]
 async fn members_elect_and_append_while_a_command_is_applied() {
     let cluster = Cluster::start(3).await;
+    // The entries of the start must not be mistaken for the long command.
+    for (_, member) in cluster.running() {
+        member.ready().await;
+    }
+    cluster.agree().await;
     let old = cluster.leader().await;
     let propose = |member: usize, caller: Caller, command: Command| {
         let member = cluster.member(member).clone();

@@ -162,6 +162,23 @@ async fn everything_is_there(cluster: &Cluster, acknowledged: u64) {
     }
 }
 
+/// Makes `to` the leader. On a busy machine, it may not catch up within the time of one attempt.
+async fn move_leader(cluster: &Cluster, to: usize) {
+    wait_for("a transfer of the leadership", || async {
+        match cluster
+            .member(cluster.leader().await)
+            .move_leader(id(cluster, to))
+            .await
+        {
+            Ok(()) => Some(()),
+            Err(MembershipError::BadTransferee { .. } | MembershipError::NotLeader) => None,
+            Err(error) => panic!("{error}"),
+        }
+    })
+    .await;
+    assert_eq!(cluster.leader().await, to);
+}
+
 #[tokio::test]
 async fn a_group_of_one_grows_to_five_and_shrinks_under_load() {
     let mut cluster = start(1, 5).await;
@@ -210,6 +227,7 @@ async fn a_wiped_member_is_refused_and_rejoins_with_a_new_id() {
         );
     }
     cluster.member(leader).remove_member(lost_id).await.unwrap();
+    cluster.agree().await;
     let error = cluster
         .try_open(lost, first(&cluster, lost, 3))
         .await
@@ -300,8 +318,7 @@ async fn leadership_is_transferred_on_request_and_when_the_leader_is_removed() {
         cluster.member(old).move_leader(12_345).await,
         Err(MembershipError::BadTransferee { id: 12_345 })
     );
-    cluster.member(old).move_leader(new_id).await.unwrap();
-    assert_eq!(cluster.leader().await, new);
+    move_leader(&cluster, new).await;
     write_to_leader(&cluster, "k", "v").await;
     // A follower requests the removal of the leader.
     cluster.member(old).remove_member(new_id).await.unwrap();
@@ -538,8 +555,7 @@ async fn a_member_joins_under_a_leader_that_was_added_later() {
         write(cluster.member(0), &format!("k{n}"), "v").await;
     }
     grow(&mut cluster, 1, &[0], 0).await;
-    cluster.member(0).move_leader(id(&cluster, 1)).await.unwrap();
-    assert_eq!(cluster.leader().await, 1);
+    move_leader(&cluster, 1).await;
     grow(&mut cluster, 2, &[0, 1], 1).await;
     assert!(read(cluster.member(2), "k9").is_some());
     cluster.shutdown().await;
@@ -561,14 +577,7 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     cluster.end(away).await;
     let others: Vec<usize> = (0..3).filter(|other| *other != away).collect();
     grow(&mut cluster, 3, &others, leader).await;
-    let new_id = id(&cluster, 3);
-    while cluster.leader().await != 3 {
-        let leader = cluster.leader().await;
-        match cluster.member(leader).move_leader(new_id).await {
-            Ok(()) | Err(MembershipError::BadTransferee { .. } | MembershipError::NotLeader) => {}
-            Err(error) => panic!("{error}"),
-        }
-    }
+    move_leader(&cluster, 3).await;
     write(cluster.member(3), "k", "v").await;
     cluster.open_with(away, first(&cluster, away, 3)).await;
     wait_for("the member to catch up", || async {
