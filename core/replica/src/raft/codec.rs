@@ -151,7 +151,7 @@ pub(crate) fn for_each_command(batch: &Batch, visit: impl FnMut(&Caller, &Comman
 /// `encoded` must contain a complete header.
 fn decode_commands(encoded: &Bytes, mut visit: impl FnMut(&Caller, &Command)) -> Result<(), PayloadError> {
     let mut rest = &encoded[BATCH_HEADER_BYTES - 4..];
-    let mut caller = Caller::default();
+    let mut decoded = codec::Decoded::default();
     for _ in 0..rest.get_u32_le() {
         if rest.len() < 4 {
             return refuse("a batch of commands", "it ends within a length");
@@ -160,8 +160,8 @@ fn decode_commands(encoded: &Bytes, mut visit: impl FnMut(&Caller, &Command)) ->
         let Some(input) = rest.split_off(..len) else {
             return refuse("a batch of commands", "it ends within a command");
         };
-        match codec::decode_command_in(encoded, input, &mut caller) {
-            Ok(command) => visit(&caller, &command),
+        match decoded.overwrite(encoded, input) {
+            Ok(()) => visit(&decoded.caller, &decoded.command),
             Err(error) => return refuse("a command", error.to_string()),
         }
     }

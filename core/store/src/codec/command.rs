@@ -227,27 +227,52 @@ fn encode_compare(compare: &Compare, out: &mut Vec<u8>) {
 /// # Errors
 /// [`DecodeError`] if `input` is malformed or has trailing bytes.
 pub fn decode_command(input: &Bytes) -> Result<(Caller, Command), DecodeError> {
-    let mut caller = Caller::default();
-    let command = decode_command_in(input, input, &mut caller)?;
-    Ok((caller, command))
+    let mut decoded = Decoded::default();
+    decoded.overwrite(input, input)?;
+    Ok((decoded.caller, decoded.command))
 }
 
-/// Like [`decode_command`], for one of many commands in `shared`. The function overwrites `caller` and reuses
-/// its strings, so a series of puts needs no allocation.
-///
-/// # Errors
-/// As [`decode_command`].
-///
-/// # Panics
-/// If `input` is not a part of `shared`.
-pub fn decode_command_in(shared: &Bytes, input: &[u8], caller: &mut Caller) -> Result<Command, DecodeError> {
-    let mut input = Input::new(input);
-    input.version()?;
-    input.caller_into(caller)?;
-    let mut decoder = Decoder { shared, input };
-    let command = decoder.body(false)?;
-    decoder.input.end()?;
-    Ok(command)
+/// The latest of a series of commands. Each one reuses the memory of the previous one, so a series of puts needs
+/// no allocation, and a write to the tree needs one for each path.
+#[derive(Debug)]
+pub struct Decoded {
+    /// The caller of the command.
+    pub caller: Caller,
+    /// The command.
+    pub command: Command,
+}
+
+impl Default for Decoded {
+    fn default() -> Decoded {
+        Decoded {
+            caller: Caller::default(),
+            command: Command::Put(Put::default()),
+        }
+    }
+}
+
+impl Decoded {
+    /// Like [`decode_command`], for one of many commands in `shared`.
+    ///
+    /// # Errors
+    /// As [`decode_command`]. The fields are then unspecified.
+    ///
+    /// # Panics
+    /// If `input` is not a part of `shared`.
+    pub fn overwrite(&mut self, shared: &Bytes, input: &[u8]) -> Result<(), DecodeError> {
+        let mut input = Input::new(input);
+        input.version()?;
+        input.caller_into(&mut self.caller)?;
+        let mut decoder = Decoder { shared, input };
+        if let Command::Tree(previous) = &mut self.command
+            && decoder.input.skip(KIND_TREE)
+        {
+            decoder.tree_command_into(previous)?;
+        } else {
+            self.command = decoder.body(false)?;
+        }
+        decoder.input.end()
+    }
 }
 
 pub(super) struct Decoder<'a> {

@@ -93,6 +93,13 @@ impl<'a> Input<'a> {
         Ok(self.array::<1>()?[0])
     }
 
+    /// Reads the next byte only if it is `expected`, and returns whether it is.
+    pub fn skip(&mut self, expected: u8) -> bool {
+        let is_next = self.all.get(self.offset) == Some(&expected);
+        self.offset += usize::from(is_next);
+        is_next
+    }
+
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         Ok(u32::from_le_bytes(self.array()?))
     }
@@ -123,8 +130,22 @@ impl<'a> Input<'a> {
         self.str().map(str::to_owned)
     }
 
+    /// Overwrites `text`. A repeated text is neither validated nor copied.
+    pub fn string_into(&mut self, text: &mut String) -> Result<(), DecodeError> {
+        let bytes = self.bytes()?;
+        if bytes != text.as_bytes() {
+            self.as_str(bytes)?.clone_into(text);
+        }
+        Ok(())
+    }
+
     pub fn str(&mut self) -> Result<&'a str, DecodeError> {
         let bytes = self.bytes()?;
+        self.as_str(bytes)
+    }
+
+    /// Converts the bytes that were read last.
+    fn as_str(&self, bytes: &'a [u8]) -> Result<&'a str, DecodeError> {
         match std::str::from_utf8(bytes) {
             Ok(string) => Ok(string),
             Err(_) => self.fail(self.offset - bytes.len(), DecodeReason::NotUtf8),

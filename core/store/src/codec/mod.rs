@@ -183,7 +183,7 @@ mod record;
 mod rules;
 mod tree;
 
-pub use command::{decode_command, decode_command_in, encode_command};
+pub use command::{Decoded, decode_command, encode_command};
 pub use input::{DecodeError, DecodeReason};
 pub use node::{decode_node, encode_nodes};
 pub use record::{

@@ -84,7 +84,7 @@ impl Input<'_> {
                 return Ok(None);
             }
             let mut text = old.take().unwrap_or_default();
-            self.str()?.clone_into(&mut text);
+            self.string_into(&mut text)?;
             Ok(Some(text))
         };
         *caller = Caller {

@@ -1,5 +1,7 @@
 //! Encodes and decodes the commands of the tree. The parent module documents the format.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::command::Decoder;
@@ -137,12 +139,11 @@ impl Decoder<'_> {
                 id: self.input.i64()?,
                 owner: self.input.u64()?,
             },
-            WRITE => TreeCommand::Write(TreeWrite {
-                session: self.input.i64()?,
-                owner: self.input.u64()?,
-                ids: self.input.list(Input::id)?.into(),
-                ops: self.list(Decoder::tree_op)?,
-            }),
+            WRITE => {
+                let mut write = TreeWrite::default();
+                self.write_into(&mut write)?;
+                TreeCommand::Write(write)
+            }
             REAP => TreeCommand::Reap {
                 paths: self.input.list(Input::string)?,
             },
@@ -154,6 +155,36 @@ impl Decoder<'_> {
             }),
             found => return self.unknown("tree command", found),
         })
+    }
+
+    /// Overwrites `command`, and reuses its memory if both are writes.
+    pub(super) fn tree_command_into(&mut self, command: &mut TreeCommand) -> Result<(), DecodeError> {
+        if let TreeCommand::Write(write) = command
+            && self.input.skip(WRITE)
+        {
+            return self.write_into(write);
+        }
+        *command = self.tree_command()?;
+        Ok(())
+    }
+
+    fn write_into(&mut self, write: &mut TreeWrite) -> Result<(), DecodeError> {
+        (write.session, write.owner) = (self.input.i64()?, self.input.u64()?);
+        let count = self.input.u32()?;
+        match Arc::get_mut(&mut write.ids) {
+            Some(ids) if ids.len() == count as usize => {
+                for id in ids {
+                    self.input.string_into(&mut id.scheme)?;
+                    self.input.string_into(&mut id.id)?;
+                }
+            }
+            _ => write.ids = (0..count).map(|_| self.input.id()).collect::<Result<_, _>>()?,
+        }
+        write.ops.clear();
+        for _ in 0..self.input.u32()? {
+            write.ops.push(self.tree_op()?);
+        }
+        Ok(())
     }
 
     fn tree_op(&mut self) -> Result<Op, DecodeError> {

@@ -93,7 +93,7 @@ impl TreeCommand {
 }
 
 /// A single request or a multi. Either all operations take effect, at one revision, or none does.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TreeWrite {
     /// The session.
     pub session: i64,

@@ -335,12 +335,17 @@ fn encoded(command: &Command) -> Vec<u8> {
 
 fn run(prefix: &str, commands: Vec<Command>) {
     let (mut store, mut restarting) = (Store::new(), Store::new());
+    let mut decoded = codec::Decoded::default();
     for (step, command) in (0..).zip(commands) {
         let (before, now_ms) = (store.state(), step * STEP_MS);
-        let (caller, decoded) = codec::decode_command(&encoded(&command).into()).unwrap();
-        assert_eq!(decoded, command);
-        let outcome = store.apply(now_ms, &caller, &command);
-        assert_eq!(restarting.apply(now_ms, &caller, &decoded), outcome);
+        let bytes = encoded(&command).into();
+        decoded.overwrite(&bytes, &bytes).unwrap();
+        assert_eq!(decoded.command, command);
+        let outcome = store.apply(now_ms, &decoded.caller, &command);
+        assert_eq!(
+            restarting.apply(now_ms, &decoded.caller, &decoded.command),
+            outcome
+        );
         let after = store.state();
         if step % 3 == 0 {
             restarting = reload(&restarting.state());
