@@ -1,8 +1,8 @@
 //! Writes a segment in whole pages, and bypasses the page cache where that saves time.
 //!
-//! The zeros of a new segment and small frames are written directly, which spares the kernel the allocation
-//! and the write-back of pages. Larger frames pass through the cache, where a restart and a lagging member find
-//! them. A write of whole pages never makes the kernel or the device read first. It repeats the earlier bytes of
+//! The zeros of a new segment and ordinary frames are written directly, which spares the kernel the allocation
+//! and the write-back of pages. Bulk data passes through the cache, where a restart and a lagging member find
+//! it. A write of whole pages never makes the kernel or the device read first. It repeats the earlier bytes of
 //! its first page unchanged, exactly as the write-back of a cached page does.
 
 use std::io;
@@ -13,7 +13,7 @@ use crate::disk::{Disk, DiskFile};
 
 const PAGE_BYTES: usize = 4 << 10;
 /// Size limit of the pages of a frame that is written directly.
-const DIRECT_BYTES: usize = 2 * PAGE_BYTES;
+const DIRECT_BYTES: usize = 128 << 10;
 /// Size of a direct write of zeros.
 const ZEROS_BYTES: usize = 256 << 10;
 /// Limit of the zeros that are not synced yet. A sync of the log may have to wait for all of them.
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn readers_see_exactly_the_frames_however_they_were_written() {
-        for (size_bytes, refuses) in [(300 << 10, false), (300 << 10, true), (301 << 10, false)] {
+        for (size_bytes, refuses) in [(600 << 10, false), (600 << 10, true), (601 << 10, false)] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("segment");
             let file = RealDisk.create(&path).unwrap();
@@ -157,9 +157,9 @@ mod tests {
             let (mut expected, mut offset) = (vec![0; size_bytes as usize], 0);
             for _restart in 0..2 {
                 let mut writer = open();
-                for sectors in [1, 2, 5, 3, 41, 1, 30, 9] {
-                    let frame = &mut expected[offset..][..512 * usize::from(sectors)];
-                    frame.fill(sectors);
+                for sectors in [1, 2, 5, 3, DIRECT_BYTES / 512 + 1, 1, 30, 9] {
+                    let frame = &mut expected[offset..][..512 * sectors];
+                    frame.fill((sectors % 255) as u8 + 1);
                     writer.append(frame, offset as u64).unwrap();
                     offset += frame.len();
                     assert!(read_file(&*file).unwrap() == expected, "at {offset}");

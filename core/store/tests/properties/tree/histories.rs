@@ -165,7 +165,10 @@ fn any_command(prefix: &'static str) -> BoxedStrategy<Command> {
     };
     prop_oneof![
         12 => any_ops().prop_map(|ops| write(&[], ops)),
-        6 => vec(any_ops(), 0..4).prop_map(|ops| write(&[Id::new("ip", "::1")], ops.concat())),
+        6 => (0..4usize, vec(any_ops(), 0..4)).prop_map(|(at, ops)| {
+            let ids = [Id::new("ip", "::1"), Id::new("ip", "10.0.0.1"), Id::new("x509", "CN=a")];
+            write([&ids[..1], &ids[1..2], &ids[2..], &ids][at], ops.concat())
+        }),
         10 => any_key_command(prefix),
         8 => select(vec![open(SESSION), enable(prefix, 4)]),
         1 => select(vec![close(0), moved.into()]),
