@@ -24,8 +24,14 @@ pub(super) struct Cache {
     /// The ordinals of the retained changes by the sequence numbers of their records, from `first_seq` onwards.
     ordinals: VecDeque<u32>,
     first_seq: u64,
-    /// The position of the first written change, and the number of retained changes since then in each bucket.
-    counts: Option<(Position, Vec<u32>)>,
+    /// `None` until a change is written.
+    counts: Option<Counts>,
+}
+
+/// The number of retained changes in each [`Bucket`], from the position `first` onwards.
+struct Counts {
+    first: Position,
+    by_bucket: Vec<u32>,
 }
 
 impl Clone for Cache {
@@ -62,8 +68,11 @@ impl Cache {
 
     /// Notes a change whose record is newer than all earlier ones.
     pub fn written(&mut self, change: &LoggedChange) {
-        let empty = || (position_of(&change.record), vec![0; 1 << BUCKET_BITS]);
-        self.counts.get_or_insert_with(empty).1[usize::from(change.bucket.0)] += 1;
+        let counts = self.counts.get_or_insert_with(|| Counts {
+            first: position_of(&change.record),
+            by_bucket: vec![0; 1 << BUCKET_BITS],
+        });
+        counts.by_bucket[usize::from(change.bucket.0)] += 1;
 
         let seq = change.record.seq();
         while let Some(&oldest) = self.ordinals.front()
@@ -84,16 +93,18 @@ impl Cache {
     /// Returns whether a change may be followed by at least `count` changes of its key.
     pub fn may_be_followed_by(&self, position: Position, change: &LoggedChange, count: u32) -> bool {
         match &self.counts {
-            Some((first, counts)) if position >= *first => counts[usize::from(change.bucket.0)] > count,
+            Some(counts) if position >= counts.first => {
+                counts.by_bucket[usize::from(change.bucket.0)] > count
+            }
             _ => true,
         }
     }
 
     pub fn pruned(&mut self, change: &LoggedChange) {
-        if let Some((first, counts)) = &mut self.counts
-            && position_of(&change.record) >= *first
+        if let Some(counts) = &mut self.counts
+            && position_of(&change.record) >= counts.first
         {
-            counts[usize::from(change.bucket.0)] -= 1;
+            counts.by_bucket[usize::from(change.bucket.0)] -= 1;
             let index = self.index_of(&change.record);
             if let Some(ordinal) = index.and_then(|index| self.ordinals.get_mut(index)) {
                 *ordinal = UNKNOWN;
