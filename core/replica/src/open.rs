@@ -199,7 +199,7 @@ impl Parts {
             queued_commands: config.max_queued_commands,
             queued_bytes: config.max_queued_bytes,
         };
-        let proposer = Proposer::new(limits, config.clock);
+        let proposer = Proposer::new(limits, config.clock, deliver.clone());
         let session = identity::random_id()?;
         let parts = Parts {
             timing: Timing::new(&config),

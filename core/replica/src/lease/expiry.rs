@@ -69,6 +69,7 @@ mod tests {
     use crate::clock::Clock;
     use crate::leadership::Leader;
     use crate::position::Position;
+    use crate::proposal::deliver::Deliver;
     use crate::proposal::queue::QueueLimits;
 
     #[tokio::test(start_paused = true)]
@@ -86,7 +87,7 @@ mod tests {
             queued_commands: usize::MAX,
             queued_bytes: usize::MAX,
         };
-        let proposer = Proposer::new(limits, Clock::default());
+        let proposer = Proposer::new(limits, Clock::default(), Deliver::to_this_runtime());
         let published = Published::new(Position::initial(state));
         tokio::spawn(run(lessor, published, proposer.clone(), Arc::default()));
         tokio::time::sleep(Duration::from_secs(5)).await;

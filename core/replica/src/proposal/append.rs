@@ -20,13 +20,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::leadership::Leader;
-use crate::proposal::MAX_IN_FLIGHT;
+use crate::proposal::{MANY_COMMANDS, MAX_IN_FLIGHT};
 use crate::raft::codec;
 use crate::raft::types::{Batch, CallbackResponder, CommittedLeaderId, Raft, TypeConfig};
 
-/// An entry with this number of commands shows that many clients write.
-const MANY_COMMANDS: usize = 8;
-/// How long after its start such an entry holds back the next one at most.
+/// How long after its start an entry with [`MANY_COMMANDS`] holds back the next one at most.
 const HOLD: Duration = Duration::from_millis(5);
 /// Batches of this total size are never held back, because their bytes cost more than their entry.
 const BULK_BYTES: usize = 128 << 10;

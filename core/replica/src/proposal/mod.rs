@@ -30,3 +30,6 @@ pub(crate) mod queue;
 /// Maximum number of batches (per member) or entries (on the leader) in flight: one is synced while the next
 /// is handed to the log.
 const MAX_IN_FLIGHT: usize = 2;
+
+/// An entry with this number of commands shows that many clients write.
+pub(crate) const MANY_COMMANDS: usize = 8;

@@ -203,6 +203,7 @@ mod tests {
                 queued_bytes: 10_000,
             },
             Clock::default(),
+            Deliver::to_this_runtime(),
         );
         let pending = Pending::new(MEMBER, SESSION, proposer.clone(), Deliver::to_this_runtime());
         (proposer, pending)

@@ -14,6 +14,7 @@ use crate::error::ProposeError;
 use crate::leadership::Leader;
 use crate::member::Applied;
 use crate::proposal::MAX_IN_FLIGHT;
+use crate::proposal::deliver::Deliver;
 use crate::raft::codec::{self, BatchBuilder};
 use crate::raft::types::{BatchOrigin, BatchReply};
 
@@ -153,6 +154,7 @@ pub(crate) struct Proposer {
     /// Wakes [`Proposer::drained`] when a batch completes.
     idle: Arc<Notify>,
     limits: QueueLimits,
+    deliver: Deliver,
     /// Provides batch timestamps. The leader overwrites the timestamps of other members.
     pub(crate) clock: Clock,
 }
@@ -168,12 +170,13 @@ pub(crate) enum Origin {
 }
 
 impl Proposer {
-    pub(crate) fn new(limits: QueueLimits, clock: Clock) -> Self {
+    pub(crate) fn new(limits: QueueLimits, clock: Clock, deliver: Deliver) -> Self {
         Self {
             queue: Arc::default(),
             wake: Arc::default(),
             idle: Arc::default(),
             limits,
+            deliver,
             clock,
         }
     }
@@ -228,7 +231,7 @@ impl Proposer {
                 });
             }
         };
-        let count = added.len();
+        let (count, is_first) = (added.len(), replies.is_empty());
         let (sender, receiver) = oneshot::channel();
         replies.push(Reply {
             commands: count,
@@ -237,12 +240,26 @@ impl Proposer {
         *commands += count;
         queue.commands += count;
         queue.bytes += size;
-        let wake = queue.in_flight < MAX_IN_FLIGHT;
+        // Without a free slot, the end of a batch in flight causes the wake-up.
+        let wake = is_first && queue.in_flight < MAX_IN_FLIGHT;
         drop(queue);
         if wake {
-            self.wake.notify_one();
+            self.wake_for(origin);
         }
         Ok(receiver)
+    }
+
+    /// Announces a new batch to Raft's thread. A client's announcement passes through the callers' runtime, so
+    /// the tasks that are ready there usually run first. Otherwise one command would use up a slot, and the requests
+    /// that arrived with it would have to wait.
+    fn wake_for(&self, origin: Origin) {
+        match origin {
+            Origin::Client => {
+                let wake = self.wake.clone();
+                self.deliver.run(move || wake.notify_one());
+            }
+            Origin::Leader(_) => self.wake.notify_one(),
+        }
     }
 
     /// Rejects new commands.
@@ -352,5 +369,56 @@ impl Drop for InFlight {
         } else {
             self.0.wake.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cfgstore_store::Put;
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn proposer() -> Proposer {
+        let limits = QueueLimits {
+            request_bytes: 1 << 20,
+            batch_commands: 100,
+            batch_bytes: 1 << 20,
+            queued_commands: 100,
+            queued_bytes: 1 << 20,
+        };
+        Proposer::new(limits, Clock::default(), Deliver::to_this_runtime())
+    }
+
+    fn enqueue(proposer: &Proposer, origin: Origin) {
+        let put = [Command::Put(Put::default())];
+        proposer.enqueue(&Caller::default(), &put, origin).unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_is_announced_after_the_clients_that_are_ready_have_joined_it() {
+        let proposer = proposer();
+        // The task of `Deliver` starts to wait.
+        tokio::task::yield_now().await;
+        let clients = [(); 3].map(|()| {
+            let proposer = proposer.clone();
+            tokio::spawn(async move {
+                enqueue(&proposer, Origin::Client);
+                proposer.woken().now_or_never()
+            })
+        });
+        for client in clients {
+            assert_eq!(client.await.unwrap(), None);
+        }
+        let woken = tokio::time::timeout(std::time::Duration::from_secs(1), proposer.woken());
+        woken.await.unwrap();
+        assert_eq!(proposer.take().unwrap().0.len(), 3);
+    }
+
+    #[tokio::test]
+    async fn the_leaders_own_commands_do_not_wait_for_the_callers_runtime() {
+        let proposer = proposer();
+        enqueue(&proposer, Origin::Leader(Leader { term: 1, id: 1 }));
+        assert!(proposer.woken().now_or_never().is_some());
     }
 }

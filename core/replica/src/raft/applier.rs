@@ -24,6 +24,7 @@ use crate::leadership::Leader;
 use crate::lease::lessor::Lessor;
 use crate::platform::{self, Worker};
 use crate::position::Position;
+use crate::proposal::MANY_COMMANDS;
 use crate::proposal::pending::Pending;
 use crate::raft::codec;
 use crate::raft::state_machine::Published;
@@ -90,7 +91,11 @@ impl Applier {
         Worker::start("cfgstore-apply", async move {
             while let Some(Task { work, done }) = tasks.recv().await {
                 let result = match work {
-                    Work::Apply(entries) => shared.lock().ignore_poison().apply(&entries),
+                    Work::Apply(entries) => {
+                        let result = shared.lock().ignore_poison().apply(&entries);
+                        yield_to_clients(&entries);
+                        result
+                    }
                     Work::Replace(loaded) => {
                         shared.lock().ignore_poison().replace(*loaded);
                         Ok(())
@@ -148,6 +153,18 @@ struct Effects {
     leases: Vec<(i64, Option<i64>)>,
     /// The state before each compaction.
     compacted: Vec<State>,
+}
+
+/// Lets other threads run before the worker reports entries with many commands as applied.
+///
+/// The responses are already on their way. With an idle core, the call returns at once. On a saturated machine, it
+/// lets the server read the clients' next requests before Raft begins the next entry, so that fewer and larger
+/// entries carry the same writes. If other programs saturate the machine, the next entry may wait for a time slice.
+fn yield_to_clients(entries: &[Entry]) {
+    let batches = entries.iter().flat_map(batches);
+    if batches.map(|batch| batch.0.summary.commands).sum::<usize>() >= MANY_COMMANDS {
+        std::thread::yield_now();
+    }
 }
 
 fn leader_of(entry: &Entry) -> Leader {
