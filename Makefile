@@ -4,6 +4,9 @@ CARGO ?= cargo
 BUILD := build
 # LTO=no leaves out the link-time optimisation of cfgstored, which takes half of the time of `make build`.
 LTO ?= yes
+# PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time. `make bench-cluster` measures
+# such a build, unless it compares with a baseline.
+PGO ?= $(if $(filter baseline,$(MODE)),no,$(if $(filter bench-cluster,$(MAKECMDGOALS)),$(LTO),no))
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
 .PHONY: test-zookeeper soak
@@ -34,7 +37,7 @@ setup-test:
 	@scripts/setup.sh test
 
 build: setup
-	@scripts/build.sh $(BUILD) $(if $(filter no,$(LTO)),,--lto)
+	@scripts/build.sh $(BUILD) $(if $(filter yes,$(PGO)),--pgo,$(if $(filter no,$(LTO)),,--lto))
 
 demo: setup
 	@scripts/build-demo.py $(BUILD)/demo

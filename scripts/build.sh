@@ -1,18 +1,21 @@
 #!/usr/bin/env bash
 # Builds the release and copies the files that users install into one directory.
-# usage: build.sh DIRECTORY [--lto]    --lto builds cfgstored again, with link-time optimisation
+# usage: build.sh DIRECTORY [--lto | --pgo]
+# --lto builds cfgstored again with link-time optimisation, and --pgo adds profile-guided optimisation to that.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-build}
 target=${CARGO_TARGET_DIR:-target}/release
 
 packages=(--workspace --exclude cfgstore-tests)
-cargo build --release --locked "${packages[@]}"
 server=$target/cfgstored
 if [ "${2:-}" = --lto ]; then
     cargo build --profile server --locked -p cfgstore-server --bin cfgstored
     server=$target/../server/cfgstored
+elif [ "${2:-}" = --pgo ]; then
+    server=$(scripts/build-pgo.sh)
 fi
+cargo build --release --locked "${packages[@]}"
 mkdir -p "$out/python"
 # install replaces the file: a running process keeps the one it has mapped
 install -m 755 "$server" "$target/cfgctl" "$out/"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the missing Debian packages for the build and the demo. An argument adds those of the named make target.
 # The script assumes only apt and a Rust toolchain. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [test | php-debug | bench-languages | bench-monitoring]
+# usage: setup.sh [test | php-debug | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -34,6 +34,7 @@ needed=(
 [ "${1:-}" = php-debug ] && needed+=("php-cgi8.2:php8.2-cgi" "/usr/include/sodium.h:libsodium-dev" "pkg-config:pkg-config" "autoconf:autoconf")
 [ "${1:-}" = bench-languages ] && needed+=("redis-server:redis-server")
 [ "${1:-}" = bench-monitoring ] && needed+=("perf:linux-perf")
+[ "${1:-}" = llvm ] && needed+=("llvm-profdata-$2:llvm-$2")
 
 missing=()
 for pair in "${needed[@]}"; do

@@ -570,8 +570,16 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        // An instrumented server writes its profile only when it exits normally.
+        let is_profiled = std::env::var_os("LLVM_PROFILE_FILE").is_some() && !std::thread::panicking();
         for member in &mut self.members {
-            member.process = None;
+            if let Some(process) = member.process.take()
+                && is_profiled
+                && !member.paused
+            {
+                process.signal(libc::SIGTERM);
+                process.wait();
+            }
             // The mirror lives outside the directory, on the tmpfs its link names.
             if let Ok(mirror) = std::fs::read_link(member.data_dir().join("mirror")) {
                 let _ = std::fs::remove_dir_all(mirror);
