@@ -4,9 +4,8 @@ CARGO ?= cargo
 BUILD := build
 # LTO=no leaves out the link-time optimisation of cfgstored, which takes half of the time of `make build`.
 LTO ?= yes
-# PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time. `make bench-cluster` measures
-# such a build, unless it compares with a baseline.
-PGO ?= $(if $(filter baseline,$(MODE)),no,$(if $(filter bench-cluster,$(MAKECMDGOALS)),$(LTO),no))
+# PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time.
+PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
 .PHONY: test-zookeeper soak
