@@ -1,7 +1,5 @@
 //! Compaction, which discards the records that no read at or after the compact revision can see.
 
-use std::sync::Arc;
-
 use crate::error::CommandError;
 use crate::record::Record;
 use crate::state::State;
@@ -26,13 +24,15 @@ impl State {
             });
         }
         self.forget_keys_deleted_before(revision);
+        self.live.release_old_entries();
         let discarded = self.log.compact(revision);
         self.record_count -= discarded.count;
         self.size_bytes -= discarded.cost_bytes;
         self.history_key_bytes -= discarded.key_bytes;
         if let Some(tree) = &mut self.tree {
+            tree.nodes.release_old_entries();
             // The previous compact revision is used, because the newest events may not be delivered yet.
-            Arc::make_mut(tree).events.drop_oversized(self.compact_revision);
+            tree.events.drop_oversized(self.compact_revision);
         }
         self.compact_revision = revision;
         self.written.compacted_records += discarded.count;

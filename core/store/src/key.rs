@@ -79,6 +79,30 @@ impl fmt::Debug for Key {
     }
 }
 
+/// A quick hash of a key. It does not resist attacks, so it suits only caches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KeyHash(u32);
+
+impl KeyHash {
+    pub fn of(key: &[u8]) -> KeyHash {
+        let mix = |hash: u64, word: u64| (hash.rotate_left(26) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let (words, rest) = key.as_chunks();
+        let last = rest.iter().fold(0, |word, &byte| word << 8 | u64::from(byte));
+        let hash = words.iter().copied().map(u64::from_le_bytes).fold(0, mix);
+        KeyHash((mix(hash, last) >> 32) as u32)
+    }
+
+    /// Selects one of `count` slots by the high bits, which are the best ones. Returns 0 if there is no slot.
+    pub fn slot(self, count: usize) -> usize {
+        ((u64::from(self.0) * count as u64) >> 32) as usize
+    }
+
+    /// Returns other bits, which distinguish most keys that have the same slot.
+    pub fn tag(self) -> u8 {
+        self.0 as u8
+    }
+}
+
 /// The keys selected by an etcd `(key, range_end)` pair:
 ///
 /// | `range_end`   | keys                                   |

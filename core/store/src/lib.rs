@@ -45,6 +45,7 @@ mod loader;
 mod log;
 mod map;
 mod outcome;
+mod prefetch;
 mod queues;
 mod range;
 mod record;
@@ -88,6 +89,7 @@ pub use loader::{LoadError, StateHeader, StateLoader};
 pub use outcome::{
     DeleteRangeOutcome, Outcome, PutOutcome, RangeOutcome, RangeView, TxnOpOutcome, TxnOutcome,
 };
+pub use prefetch::Prefetch;
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
 pub use relocate::Relocation;
 pub use rollback::RollbackPlan;

@@ -263,9 +263,10 @@ impl StateLoader {
             fault: "it does not name the record it replaced",
         })?;
         let (tombstones, live): (Vec<_>, Vec<_>) = sorted.partition(Record::is_tombstone);
-        for (map, records) in [(&mut state.live, live), (&mut state.tombstones, tombstones)] {
-            map.update(records.into_iter().map(Change::<_, &[u8]>::Put));
-        }
+        state.live.update(live.into_iter().map(Change::Put));
+        state
+            .tombstones
+            .update(tombstones.into_iter().map(Change::<_, &[u8]>::Put));
         Ok(())
     }
 
@@ -324,12 +325,12 @@ impl StateLoader {
                 Ok(())
             }
             RuleItem::Tree(header) => {
-                state.tree = Some(Arc::new(Tree::load_header(header, state.revision)?));
+                state.tree = Some(Box::new(Tree::load_header(header, state.revision)?));
                 Ok(())
             }
             RuleItem::DeletedNode { path, acl } => {
                 if let Some(tree) = &mut state.tree {
-                    Arc::make_mut(tree).deleted.insert(Key::copy_from(&path), acl);
+                    tree.deleted.insert(Key::copy_from(&path), acl);
                 }
                 Ok(())
             }
@@ -395,7 +396,7 @@ impl StateLoader {
             path: String::from_utf8_lossy(item.path).into_owned(),
             fault: "the header of the tree is missing",
         })?;
-        Arc::make_mut(tree).load_node(&self.state.live, item)
+        tree.load_node(&self.state.live, item)
     }
 
     /// Creates the nodes from the keys, if the rules include a tree. This replaces [`node`](Self::node) for a
@@ -407,7 +408,7 @@ impl StateLoader {
         self.index_records()?;
         let time_unix_ms = self.state.time().unix_ms;
         if let Some(tree) = &mut self.state.tree {
-            Arc::make_mut(tree).derive_nodes(&self.state.live, time_unix_ms);
+            tree.derive_nodes(&self.state.live, time_unix_ms);
         }
         Ok(())
     }
@@ -416,7 +417,7 @@ impl StateLoader {
     /// `saved_revision`. The item is ignored if the node has disappeared with the keys.
     pub fn outdated_node(&mut self, item: NodeItem<'_>, saved_revision: i64) {
         if let Some(tree) = &mut self.state.tree {
-            Arc::make_mut(tree).merge_node(&self.state.live, item, saved_revision);
+            tree.merge_node(&self.state.live, item, saved_revision);
         }
     }
 

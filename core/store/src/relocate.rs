@@ -56,7 +56,7 @@ impl Store {
             .into_iter()
             .filter(|record| is_movable(record, state.compact_revision));
         let copies: Vec<Record> = old.map(Record::copy).collect();
-        state.live.follow(copies.iter(), |_| true);
+        state.live.update(copies.iter().map(|copy| copy.to_change(true)));
         copies
             .into_iter()
             .for_each(|copy| state.change_log.replace_record(copy));

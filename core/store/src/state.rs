@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
 use crate::auth::Auth;
+use crate::btree::Index;
 use crate::change_log::{ChangeLog, StoreTime};
 use crate::feature::FeatureLevel;
 use crate::lease::Lease;
@@ -14,7 +15,7 @@ use crate::lineage::Lineage;
 use crate::log::Log;
 use crate::map::Map;
 use crate::queues::Queues;
-use crate::record::RecordMap;
+use crate::record::{Record, RecordMap};
 use crate::rules::{NotificationRule, Rules, SchemaRule};
 use crate::tree::Tree;
 use crate::written::Written;
@@ -33,7 +34,7 @@ use crate::written::Written;
 pub struct State {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
-    pub(crate) live: RecordMap,
+    pub(crate) live: Index<Record>,
     pub(crate) tombstones: RecordMap,
     pub(crate) log: Log,
     pub(crate) leases: Map<i64, Lease>,
@@ -44,7 +45,7 @@ pub struct State {
     pub(crate) auth: Arc<Auth>,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) lineage: Lineage,
-    pub(crate) tree: Option<Arc<Tree>>,
+    pub(crate) tree: Option<Box<Tree>>,
     /// Number of leases that have a session.
     pub(crate) session_count: usize,
     pub(crate) written: Written,
@@ -60,7 +61,7 @@ impl State {
         State {
             revision: 1,
             compact_revision: -1,
-            live: RecordMap::default(),
+            live: Index::default(),
             tombstones: RecordMap::default(),
             log: Log::starting_at(1),
             leases: Map::default(),

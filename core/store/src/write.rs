@@ -130,7 +130,7 @@ impl<'a> Writer<'a> {
     pub fn delete(&mut self, live: Vec<Record>) {
         let revision = self.revision();
         if let Some(tree) = &mut self.state.tree {
-            Arc::make_mut(tree).follow_deletes(&live, revision, self.origin.time_unix_ms);
+            tree.follow_deletes(&live, revision, self.origin.time_unix_ms);
         }
         let meta = RecordMeta {
             tombstone: true,
@@ -229,7 +229,6 @@ impl<'a> Writer<'a> {
         }
         self.state.log.extend(next);
         if let Some(tree) = &mut self.state.tree {
-            let tree = Arc::make_mut(tree);
             for NextRecord { record, .. } in next {
                 tree.follow_put(record, time_unix_ms, self.source);
             }
@@ -283,18 +282,23 @@ impl State {
             }
         }
         match next {
+            [only] if !only.record.is_tombstone() && only.replaced().is_some() => {
+                self.live.replace_along(&only.route, only.record.clone());
+            }
             [only] if !only.record.is_tombstone() => {
                 self.live.insert_along(&only.route, only.record.clone());
             }
-            _ => self.live.follow(next.iter().map(|next| &next.record), |record| {
-                !record.is_tombstone()
-            }),
+            _ => {
+                let records = next.iter().map(|next| &next.record);
+                self.live
+                    .update(records.map(|record| record.to_change(!record.is_tombstone())));
+            }
         }
         let is_or_was_deleted = |next: &&NextRecord| {
             next.record.is_tombstone() || next.before.as_ref().is_some_and(Record::is_tombstone)
         };
         let records = next.iter().filter(is_or_was_deleted).map(|next| &next.record);
-        self.tombstones.follow(records, Record::is_tombstone);
+        self.tombstones.follow_deletions(records);
         for (lease, keys) in attached {
             // A revoked lease is removed before its keys are deleted.
             if let Some(lease) = self.leases.get_mut(&lease) {

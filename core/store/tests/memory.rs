@@ -40,6 +40,8 @@ const CHANGES: usize = 20_000;
 
 /// Maximum overhead of a live key or an old revision, in bytes.
 const LIMIT_BYTES: usize = 90;
+/// A small store that has readers also keeps a spare copy of its index.
+const SPARE_BYTES: usize = 16;
 
 fn apply(store: &mut Store, command: Command) {
     store.apply(0, &Caller::default(), &command).unwrap();
@@ -164,6 +166,24 @@ fn a_full_change_log_is_pruned_in_place() {
     assert!(full < growing + PUTS, "{growing} allocations, then {full}");
 }
 
+fn compaction_frees_the_value_that_was_replaced_last() {
+    let mut store = without_change_log();
+    let left = left_allocated(|| {
+        for value in [vec![0; 1 << 20], Vec::new()] {
+            let _published = store.state();
+            let put = Put {
+                key: "k".into(),
+                value: value.into(),
+                ..Put::default()
+            };
+            apply(&mut store, Command::Put(put));
+        }
+        let revision = store.revision();
+        apply(&mut store, Command::Compact(Compact { revision }));
+    });
+    assert!(left < 1 << 20, "{left}");
+}
+
 /// Measures what the tree adds to a key, and that its events do not accumulate.
 fn check_tree() {
     let mut store = without_change_log();
@@ -250,7 +270,11 @@ fn memory_is_proportionate_and_reads_do_not_copy() {
     let left = BYTES.load(Relaxed);
     drop(old);
     let cost = (left - BYTES.load(Relaxed)) / 1000;
-    assert!(cost - KEY_BYTES - VALUE_BYTES <= LIMIT_BYTES, "{cost}");
+    assert!(
+        cost - KEY_BYTES - VALUE_BYTES <= LIMIT_BYTES + SPARE_BYTES,
+        "{cost}"
+    );
+    compaction_frees_the_value_that_was_replaced_last();
 
     reads_allocate_little(&live.state());
     ranges_of_transactions_are_read_lazily(&mut live);

@@ -286,6 +286,7 @@ impl Applying {
         let pending = self.observers.pending.as_ref();
         let is_own = pending.is_some_and(|pending| pending.is_own(batch.0.origin));
         let mut outcomes = Vec::with_capacity(if is_own { commands } else { 0 });
+        self.store.prefetch(&batch.0.summary.prefetch);
         codec::for_each_command(batch, |caller, command| {
             #[cfg(test)]
             requests::run_hook(caller);

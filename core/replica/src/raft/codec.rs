@@ -194,7 +194,7 @@ pub(crate) fn merge(mut batches: Vec<Batch>) -> Batches {
             for Batch(batch) in several {
                 rest.advance(4);
                 let encoded = rest.split_to(batch.encoded.len());
-                *batch = Arc::new(BatchContent { encoded, ..**batch });
+                Arc::make_mut(batch).encoded = encoded;
             }
             encoded
         }

@@ -1,10 +1,10 @@
 //! The properties of a batch that a member needs before it applies the commands.
 
 use cfgstore_store::tree::{Op, TreeCommand};
-use cfgstore_store::{Command, Put, TxnOp};
+use cfgstore_store::{Command, Prefetch, Put, TxnOp};
 
 /// The properties of a batch's commands, which are collected while the batch is validated.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Summary {
     /// The number of commands.
     pub(crate) commands: usize,
@@ -14,6 +14,8 @@ pub(crate) struct Summary {
     pub(crate) changes_auth: bool,
     /// Whether the work of any command can grow with the stored data, however short the command is.
     pub(crate) is_heavy: bool,
+    /// Lets the applier load the entries that the commands overwrite.
+    pub(crate) prefetch: Prefetch,
 }
 
 impl Summary {
@@ -22,11 +24,12 @@ impl Summary {
         self.grows |= command.grows();
         self.changes_auth |= matches!(command, Command::Auth(_));
         self.is_heavy |= !is_light(command);
+        self.prefetch.add(command);
     }
 }
 
 /// Returns whether a command visits only the keys that it names, and copies only the values that it carries. It
-/// may also prune the change log, whose size limit bounds that work.
+/// may also prune the change log, and update or free the spare copy of an index. Size limits bound that work.
 fn is_light(command: &Command) -> bool {
     match command {
         Command::Put(put) => is_light_put(put),

@@ -150,6 +150,7 @@ pub(crate) struct BatchOrigin {
 pub(crate) struct Batch(pub(crate) Arc<BatchContent>);
 
 /// See [`Batch`].
+#[derive(Clone)]
 pub(crate) struct BatchContent {
     pub(crate) origin: BatchOrigin,
     /// Time at which the leader received the batch.

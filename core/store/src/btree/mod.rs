@@ -4,6 +4,7 @@
 //! Cloning is O(1). A change copies only the shared nodes on the path to one leaf. Each branch counts the
 //! entries below it, so the length of a range is known without iterating. [`BTree::update`] applies many
 //! sorted changes in one pass, which is much faster than a search per change.
+//! [`Index`] adds what makes single lookups and changes faster.
 //!
 //! Invariants:
 //! * All leaves are equally deep, no node is empty, and a root that is a branch has at least two children.
@@ -11,19 +12,27 @@
 
 mod branch;
 mod finder;
+mod index;
 mod iter;
 mod node;
+mod routes;
+mod spare;
 mod update;
 
 use std::borrow::Borrow;
 use std::ops::{Bound, RangeBounds};
 
 use arrayvec::ArrayVec;
+use triomphe::Arc;
 
 pub(crate) use finder::Finder;
+pub(crate) use index::Index;
 pub(crate) use iter::Iter;
-use node::{Node, WIDTH, find};
+use node::{Node, WIDTH, find, leaf_mut};
 pub(crate) use update::Change;
+
+/// Maximum number of routes in one call of [`BTree::prefetch`].
+const PREFETCH_WIDTH: usize = 32;
 
 /// An item of a [`BTree`], which contains its own key.
 pub(crate) trait Entry: Clone {
@@ -101,6 +110,38 @@ impl<E: Entry> BTree<E> {
         }
     }
 
+    /// Returns the entry at the end of a route, which may come from any tree.
+    fn at(&self, route: &Route) -> Option<&E> {
+        let mut node = self.root.as_ref()?;
+        let (&last, steps) = route.0.split_last()?;
+        for &step in steps {
+            let Node::Branch(branch) = node else { return None };
+            node = &branch.children.get(usize::from(step))?.node;
+        }
+        let Node::Leaf(leaf) = node else { return None };
+        leaf.get(usize::from(last))
+    }
+
+    /// Loads the entries at the ends of some routes into the cache. Each loop has only independent loads, and is
+    /// short enough for the CPU to start many of them at once.
+    fn prefetch<'r>(&self, routes: impl Iterator<Item = &'r Route>) {
+        let entries: ArrayVec<&E, PREFETCH_WIDTH> = routes.filter_map(|route| self.at(route)).collect();
+        entries.into_iter().for_each(E::prefetch);
+    }
+
+    fn is_same_version(&self, other: &BTree<E>) -> bool {
+        match (&self.root, &other.root) {
+            (Some(Node::Leaf(ours)), Some(Node::Leaf(theirs))) => Arc::ptr_eq(ours, theirs),
+            (Some(Node::Branch(ours)), Some(Node::Branch(theirs))) => Arc::ptr_eq(ours, theirs),
+            (ours, theirs) => ours.is_none() && theirs.is_none(),
+        }
+    }
+
+    /// Returns whether a clone of this version exists.
+    fn is_shared(&self) -> bool {
+        self.root.as_ref().is_some_and(|root| root.references() > 1)
+    }
+
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         E::Key: Borrow<Q>,
@@ -120,6 +161,29 @@ impl<E: Entry> BTree<E> {
         let replaced = root.insert_into_root(&route.0, entry);
         self.len += usize::from(replaced.is_none());
         replaced
+    }
+
+    /// Like [`BTree::insert_along`] for a key that exists, and cheaper.
+    #[inline]
+    fn replace_along(&mut self, route: &Route, entry: E) -> E {
+        let mut node = self.root.as_mut().expect("the key exists");
+        let mut steps = route.0.iter().map(|&step| usize::from(step));
+        loop {
+            match node {
+                Node::Branch(branch) => {
+                    let at = steps
+                        .next()
+                        .unwrap_or_else(|| branch.child_of::<E::Key>(entry.key()));
+                    node = &mut Arc::make_mut(branch).children[at].node;
+                }
+                Node::Leaf(leaf) => {
+                    let at = steps.next().or_else(|| find::<E, E::Key>(leaf, entry.key()).ok());
+                    let present = &mut leaf_mut(leaf)[at.expect("the key exists")];
+                    assert!(present.key() == entry.key(), "the route leads to the key");
+                    return std::mem::replace(present, entry);
+                }
+            }
+        }
     }
 
     /// Adds an entry whose key is greater than all others. This is cheaper than [`BTree::insert`].

@@ -37,6 +37,16 @@ pub(super) fn find<E: Entry<Key: Borrow<Q>>, Q: Ord + ?Sized>(
     search::<E, _>(leaf, |entry| entry.key().borrow().cmp(key))
 }
 
+/// Returns a leaf for a change, and copies it if it is shared.
+#[inline]
+pub(super) fn leaf_mut<E: Entry>(leaf: &mut Arc<Leaf<E>>) -> &mut Leaf<E> {
+    if !leaf.is_unique() {
+        // An atomic increment waits for its cache line, whereas plain reads overlap.
+        leaf.iter().for_each(E::prefetch);
+    }
+    Arc::make_mut(leaf)
+}
+
 /// Finds an item of a node, or else the index at which it belongs.
 pub(super) fn search<E: Entry, T>(items: &[T], order: impl Fn(&T) -> Ordering) -> Result<usize, usize> {
     // A key without a destructor is a number that is stored in the node.
@@ -97,12 +107,16 @@ impl<E: Entry> Node<E> {
         Node::Leaf(Arc::default())
     }
 
-    /// Loads the reference count into the cache.
-    pub fn prefetch(&self) {
-        black_box(match self {
+    pub fn references(&self) -> usize {
+        match self {
             Node::Leaf(leaf) => Arc::strong_count(leaf),
             Node::Branch(branch) => Arc::strong_count(branch),
-        });
+        }
+    }
+
+    /// Loads the reference count into the cache.
+    pub fn prefetch(&self) {
+        black_box(self.references());
     }
 
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&E>

@@ -94,7 +94,12 @@ fn apply(map: &mut Pairs, model: &mut BTreeMap<u16, u32>, step: &Step) {
                     assert_eq!(value_of(found.copied()), model.get(&key).copied());
                     // A route in a very deep tree lacks its last steps.
                     route.0.truncate(usize::from(key % 6));
-                    assert_eq!(value_of(map.insert_along(&route, (key, 0))), model.insert(key, 0));
+                    let replaced = if found.is_some() && key % 7 < 4 {
+                        Some(map.replace_along(&route, (key, 0)))
+                    } else {
+                        map.insert_along(&route, (key, 0))
+                    };
+                    assert_eq!(value_of(replaced), model.insert(key, 0));
                 } else {
                     assert_eq!(value_of(map.remove(&key)), model.remove(&key));
                 }

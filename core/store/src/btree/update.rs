@@ -13,6 +13,10 @@ use super::{BTree, Entry};
 /// Batches up to this size are applied one change at a time.
 const FEW: usize = 8;
 
+pub(super) fn is_few(changes: &impl Iterator) -> bool {
+    changes.size_hint().1.is_some_and(|most| most <= FEW)
+}
+
 /// A change of one key.
 pub(crate) enum Change<E, K> {
     /// Inserts or replaces an entry.
@@ -47,7 +51,7 @@ impl<E: Entry> BTree<E> {
     /// A large batch rebuilds each affected node only once.
     pub fn update<K: Borrow<E::Key>>(&mut self, changes: impl IntoIterator<Item = Change<E, K>>) {
         let mut changes = changes.into_iter();
-        if changes.size_hint().1.is_some_and(|most| most <= FEW) {
+        if is_few(&changes) {
             for change in changes {
                 match change {
                     Change::Put(entry) => self.insert(entry),

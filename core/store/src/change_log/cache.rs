@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::callers::RecentCallers;
 use super::{LoggedChange, Position, position_of};
+use crate::key::KeyHash;
 use crate::record::Record;
 
 /// Maximum number of recent records whose ordinals are kept. A full log has fewer changes.
@@ -12,7 +13,7 @@ const MAX_ORDINALS: u64 = 1 << 17;
 const UNKNOWN: u32 = u32::MAX;
 
 /// A full log has fewer than 30 changes per bucket on average, which is far below the default retention count.
-const BUCKET_BITS: u32 = 12;
+const BUCKETS: usize = 4_096;
 
 /// The writer's tables. They never change the result of a command, and they are not in snapshots.
 ///
@@ -40,17 +41,13 @@ impl Clone for Cache {
     }
 }
 
-/// A hash of a key. Keys that share a bucket only cost a search, so the hash need not resist attacks.
+/// A hash of a key. Keys that share a bucket only cost a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bucket(u16);
 
 impl Bucket {
     pub fn of(key: &[u8]) -> Bucket {
-        let mix = |hash: u64, word: u64| (hash.rotate_left(26) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let (words, rest) = key.as_chunks();
-        let last = rest.iter().fold(0, |word, &byte| word << 8 | u64::from(byte));
-        let hash = words.iter().copied().map(u64::from_le_bytes).fold(0, mix);
-        Bucket((mix(hash, last) >> (64 - BUCKET_BITS)) as u16)
+        Bucket(KeyHash::of(key).slot(BUCKETS) as u16)
     }
 }
 
@@ -70,7 +67,7 @@ impl Cache {
     pub fn written(&mut self, change: &LoggedChange) {
         let counts = self.counts.get_or_insert_with(|| Counts {
             first: position_of(&change.record),
-            by_bucket: vec![0; 1 << BUCKET_BITS],
+            by_bucket: vec![0; BUCKETS],
         });
         counts.by_bucket[usize::from(change.bucket.0)] += 1;
 

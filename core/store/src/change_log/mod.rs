@@ -21,7 +21,7 @@ mod time;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::btree::Finder;
+use crate::btree::{Entry, Finder, Index};
 use crate::caller::Caller;
 use crate::feature::FeatureLevel;
 use crate::map::Map;
@@ -151,7 +151,7 @@ enum Excess {
 }
 
 /// The state's live keys, which are used to find the newest change of a key.
-type Live = RecordMap;
+type Live = Index<Record>;
 
 impl ChangeLog {
     /// Creates an empty log for which the history before `floor_revision` is unknown.
@@ -270,7 +270,7 @@ impl ChangeLog {
     pub fn insert(&mut self, new: Vec<LoggedChange>) {
         if self.deleted.len() > 0 || new.iter().any(|change| change.record.is_tombstone()) {
             self.deleted
-                .follow(new.iter().map(|change| &change.record), Record::is_tombstone);
+                .follow_deletions(new.iter().map(|change| &change.record));
         }
         for change in new {
             self.size_bytes += change.cost_bytes();
@@ -278,6 +278,14 @@ impl ChangeLog {
         }
         if self.size_bytes > MAX_CHANGE_LOG_BYTES {
             self.prune_oldest();
+        }
+    }
+
+    /// Loads the records that `count` further changes will probably displace into the CPU cache.
+    pub fn prefetch_oldest(&self, count: usize) {
+        if self.size_bytes + count as u64 * CHANGE_COST_BYTES > MAX_CHANGE_LOG_BYTES {
+            let oldest = self.changes.iter().take(count);
+            oldest.for_each(|(_, change)| change.record.prefetch());
         }
     }
 

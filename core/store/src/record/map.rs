@@ -28,22 +28,26 @@ impl Entry for Record {
     }
 }
 
+impl Record {
+    /// Returns the change that inserts this record, or else removes its key.
+    pub(crate) fn to_change(&self, is_inserted: bool) -> Change<Record, &[u8]> {
+        if is_inserted {
+            Change::Put(self.clone())
+        } else {
+            Change::Remove(self.key())
+        }
+    }
+}
+
 impl RecordMap {
     /// Returns the records of a range, in key order.
     pub fn records(&self, keys: KeyRange<'_>) -> Iter<'_, Record> {
         self.range::<[u8], _>(keys.bounds())
     }
 
-    /// Inserts the records that `belong` here and removes the keys of the others. The keys must be distinct
-    /// and sorted.
-    pub fn follow<'a>(&mut self, records: impl Iterator<Item = &'a Record>, belong: fn(&Record) -> bool) {
-        self.update(records.map(|record| {
-            if belong(record) {
-                Change::Put(record.clone())
-            } else {
-                Change::Remove(record.key())
-            }
-        }));
+    /// Inserts the tombstones and removes the keys of the other records. The keys must be distinct and sorted.
+    pub fn follow_deletions<'a>(&mut self, records: impl Iterator<Item = &'a Record>) {
+        self.update(records.map(|record| record.to_change(record.is_tombstone())));
     }
 
     /// Removes the keys of records, which must be distinct and may be in any order.

@@ -4,7 +4,6 @@
 //! changes the tree step by step and collects the last value of each key, which is written at the end.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -40,7 +39,7 @@ impl State {
         let mut tree = self.tree.take().expect("the tree is enabled");
         let mut edit = Edit {
             at: tree.stamp(self.revision + 1, by.time_unix_ms, source),
-            tree: Arc::make_mut(&mut tree),
+            tree: &mut tree,
             state: self,
             writes: BTreeMap::new(),
             needs_revision: false,

@@ -1,7 +1,5 @@
 //! Derives nodes from keys: from the existing ones when the tree is enabled, and then from each write.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::acl::READ;
@@ -21,7 +19,7 @@ impl State {
         limit: u32,
         time_unix_ms: i64,
     ) -> Result<(), TreeError> {
-        let tree = Arc::make_mut(self.tree.get_or_insert_with(|| Arc::new(Tree::new(prefix))));
+        let tree = self.tree.get_or_insert_with(|| Box::new(Tree::new(prefix)));
         if tree.prefix.as_bytes() != prefix {
             return Err(TreeError::OtherPrefix);
         }
@@ -98,15 +96,21 @@ impl Tree {
             return;
         };
         let changed = self.stamp(record.mod_revision(), time_unix_ms, source);
-        if let Some((path, node)) = self.nodes.get_mut(&path) {
+        if let Some(mut draft) = self.nodes.draft(&path) {
+            let node = &mut draft.node;
             let was_reapable = node.kind.is_reapable();
             node.set_record(Some(record));
             node.count_change(&changed);
             if was_reapable && !node.kind.is_reapable() {
-                self.reapable.remove(path);
+                self.reapable.remove(&draft.path);
             }
-            let (path, acl) = (path.clone(), node.acl.clone());
-            self.emit(EventKind::DataChanged, path, acl, &changed);
+            self.emit(
+                EventKind::DataChanged,
+                draft.path.clone(),
+                node.acl.clone(),
+                &changed,
+            );
+            self.nodes.put_back(draft);
         } else {
             let created = self.stamp(record.create_revision(), time_unix_ms, source);
             let mut node = self.derive(&path, &created);

@@ -57,7 +57,7 @@ impl Edit<'_> {
                 error,
             });
         if result.is_err() {
-            *self.tree = before;
+            self.tree.revert_to(before);
         }
         result
     }

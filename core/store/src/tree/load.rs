@@ -94,10 +94,11 @@ impl Tree {
         expected.is_null = node.is_null && node.data_length == 0;
         check(node == expected, path, "it does not match its key")?;
         if path != ROOT {
-            let Some((_, parent)) = self.nodes.get_mut(parent_of(path)) else {
+            let Some(mut parent) = self.nodes.draft(parent_of(path)) else {
                 return check(false, path, "its parent is missing");
             };
-            parent.children += 1;
+            parent.node.children += 1;
+            self.nodes.put_back(parent);
         }
         let path = record.map_or_else(|| Key::copy_from(path), |record| shared(path, &record.to_key()));
         self.store(&path, node);

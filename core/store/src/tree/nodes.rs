@@ -4,30 +4,26 @@ use std::hint::black_box;
 use std::ops::Bound;
 
 use super::Node;
-use crate::btree::{BTree, Entry};
-use crate::key::Key;
-use crate::map::Map;
+use crate::btree::{Entry, Index, Route};
+use crate::key::{Key, KeyHash};
 
 /// A persistent map from paths to nodes. Cloning is O(1).
-///
-/// Most writes change a node that exists, and the first change of a published leaf copies that leaf. The nodes
-/// are therefore kept apart from their paths: their leaves are contiguous memory, whereas each path in a leaf
-/// would cost a cache miss for its reference count.
 #[derive(Clone, Default)]
-pub(crate) struct Nodes {
-    numbers: BTree<Numbered>,
-    by_number: Map<u64, Node>,
-    next_number: u64,
-}
+pub(crate) struct Nodes(Index<Named>);
 
-/// The number of a node. Numbers differ between members and never leave this module.
 #[derive(Clone)]
-struct Numbered {
+struct Named {
     path: Key,
-    number: u64,
+    node: Node,
 }
 
-impl Entry for Numbered {
+impl Named {
+    fn parts(&self) -> (&Key, &Node) {
+        (&self.path, &self.node)
+    }
+}
+
+impl Entry for Named {
     type Key = [u8];
     type OwnedKey = Key;
 
@@ -44,46 +40,67 @@ impl Entry for Numbered {
     }
 }
 
+/// A copy of a stored node, for [`Nodes::put_back`]. No node may be added or removed in between.
+#[must_use]
+pub(super) struct Draft {
+    pub path: Key,
+    pub node: Node,
+    route: Route,
+}
+
 impl Nodes {
     pub fn len(&self) -> usize {
-        self.numbers.len()
+        self.0.len()
     }
 
     pub fn contains(&self, path: &[u8]) -> bool {
-        self.numbers.contains_key(path)
+        self.0.get(path).is_some()
     }
 
     /// Returns a node with its shared path.
     pub fn get(&self, path: &[u8]) -> Option<(&Key, &Node)> {
-        self.numbers.get(path).map(|entry| self.resolve(entry))
+        self.0.get(path).map(Named::parts)
     }
 
-    /// Like [`Nodes::get`], for a change in place.
-    pub fn get_mut(&mut self, path: &[u8]) -> Option<(&Key, &mut Node)> {
-        let Numbered { path, number } = self.numbers.get(path)?;
-        Some((path, self.by_number.get_mut(number).expect("a number has a node")))
+    /// See [`Index::revert_to`].
+    pub fn revert_to(&mut self, earlier: Nodes) {
+        self.0.revert_to(earlier.0);
+    }
+
+    /// See [`Index::release_old_entries`].
+    pub fn release_old_entries(&mut self) {
+        self.0.release_old_entries();
+    }
+
+    /// See [`Index::prefetch`].
+    pub fn prefetch(&mut self, paths: &[KeyHash]) {
+        self.0.prefetch(paths);
+    }
+
+    /// Begins a change that needs no second search.
+    pub(super) fn draft(&self, path: &[u8]) -> Option<Draft> {
+        let (entry, route) = self.0.get_with_route(path);
+        let Named { path, node } = entry?.clone();
+        Some(Draft { path, node, route })
+    }
+
+    pub(super) fn put_back(&mut self, Draft { path, node, route }: Draft) {
+        self.0.replace_along(&route, Named { path, node });
     }
 
     /// Stores a node and returns the one that it replaces.
     pub fn insert(&mut self, path: &Key, node: Node) -> Option<Node> {
-        if let Some((_, present)) = self.get_mut(path.as_bytes()) {
-            return Some(std::mem::replace(present, node));
-        }
-        let (path, number) = (path.clone(), self.next_number);
-        self.next_number += 1;
-        self.numbers.insert(Numbered { path, number });
-        self.by_number.push(number, node);
-        None
+        let (path, route) = (path.clone(), self.0.get_with_route(path.as_bytes()).1);
+        Some(self.0.insert_along(&route, Named { path, node })?.node)
     }
 
     pub fn remove(&mut self, path: &Key) -> Option<Node> {
-        self.by_number
-            .remove(&self.numbers.remove(path.as_bytes())?.number)
+        Some(self.0.remove(path.as_bytes())?.node)
     }
 
     /// Returns all nodes in the order of their paths.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &Node)> {
-        self.numbers.iter().map(|entry| self.resolve(entry))
+        self.0.iter().map(Named::parts)
     }
 
     /// Returns the paths that are greater than `start` and less than `end`, in order.
@@ -93,10 +110,6 @@ impl Nodes {
         end: &[u8],
     ) -> impl ExactSizeIterator<Item = &'a Key> + use<'a> {
         let bounds = (Bound::Excluded(start), Bound::Excluded(end));
-        self.numbers.range::<[u8], _>(bounds).map(|entry| &entry.path)
-    }
-
-    fn resolve<'a>(&'a self, Numbered { path, number }: &'a Numbered) -> (&'a Key, &'a Node) {
-        (path, self.by_number.get(number).expect("a number has a node"))
+        self.0.range::<[u8], _>(bounds).map(|entry| &entry.path)
     }
 }

@@ -72,7 +72,7 @@ impl Edit<'_> {
         if let Some(before) = before
             && result.is_err()
         {
-            *self.tree = before;
+            self.tree.revert_to(before);
         }
         result
     }
@@ -179,20 +179,21 @@ impl Request<'_, '_> {
 
     fn set_data(&mut self, path: &[u8], data: Option<&Bytes>, version: i32) -> Result<OpOutcome, TreeError> {
         require(self.rights().may_write(path), TreeError::NoAuth)?;
-        let Some((path, node)) = self.edit.tree.nodes.get_mut(path) else {
-            return Err(self.missing(path));
-        };
+        let draft = self.edit.tree.nodes.draft(path);
+        let mut draft = draft.ok_or_else(|| self.missing(path))?;
+        let node = &mut draft.node;
         self.checker.check_acl(node, WRITE)?;
         check_version(node.version, version)?;
         require(self.is_data_valid, TreeError::SchemaViolation)?;
 
         node.set_data(data.map(Bytes::as_ref));
         node.count_change(&self.edit.at);
-        let (path, node, stat) = (path.clone(), node.clone(), node.stat());
-        self.edit.write_key(&path, &node, data);
+        self.edit.write_key(&draft.path, node, data);
+        let (path, acl, stat) = (draft.path.clone(), node.acl.clone(), node.stat());
+        self.edit.tree.nodes.put_back(draft);
         self.edit
             .tree
-            .emit(EventKind::DataChanged, path, node.acl, &self.edit.at);
+            .emit(EventKind::DataChanged, path, acl, &self.edit.at);
         Ok(OpOutcome::SetData(stat))
     }
 

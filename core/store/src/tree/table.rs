@@ -21,7 +21,7 @@ pub(crate) struct Tree {
     pub(super) zxid_offset: i64,
     /// While the tree is being enabled, the keys from this one onwards have no nodes yet.
     pub(super) cursor: Option<Bytes>,
-    /// A change in place must keep the ACL, and must update `reapable` if it changes the kind.
+    /// A change of a draft must keep the ACL, and must update `reapable` if it changes the kind.
     pub nodes: Nodes,
     /// The paths of the container and TTL nodes.
     pub(super) reapable: Map<Key, ()>,
@@ -58,6 +58,13 @@ impl Tree {
             time_unix_ms,
             source,
         }
+    }
+
+    /// Undoes the changes since `earlier` was cloned.
+    pub(super) fn revert_to(&mut self, earlier: Tree) {
+        let mut nodes = std::mem::take(&mut self.nodes);
+        nodes.revert_to(earlier.nodes);
+        *self = Tree { nodes, ..earlier };
     }
 
     pub(super) fn get(&self, path: &[u8]) -> Option<&Node> {
@@ -176,7 +183,8 @@ impl Tree {
 
     /// Counts a new or deleted child, and returns the ACL of its parent.
     fn update_parent(&mut self, child: &[u8], added: i32, at: &Stamp) -> Acl {
-        let (path, parent) = self.nodes.get_mut(parent_of(child)).expect("a node has a parent");
+        let mut draft = self.nodes.draft(parent_of(child)).expect("a node has a parent");
+        let parent = &mut draft.node;
         parent.children += added;
         // The source of an import has counted the child already.
         if !(at.source == Source::Import && parent.is_imported) {
@@ -191,7 +199,8 @@ impl Tree {
             parent.creations = parent.creations.max(number + 1);
         }
         parent.is_imported &= at.source == Source::Import;
-        let (path, acl) = (path.clone(), parent.acl.clone());
+        let (path, acl) = (draft.path.clone(), parent.acl.clone());
+        self.nodes.put_back(draft);
         self.emit(EventKind::ChildrenChanged, path, acl.clone(), at);
         acl
     }

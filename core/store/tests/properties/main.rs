@@ -282,6 +282,7 @@ fn run(steps: Vec<Step>) {
     let mut store = Store::new();
     let mut model = Model::new();
     let caller = Caller::default();
+    let mut prefetch = Prefetch::default();
     for Step {
         mut command,
         mut range,
@@ -299,6 +300,8 @@ fn run(steps: Vec<Step>) {
         // A write must not affect a state that a reader already has.
         let before = store.state();
         let seen_before = before.range(&range);
+        prefetch.add(&command);
+        store.prefetch(&prefetch);
         let outcome = store
             .apply(0, &caller, &command)
             .map(|outcome| response(&outcome));
