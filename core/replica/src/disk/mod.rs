@@ -3,6 +3,7 @@
 //! All data that must survive power loss is written through [`Disk`], so that tests can substitute a
 //! simulated disk that loses unsynced writes. sled accesses its files directly.
 
+pub(crate) mod direct;
 mod paced;
 mod real;
 mod remove;

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::DiskFile;
+use super::direct::{aligned, is_unsupported};
 
 /// Number of bytes that background work writes between syncs. A sync of the log waits for the data that the
 /// device has already received, so this amount bounds its delay.
@@ -13,35 +14,50 @@ pub(crate) const SYNC_BYTES: usize = 512 << 10;
 /// kernel cache them in large units at a lower cost.
 pub(crate) struct PacedWriter {
     file: Arc<dyn DiskFile>,
+    direct: Option<Arc<dyn DiskFile>>,
     offset: u64,
-    piece: Vec<u8>,
+    /// Holds the next piece, of which `filled` bytes are appended.
+    buffer: Vec<u8>,
+    filled: usize,
 }
 
 impl PacedWriter {
-    pub(crate) fn new(file: Arc<dyn DiskFile>) -> PacedWriter {
+    /// If the same file is also given as `direct`, the full pieces bypass the page cache.
+    pub(crate) fn new(file: Arc<dyn DiskFile>, direct: Option<Arc<dyn DiskFile>>) -> PacedWriter {
         PacedWriter {
             file,
+            direct,
             offset: 0,
-            piece: Vec::with_capacity(SYNC_BYTES),
+            buffer: Vec::new(),
+            filled: 0,
         }
     }
 
     /// Appends bytes. Blocks.
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while let Some((head, rest)) = bytes.split_at_checked(SYNC_BYTES - self.piece.len()) {
-            self.piece.extend_from_slice(head);
-            self.sync()?;
+        while !bytes.is_empty() {
+            let room = &mut aligned(&mut self.buffer, SYNC_BYTES)[self.filled..];
+            let (head, rest) = bytes.split_at(bytes.len().min(room.len()));
+            room[..head.len()].copy_from_slice(head);
+            self.filled += head.len();
+            if self.filled == SYNC_BYTES {
+                self.sync()?;
+            }
             bytes = rest;
         }
-        self.piece.extend_from_slice(bytes);
         Ok(())
     }
 
     /// Makes all appended bytes durable. Blocks.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
-        self.file.write_all_at(&self.piece, self.offset)?;
-        self.offset += self.piece.len() as u64;
-        self.piece.clear();
+        let piece = &aligned(&mut self.buffer, SYNC_BYTES)[..self.filled];
+        let direct = self.direct.as_ref().filter(|_| piece.len() == SYNC_BYTES);
+        match direct.map(|direct| direct.write_all_at(piece, self.offset)) {
+            Some(result) if !is_unsupported(&result) => result?,
+            _ => self.file.write_all_at(piece, self.offset)?,
+        }
+        self.offset += piece.len() as u64;
+        self.filled = 0;
         self.file.sync()
     }
 }
@@ -51,19 +67,41 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::disk::Disk;
+    use crate::disk::direct::Refusing;
     use crate::disk::sim::SimDisk;
+    use crate::disk::{Disk, RealDisk, read_file};
 
     #[test]
     fn each_full_piece_is_written_and_synced() {
         let (disk, path) = (SimDisk::default(), Path::new("/file"));
         let content = b"1234567".repeat(SYNC_BYTES / 2);
-        let mut writer = PacedWriter::new(disk.create(path).unwrap());
+        let mut writer = PacedWriter::new(disk.create(path).unwrap(), None);
         let before = disk.operations();
         writer.write(&content[..10]).unwrap();
         writer.write(&content[10..]).unwrap();
         assert_eq!(disk.operations() - before, 3 * 2);
         writer.sync().unwrap();
         assert!(disk.content(path) == content);
+    }
+
+    #[test]
+    fn a_file_is_complete_whether_or_not_direct_writes_work() {
+        let content = b"1234567".repeat(SYNC_BYTES / 2);
+        for refuses in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("file");
+            let file = RealDisk.create(&path).unwrap();
+            let direct = if refuses {
+                Some(Arc::new(Refusing) as Arc<dyn DiskFile>)
+            } else {
+                RealDisk.open_direct(&path)
+            };
+            let mut writer = PacedWriter::new(file.clone(), direct);
+            content
+                .chunks(100_001)
+                .for_each(|chunk| writer.write(chunk).unwrap());
+            writer.sync().unwrap();
+            assert!(read_file(&*file).unwrap() == content);
+        }
     }
 }

@@ -287,7 +287,7 @@ impl Incoming {
         Ok(Incoming {
             snapshots,
             path,
-            file: Some(PacedWriter::new(file)),
+            file: Some(PacedWriter::new(file, None)),
             size_bytes,
             offset: 0,
         })

@@ -16,6 +16,10 @@ use crate::disk::{Disk, PacedWriter};
 use crate::position::{Position, put_membership};
 use crate::wal::format::put_log_id;
 
+/// The snapshot of a state up to this size bypasses the page cache. It is written far more often than it is read,
+/// and a restart reads it quickly even from the disk.
+const UNCACHED_STATE_BYTES: u64 = 64 << 20;
+
 /// Durably writes a temporary file and renames it to `path`. Returns the file size.
 pub(super) fn write_file(
     disk: &dyn Disk,
@@ -29,7 +33,9 @@ pub(super) fn write_file(
     tmp.push(".tmp");
     let tmp = Path::new(&tmp);
     disk.remove_if_exists(tmp)?;
-    let mut file = PacedWriter::new(disk.create(tmp)?);
+    let file = disk.create(tmp)?;
+    let is_small = position.state.size_bytes() <= UNCACHED_STATE_BYTES;
+    let mut file = PacedWriter::new(file, is_small.then(|| disk.open_direct(tmp)).flatten());
     let encoded = encode(group_id, position, &mut |bytes| {
         if is_closed.load(Relaxed) {
             return Err(io::Error::new(

@@ -9,9 +9,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::disk::direct::{PAGE_BYTES, aligned, is_unsupported};
 use crate::disk::{Disk, DiskFile};
 
-const PAGE_BYTES: usize = 4 << 10;
 /// Size limit of the pages of a frame that is written directly.
 const DIRECT_BYTES: usize = 128 << 10;
 /// Size of a direct write of zeros.
@@ -103,42 +103,11 @@ impl PageWriter {
     }
 }
 
-/// Returns `len` bytes of `buffer` that start at a page boundary in memory.
-fn aligned(buffer: &mut Vec<u8>, len: usize) -> &mut [u8] {
-    buffer.resize(buffer.len().max(len + PAGE_BYTES), 0);
-    let skip = buffer.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
-    &mut buffer[skip..skip + len]
-}
-
-fn is_unsupported(result: &io::Result<()>) -> bool {
-    matches!(result, Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::direct::Refusing;
     use crate::disk::{RealDisk, read_file};
-
-    /// A file on a device that needs a larger alignment.
-    struct Refusing;
-
-    impl DiskFile for Refusing {
-        fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-            Err(io::ErrorKind::InvalidInput.into())
-        }
-        fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
-            unreachable!()
-        }
-        fn sync(&self) -> io::Result<()> {
-            unreachable!()
-        }
-        fn allocate(&self, _: u64) -> io::Result<()> {
-            unreachable!()
-        }
-        fn len(&self) -> io::Result<u64> {
-            unreachable!()
-        }
-    }
 
     #[test]
     fn readers_see_exactly_the_frames_however_they_were_written() {
