@@ -1,5 +1,5 @@
 //! Moves responses from the member's threads to the callers' runtime in batches. Reads and lease requests use
-//! this too.
+//! this too, and the [queue](super::queue) announces a new batch through it.
 //!
 //! Waking a task on another thread's runtime costs a system call. The responses of a batch therefore cross as
 //! one message, and a task on the callers' runtime distributes them.
