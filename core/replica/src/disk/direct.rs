@@ -1,4 +1,4 @@
-//! What writes to a file from [`Disk::open_direct`](super::Disk::open_direct) have in common.
+//! Helpers for writes that bypass the page cache; see [`Disk::open_direct`](super::Disk::open_direct).
 
 use std::io;
 

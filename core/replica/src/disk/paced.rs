@@ -16,7 +16,7 @@ pub(crate) struct PacedWriter {
     file: Arc<dyn DiskFile>,
     direct: Option<Arc<dyn DiskFile>>,
     offset: u64,
-    /// Holds the next piece, of which `filled` bytes are appended.
+    /// Contains the next piece at an aligned address. Its first `filled` bytes are appended.
     buffer: Vec<u8>,
     filled: usize,
 }
@@ -103,5 +103,16 @@ mod tests {
             writer.sync().unwrap();
             assert!(read_file(&*file).unwrap() == content);
         }
+    }
+
+    #[test]
+    fn only_the_full_pieces_are_written_directly() {
+        let (disk, paths) = (SimDisk::default(), ["/cached", "/direct"].map(Path::new));
+        let [cached, direct] = paths.map(|path| disk.create(path).unwrap());
+        let mut writer = PacedWriter::new(cached, Some(direct));
+        writer.write(&vec![1; 2 * SYNC_BYTES + 3]).unwrap();
+        writer.sync().unwrap();
+        assert!(disk.content(paths[0]) == [vec![0; 2 * SYNC_BYTES], vec![1; 3]].concat());
+        assert!(disk.content(paths[1]) == vec![1; 2 * SYNC_BYTES]);
     }
 }

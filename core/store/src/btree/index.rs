@@ -112,11 +112,13 @@ impl<E: Entry<Key = [u8]>> Index<E> {
         }
     }
 
-    /// Undoes the changes since `earlier` was cloned. The cache stays, or else every undone insertion could
-    /// build a larger one.
+    /// Undoes the changes since `earlier` was cloned, and gives up the spare copy if there were any.
+    ///
+    /// The current cache is kept. With the earlier one, each repetition of a failing insertion could grow it again.
     pub fn revert_to(&mut self, earlier: Index<E>) {
         if !self.tree.is_same_version(&earlier.tree) {
             (self.tree, self.spare) = (earlier.tree, None);
+            self.resize();
         }
     }
 

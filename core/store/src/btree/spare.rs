@@ -11,7 +11,7 @@
 use super::{BTree, Entry, PREFETCH_WIDTH, Route};
 
 /// A copy that is further behind is given up, because one small write must repeat all missed changes. Each
-/// change counts as its key and a fixed amount.
+/// change counts as its key and a fixed amount, because the work does not depend on the size of its value.
 pub(super) const MAX_MISSED_BYTES: usize = 256 << 10;
 const STEP_COST_BYTES: usize = 128;
 

@@ -40,7 +40,7 @@ impl Entry for Named {
     }
 }
 
-/// A copy of a stored node, for [`Nodes::put_back`]. No node may be added or removed in between.
+/// A copy of a stored node, for [`Nodes::put_back`]. No node may be changed, added or removed in between.
 #[must_use]
 pub(super) struct Draft {
     pub path: Key,

@@ -198,6 +198,28 @@ fn a_spare_copy_is_given_up_when_it_has_missed_long_keys() {
 }
 
 #[test]
+fn a_spare_copy_that_catches_up_is_kept() {
+    let mut index = of_keys(KEYS);
+    for _ in 0..8 {
+        let _published = index.clone();
+        put(
+            &mut index,
+            Item(Key::copy_from(&[1; MAX_MISSED_BYTES / 4]), Arc::default()),
+        );
+        assert!(index.spare.is_some());
+    }
+}
+
+#[test]
+#[should_panic = "the route leads to the key"]
+fn an_outdated_route_replaces_no_other_entry() {
+    let mut index = of_keys(4);
+    let (_, route) = index.get_with_route(item(1, 0).key());
+    index.remove(item(0, 0).key());
+    index.replace_along(&route, item(1, 1));
+}
+
+#[test]
 fn reverting_no_change_keeps_the_spare_copy() {
     let mut index = of_keys(KEYS);
     let _published = index.clone();
