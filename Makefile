@@ -8,7 +8,7 @@ LTO ?= yes
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
-.PHONY: test-zookeeper soak
+.PHONY: lint test-zookeeper soak
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
 help:
@@ -16,6 +16,7 @@ help:
 	@echo "make demo-stop          Stops the demo."
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
+	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
 	@echo "make test               Builds and runs every test (needs root; about 35 minutes on 2 cores)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
@@ -45,7 +46,11 @@ demo: setup
 demo-stop:
 	@examples/shop/demo.sh stop
 
-check: setup
+lint:
+	@scripts/setup.sh lint
+	@scripts/lint/lint.py
+
+check: lint
 	@scripts/check.sh $(BASE)
 
 audit:

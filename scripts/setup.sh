@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the missing Debian packages for the build and the demo. An argument adds those of the named make target.
 # The script assumes only apt and a Rust toolchain. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [test | php-debug | bench-languages | bench-monitoring | llvm VERSION]
+# usage: setup.sh [test | lint | php-debug | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -26,10 +26,14 @@ needed=(
 [ "${1:-}" = test ] && needed+=(
     "php-cgi8.2:php8.2-cgi" "/usr/lib/php/20220829/apcu.so:php8.2-apcu" "/usr/lib/php/20220829/opcache.so:php8.2-opcache"
     "/usr/lib/php/20220829/curl.so:php8.2-curl" "etcd:etcd-server" "c++:g++" "pgrep:procps" "mount:mount" "setpriv:util-linux"
-    "valgrind:valgrind" "go:golang-go" "mvn:maven" "javac:default-jdk-headless" "/usr/lib/python3.11/ensurepip:python3-venv"
+    "valgrind:valgrind" "mvn:maven" "javac:default-jdk-headless"
     "/usr/lib/python3/dist-packages/yaml:python3-yaml" "systemd-analyze:systemd" "ip:iproute2" "openssl:openssl"
     "/usr/share/php/Amp/autoload.php:php-amphp-amp"
     "/usr/lib/apache2/modules/libphp8.2.so:libapache2-mod-php8.2"
+)
+[[ ${1:-} == @(test|lint) ]] && needed+=(
+    "shellcheck:shellcheck" "phpcs:php-codesniffer" "cppcheck:cppcheck" "npm:npm" "go:golang-go"
+    "/usr/lib/python3.11/ensurepip:python3-venv"
 )
 [ "${1:-}" = php-debug ] && needed+=("php-cgi8.2:php8.2-cgi" "/usr/include/sodium.h:libsodium-dev" "pkg-config:pkg-config" "autoconf:autoconf")
 [ "${1:-}" = bench-languages ] && needed+=("redis-server:redis-server")

@@ -78,6 +78,8 @@ no_warnings() { ! grep -A12 '^warning' "$1"; }
 loaded="agent_kills apache fpm lock mirror_in_php soak stored_copy"
 
 step "format"                      cargo fmt --all --check
+step "lint"                        scripts/lint/lint.py
+step "tests of the linters"        scripts/lint/test_lint.py
 step "dependency policy"           scripts/audit.sh --allow-offline
 # The release build leaves a core idle while it compiles the server.
 beside - "build of foreign clients" nice -n 10 scripts/foreign.sh "$CFGSTORE_FOREIGN_DIR"

@@ -1,0 +1,40 @@
+#!/usr/bin/env python3
+"""Checks that each tool of lint.py accepts a clean file and refuses a faulty one, and that older files are left out."""
+
+import subprocess
+import tempfile
+from pathlib import Path
+
+# The path of a file, the check that must refuse it, and its clean and its faulty text.
+FILES = [
+    ("tests/unused.py", "ruff", "def untyped(x):\n    return x\n", "import os\n"),
+    ("source/typed.py", "mypy source", "def same(x: int) -> int:\n    return x\n", "def same(x):\n    return x\n"),
+    ("run", "shellcheck", '#!/usr/bin/env bash\nls "$1"\n', "#!/usr/bin/env bash\nls $1\n"),
+    ("a.php", "phpcs", "<?php\n\necho 1;\n", "<?php\n\nif(1) echo 1;\n"),
+    ("a.phpt", "phpcs a.phpt", "--FILE--\n<?php\n\necho 1;\n--EXPECT--\n1\n", "--FILE--\n<?php\n\nif(1) echo 1;\n"),
+    ("a.c", "cppcheck", "int f(void) { return 0; }\n", "int f(void) { int a[1] = {0}; return a[1]; }\n"),
+    ("go/a.go", "go vet go", "package a\n", 'package a\n\nimport "fmt"\n\nvar _ = fmt.Sprintf("%d", "x")\n'),
+    ("a.js", "biome", "export const a = 1;\n", "debugger;\n"),
+    ("a.ts", "tsc", "export const a: number = 1;\n", 'export const a: number = "1";\n'),
+    ("web/a.ts", "tsc web", "export const a: number = 1;\n", 'export const a: number = "1";\n'),
+]
+OTHERS = {"go/go.mod": "module a\n\ngo 1.19\n", "web/tsconfig.json": "{}\n", "scripts/sbom.py": "import os\n"}
+
+
+def refusals(files):
+    with tempfile.TemporaryDirectory() as root:
+        subprocess.run(["git", "init", "-q", root], check=True)
+        for name, text in {**OTHERS, **files}.items():
+            Path(root, name).parent.mkdir(exist_ok=True)
+            Path(root, name).write_text(text)
+        result = subprocess.run([Path(__file__).with_name("lint.py"), root], text=True, stdout=subprocess.PIPE)
+    failed = {line[5:] for line in result.stdout.splitlines() if line.startswith("FAIL ")}
+    assert result.returncode == bool(failed), result.stdout
+    return failed
+
+
+failed = refusals({name: clean for name, _, clean, _ in FILES})
+assert not failed, f"clean files were refused by {failed}"
+failed = refusals({name: faulty for name, _, _, faulty in FILES})
+assert failed == {check for _, check, _, _ in FILES}, f"faulty files were refused only by {failed}"
+print(f"{len(FILES)} passed, 0 failed")
