@@ -383,6 +383,13 @@ impl Publisher {
         }
     }
 
+    /// Returns whether another program has removed a file that new readers need.
+    fn lacks_a_file(&self) -> bool {
+        let files = |current: &Arc<Snapshot>| [current.generation(), current.base_generation()];
+        let mut files = self.current.iter().flat_map(files);
+        files.any(|file| matches!(generation_path(self.dir(), file).try_exists(), Ok(false)))
+    }
+
     /// Removes all generation files but those of the current generation and of `also`.
     fn remove_all_but_current(&mut self, also: Option<&Snapshot>) -> Result<(), PublishError> {
         let generation = self.generation();
@@ -406,15 +413,16 @@ impl Publisher {
     /// previous generation if nothing was published since the last call. Call this about once a second.
     ///
     /// # Errors
-    /// Returns `Removed` if the directory is gone or the link points elsewhere. Call [`Publisher::retire`]
-    /// and open a new publisher. Returns `Io` if old files could not be removed.
+    /// Returns `Removed` if the directory or a current file is gone, or the link points elsewhere. Call
+    /// [`Publisher::retire`] and open a new publisher. Returns `Io` if old files could not be removed.
     pub fn heartbeat(&mut self, boot_ms: u64, is_current: bool) -> Result<(), PublishError> {
         let words = &self.claimed.control.mapping;
         words.alive_boot_ms().store(boot_ms, Ordering::Relaxed);
         if is_current {
             words.heartbeat_boot_ms().store(boot_ms, Ordering::Relaxed);
         }
-        if let Ok(false) = self.claimed.control.is_at(&self.claimed.public_path) {
+        self.check_still_here()?;
+        if self.lacks_a_file() {
             return Err(PublishError::Removed {
                 path: self.dir().to_path_buf(),
             });
@@ -439,6 +447,18 @@ impl Publisher {
     /// Retires the mirror permanently, which signals readers to reopen the path. Their snapshots stay valid.
     pub fn retire(self) {
         self.claimed.control.retire();
+    }
+
+    /// Ends a mirror whose link no longer belongs to this publisher. A directory that was created for the link
+    /// is retired and removed, because nothing would find it again. Any other is [closed](Publisher::close).
+    pub fn discard(self) {
+        let control = &self.claimed.control;
+        let name = self.dir().file_name().and_then(|name| name.to_str());
+        if control.fixed.home.is_none() || !name.is_some_and(|name| name.starts_with(directory::DIR_PREFIX)) {
+            return self.close();
+        }
+        control.retire();
+        directory::remove_our_files(self.dir());
     }
 
     /// Saves the published generation to disk, so that the host can start while no member is reachable. To

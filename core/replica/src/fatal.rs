@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::disk::Disk;
+
 /// Handler of failures after which the process must not continue: a failed write or sync of the log, or a
 /// broken invariant of the state machine. After a failed sync the disk contents are unknown, and a second
 /// sync would report success for lost data.
@@ -15,6 +17,15 @@ impl FatalHook {
     /// Creates a hook that is called instead of aborting. The member accepts no writes afterwards.
     pub fn new(hook: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self(Arc::new(hook))
+    }
+
+    /// A member that has lost its directory can damage nothing, so the process that embeds it may continue.
+    pub(crate) fn unless_displaced(self, disk: Arc<dyn Disk>) -> Self {
+        Self::new(move |message| {
+            if disk.displaced().is_none() {
+                self.call(message);
+            }
+        })
     }
 
     pub(crate) fn call(&self, message: &str) {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::MemberConfig;
 use crate::checkpoint;
+use crate::disk::Disk;
 use crate::open::restart::Start;
 use crate::platform;
 use crate::position::Position;
@@ -178,6 +179,10 @@ impl Maintenance {
         })
     }
 
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        self.shared.snapshots.disk()
+    }
+
     /// Returns the disk space that the member's files use.
     pub(crate) fn disk_usage(&self) -> DiskUsage {
         // The spare segment counts too.
@@ -242,7 +247,12 @@ impl Maintenance {
             let until_snapshot = shared
                 .snapshot_due_after(last_size)
                 .saturating_sub(since_snapshot);
-            let is_due = until_snapshot == 0 || is_tight && since_snapshot >= shared.segment_size_bytes;
+            // The log may be purged up to the snapshot, so the next start would fail without it.
+            let is_lost = snapshots
+                .last()
+                .is_some_and(|newest| self.disk().is_missing(&newest.file.path));
+            let is_due =
+                is_lost || until_snapshot == 0 || is_tight && since_snapshot >= shared.segment_size_bytes;
             let snapshot = is_due && space.fits_snapshot() && retry.is_due();
             let has_checkpoint = shared.checkpoint_bytes.load(Relaxed) > 0;
             let state_bytes = checkpoint::estimate_bytes(&shared.published.state());

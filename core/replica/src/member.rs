@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::barrier::Barrier;
-use crate::disk::{Disk, RealDisk};
+use crate::disk::{AnchoredDisk, Disk};
 use crate::error::{OpenError, ProposeError, ReadError, ShutdownError};
 use crate::identity;
 use crate::leadership::{Leadership, Mandate};
@@ -93,7 +94,7 @@ impl Member {
     /// writes and accepts new ones. A joining member waits up to 10 minutes until it has received a
     /// membership that lists it. The caller must ensure that no other process uses the directory.
     pub async fn open(config: MemberConfig) -> Result<Member, OpenError> {
-        Self::open_on(Arc::new(RealDisk), config).await
+        Self::open_on(Arc::new(AnchoredDisk::default()), config).await
     }
 
     pub(crate) async fn open_on(disk: Arc<dyn Disk>, config: MemberConfig) -> Result<Member, OpenError> {
@@ -471,6 +472,17 @@ impl Member {
         let _ = removed.wait_for(|removed| *removed).await;
     }
 
+    /// Checks that the log is still at its path, and returns the file that was removed, moved or replaced if it
+    /// is not. The member then stores nothing any more, and should be shut down.
+    pub fn displaced_file(&self) -> Option<&Path> {
+        self.0.maintenance.disk().displaced()
+    }
+
+    /// Makes the member leave its directory alone, because `file` was removed, moved or replaced.
+    pub fn displace(&self, file: &Path) {
+        self.0.maintenance.disk().displace(file);
+    }
+
     /// Returns the bound addresses of `listen_peers`, with port 0 replaced by the actual port.
     pub fn peer_addresses(&self) -> Vec<SocketAddr> {
         self.0.listening.clone()
@@ -530,9 +542,10 @@ impl Inner {
         // The wait is bounded, so that a hanging disk cannot block the shutdown. The remaining writes were
         // never acknowledged.
         let limit = Duration::from_millis(self.config.propose_timeout_ms);
-        if tokio::time::timeout(limit, self.proposer.drained())
-            .await
-            .is_err()
+        if self.maintenance.disk().displaced().is_none()
+            && tokio::time::timeout(limit, self.proposer.drained())
+                .await
+                .is_err()
         {
             tracing::warn!("some writes were still in flight when the member stopped");
         }

@@ -65,10 +65,11 @@ const READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Opens a member. All files except those of sled are accessed through `disk`.
 pub(crate) async fn open(
     disk: Arc<dyn Disk>,
-    config: MemberConfig,
+    mut config: MemberConfig,
     deliver: Deliver,
 ) -> Result<Arc<Inner>, OpenError> {
     config.validate()?;
+    config.fatal = config.fatal.unless_displaced(disk.clone());
     let listeners = Listeners::bind(&config)?;
     #[cfg(test)]
     if let Some(bound) = &config.bound {

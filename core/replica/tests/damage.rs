@@ -352,3 +352,35 @@ async fn files_of_a_newer_format_are_refused_where_they_are_needed() {
     fs::create_dir(data.join("snapshot")).unwrap();
     is_refused_as_newer(&data, &data.join("checkpoint"), "checkpoint").await;
 }
+
+#[tokio::test]
+async fn snapshots_that_are_removed_under_a_running_member_are_written_again() {
+    let (dir, expected) = purged().await;
+    let (data, snapshots) = (dir.path().join("data"), dir.path().join("data/snapshot"));
+    let member = Member::open(small(&data)).await.unwrap();
+    fs::rename(&snapshots, dir.path().join("moved")).unwrap();
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while !snapshots.exists() || files(&snapshots, ".snap").is_empty() {
+        assert!(std::time::Instant::now() < deadline, "no snapshot was written");
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    member.shutdown().await.unwrap();
+    fs::remove_dir_all(data.join("checkpoint")).unwrap();
+    assert!(open(&data).await.unwrap() == expected);
+}
+
+#[tokio::test]
+async fn no_write_is_acknowledged_into_a_log_without_a_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let member = Member::open(small(&data)).await.unwrap();
+    fill_until_purged(&member).await;
+    assert_eq!(member.displaced_file(), None);
+    fs::rename(&data, dir.path().join("moved")).unwrap();
+    let refused = member.propose(Default::default(), put("k", "v")).await;
+    assert!(refused.is_err(), "{refused:?}");
+    assert!(member.displaced_file().unwrap().starts_with(&data));
+    // Raft has stopped with an error, which the shutdown may report.
+    let _ = member.shutdown().await;
+    assert!(!data.exists());
+}

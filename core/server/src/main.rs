@@ -82,6 +82,10 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         never = serving => match never {},
         name = signals.next() => tracing::info!(signal = name, "shutting down"),
+        reason = server.displaced() => {
+            server.shutdown().await;
+            return Err(reason.into());
+        }
         // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the
         // process.
         () = server.removed() => tracing::warn!(

@@ -11,9 +11,10 @@ use tokio::task::JoinHandle;
 use crate::config::{Config, ListenAddress};
 use crate::context::Context;
 use crate::host::data_dir::{self, DataDirLock};
-use crate::host::member_source;
 use crate::host::mirror::MirrorThread;
+use crate::host::placed::Placed;
 use crate::host::rules::Rules;
+use crate::host::{guard, member_source};
 use crate::metrics::{self, Pushing, Registry};
 use crate::net::routes::{Listeners, Serving};
 use crate::service::{Hosts, share_roster};
@@ -85,6 +86,7 @@ impl Server {
 
     async fn open(mut config: Config) -> Result<Server, StartError> {
         config.validate()?;
+        data_dir::check_no_member_below(&config.data_dir)?;
         let lock = data_dir::open(&config.paths())?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
         // Bind before opening the member, so that an address in use is reported immediately.
@@ -116,7 +118,7 @@ impl Server {
         let ctx = Arc::new(Context::new(member.clone(), config, hashes));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
-        match Server::serve(&ctx, &rules, listeners).await {
+        match Server::serve(&ctx, &rules, listeners, lock.placed.clone()).await {
             Ok((mirror, serving, tasks)) => Ok(Server {
                 data_dir: ctx.config.data_dir.clone(),
                 socket: ctx.config.socket_path(),
@@ -149,6 +151,7 @@ impl Server {
         ctx: &Arc<Context>,
         rules: &Rules,
         mut listeners: Listeners,
+        lock: Placed,
     ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
         enable_tree::check_prefix(ctx)?;
         let mirror = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
@@ -159,7 +162,17 @@ impl Server {
             return Err(error);
         }
         let serving = Serving::start(ctx, listeners, mirror.mirror());
+        let guarded = ctx.clone();
         let mut tasks = vec![
+            tokio::spawn(async move {
+                guard::run(
+                    guarded.config.paths(),
+                    lock,
+                    Some(guarded.member.clone()),
+                    &guarded.stop,
+                )
+                .await;
+            }),
             tokio::spawn(metrics::count_prefixes(ctx)),
             tokio::spawn(watch::run(ctx.clone())),
             tokio::spawn(leader_loss::watch(ctx.clone())),
@@ -237,6 +250,15 @@ impl Server {
     pub async fn removed(&self) {
         match &self.running {
             Some(running) => running.ctx.member.removed().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Waits until the data directory, its lock or the log is removed, moved or replaced, and returns an
+    /// explanation. The server has then stopped serving, and the caller should shut it down.
+    pub async fn displaced(&self) -> String {
+        match &self.running {
+            Some(running) => running.ctx.stop.abandoned().await,
             None => std::future::pending().await,
         }
     }

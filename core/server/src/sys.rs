@@ -70,6 +70,15 @@ pub(crate) fn registered(fd: Arc<OwnedFd>, interest: Interest) -> io::Result<Asy
     Ok(unsafe { AsyncFd::register_with_interest(fd, interest) }?)
 }
 
+/// Makes standard error refer to `file`.
+pub(crate) fn redirect_stderr(file: &File) -> io::Result<()> {
+    // SAFETY: `file` is open, and the call replaces standard error atomically, so that stays open too.
+    match unsafe { libc::dup2(file.as_raw_fd(), libc::STDERR_FILENO) } {
+        -1 => Err(io::Error::last_os_error()),
+        _ => Ok(()),
+    }
+}
+
 /// Closes a raw descriptor. Only for a forked child, in which the owner of the descriptor never runs again.
 pub(crate) fn close(fd: RawFd) {
     // SAFETY: `close` is memory-safe for any number, and the caller ensures that the descriptor is no longer

@@ -319,6 +319,9 @@ async fn changed_files_apply_to_the_next_handshake() {
     let mut setup = Setup::new();
     setup.revoke(&[]);
     let (server, client) = (setup.server(), setup.client("alice"));
+    setup.shell("mv server.crt moved.crt");
+    assert_eq!(outcome(&server, &client).await, "alice");
+    setup.shell("mv moved.crt server.crt");
     // Halfway through a rotation, the key does not belong to the certificate.
     setup.shell("cp alice.key server.key");
     assert_eq!(outcome(&server, &client).await, "alice");

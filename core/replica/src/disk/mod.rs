@@ -3,6 +3,7 @@
 //! All data that must survive power loss is written through [`Disk`], so that tests can substitute a
 //! simulated disk that loses unsynced writes. sled accesses its files directly.
 
+mod anchored;
 pub(crate) mod direct;
 mod paced;
 mod real;
@@ -15,6 +16,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+pub(crate) use anchored::AnchoredDisk;
 pub(crate) use paced::{PacedWriter, SYNC_BYTES};
 pub(crate) use real::RealDisk;
 
@@ -50,6 +52,27 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// seconds, and returns `None` if the path is missing or its file system cannot lock it.
     fn lock_path(&self, _path: &Path) -> io::Result<Option<File>> {
         Ok(None)
+    }
+
+    /// Makes an open file the one whose path [`Disk::displaced`] checks.
+    fn anchor(&self, _path: &Path) {}
+    /// Records that `path` was removed, moved or replaced, and that the directory must be left alone.
+    fn displace(&self, _path: &Path) {}
+    /// Returns the file whose removal or replacement has ended the use of this disk, if any.
+    fn displaced(&self) -> Option<&Path> {
+        None
+    }
+    /// Returns whether another program has certainly removed this file.
+    fn is_missing(&self, _path: &Path) -> bool {
+        false
+    }
+
+    /// Fails if a file was [displaced](Disk::displaced).
+    fn check_in_place(&self) -> io::Result<()> {
+        self.displaced().map_or(Ok(()), |path| {
+            let path = path.display();
+            Err(io::Error::other(format!("{path} was removed, moved or replaced")))
+        })
     }
 
     /// Removes a file. A missing file is not an error.

@@ -51,6 +51,14 @@ impl Worker {
     pub(super) async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
         self.measure();
         while let Some(job) = jobs.recv().await {
+            // sled does not use the `Disk`, and would write into the directory of another member.
+            if self.shared.snapshots.disk().displaced().is_some() {
+                if let Job::Close { done, .. } = job {
+                    let _ = done.send(Ok(()));
+                    return;
+                }
+                continue;
+            }
             match job {
                 Job::Note(position) => self.write_progress(&position),
                 Job::Work {

@@ -57,6 +57,7 @@ pub(super) fn recover(
         segment_size_bytes: config.segment_size_bytes,
     };
     let (mut log, cut) = wal::recover::open(settings.clone())?;
+    disk.anchor(&settings.dir.join(wal::log::segment_name(log.active.id)));
     if let Some(cut) = cut {
         tracing::warn!(
             file = %cut.file.display(),

@@ -289,10 +289,19 @@ impl SnapshotDir {
             return Ok(None);
         };
         let _writing = self.writing.lock().ignore_poison();
-        if let Some(existing) = self.lock().iter().find(|info| info.log_id == log_id) {
-            return Ok(Some(existing.clone()));
+        let existing = self.list().into_iter().find(|info| info.log_id == log_id);
+        if let Some(existing) = existing.filter(|info| !self.disk.is_missing(&info.file.path)) {
+            return Ok(Some(existing));
         }
         let path = self.dir.join(file_name(log_id));
+        let failed = |source| SnapshotError::Io {
+            action: "write",
+            path: path.clone(),
+            source,
+        };
+        if self.disk.is_missing(&self.dir) {
+            self.disk.create_dir(&self.dir).map_err(failed)?;
+        }
         let size_bytes = write::write_file(
             &*self.disk,
             &self.dir,
@@ -301,11 +310,7 @@ impl SnapshotDir {
             position,
             &self.is_closed,
         )
-        .map_err(|source| SnapshotError::Io {
-            action: "write",
-            path: path.clone(),
-            source,
-        })?;
+        .map_err(failed)?;
         let file = SnapshotFile::new(path, size_bytes);
         let info = SnapshotInfo {
             file,
@@ -325,6 +330,8 @@ impl SnapshotDir {
     fn add(&self, info: SnapshotInfo) {
         {
             let mut files = self.lock();
+            // The file may replace one that another program removed.
+            files.retain(|other| other.file.path != info.file.path);
             files.push(info);
             files.sort_by_key(|info| info.log_id);
         }

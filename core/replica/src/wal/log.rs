@@ -199,6 +199,7 @@ impl Log {
             let _ = settings.disk.remove(&spare.path);
             return Err(error);
         }
+        settings.disk.anchor(&path);
         synced(settings.disk.sync_dir(&settings.dir))?;
         Ok(Active {
             id,

@@ -156,7 +156,7 @@ async fn run(shared: Arc<Shared>, log: Log, fatal: FatalHook) {
         Err(_) => "the worker that writes the log panicked".to_owned(),
     };
     fatal.call(&reason);
-    // The hook returns only in tests.
+    // The hook returns only in tests, and if the log was displaced.
     let requests = {
         let mut queue = shared.queue.lock().ignore_poison();
         queue.failed = Some(reason.clone());
@@ -244,6 +244,8 @@ async fn commit(shared: &Shared, log: &mut Log, records: &[Record]) -> io::Resul
             committed => break committed?,
         }
     };
+    // No restart would find the frame in a file that has lost its name, so it must not be acknowledged.
+    log.settings.disk.check_in_place()?;
     if has_waited {
         shared.janitor.found_space();
     }

@@ -34,12 +34,14 @@ use std::sync::Arc;
 use cfgstore_client::upstream::Forwarder;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::task::JoinHandle;
 
 pub use config::AgentConfig;
 pub(crate) use monitor::Monitor;
 
 use crate::grpc;
 use crate::host::data_dir::{self, DataDirLock};
+use crate::host::guard;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
 use crate::metrics::{Pushing, Registry};
@@ -74,6 +76,7 @@ struct Running {
     monitor: Arc<Monitor>,
     tracer: Tracer,
     give_up: GiveUp,
+    guard: JoinHandle<()>,
     mirror_thread: MirrorThread,
     reporting: Reporting,
     serving: Serving,
@@ -131,6 +134,8 @@ impl Agent {
             backend: Box::new(services),
         };
         let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, grpc);
+        let (paths, placed, stop) = (config.paths(), lock.placed.clone(), monitor.stop.clone());
+        let guard = tokio::spawn(async move { guard::run(paths, placed, None, &stop).await });
         Ok(Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
@@ -147,6 +152,7 @@ impl Agent {
                 monitor,
                 tracer,
                 give_up: GiveUp::new(&config),
+                guard,
                 mirror_thread,
                 reporting,
                 serving,
@@ -217,13 +223,16 @@ impl Agent {
     }
 
     /// Waits until the agent should be shut down, and returns the reason: the members refuse a password that
-    /// it cannot read again.
+    /// it cannot read again, or its data directory was removed, moved or replaced.
     ///
     /// With [`AgentConfig::give_up_after`], a wrong or missing password file is also a reason. So is that time
     /// without a call, if the agent has never reached a member and has no copy to serve.
     pub async fn gave_up(&self) -> String {
         match &self.running {
-            Some(running) => running.give_up.reason(&running.monitor).await,
+            Some(running) => tokio::select! {
+                reason = running.give_up.reason(&running.monitor) => reason,
+                reason = running.monitor.stop.abandoned() => reason,
+            },
             None => std::future::pending().await,
         }
     }
@@ -252,6 +261,7 @@ impl Running {
             monitor,
             tracer,
             give_up: _,
+            guard,
             mirror_thread,
             reporting,
             mut serving,
@@ -260,6 +270,7 @@ impl Running {
             _lock,
         } = self;
         monitor.stop.stop();
+        guard.abort();
         serving.finish(grace).await;
         pushing.finish().await;
         reporting.finish().await;

@@ -132,12 +132,16 @@ impl MemberUse {
             .iter()
             .position(|running| running.directory == directory)
         {
-            Some(at) => at,
+            Some(at) => {
+                let running = &mut members.running[at];
+                if running.server.is_displaced() {
+                    running.server.end();
+                    (running.server, running.inherited) = start(&directory)?;
+                }
+                at
+            }
             None => {
-                let server = ServerThread::start(Config::new(&directory))
-                    .map_err(|error| refused(&directory, &error))?;
-                close_in_children();
-                let inherited = Inherited::of(&directory, server.socket(), server.mirror_dir());
+                let (server, inherited) = start(&directory)?;
                 let directory = directory.canonicalize().unwrap_or(directory);
                 members.running.push(Running {
                     directory,
@@ -156,6 +160,13 @@ impl MemberUse {
             process,
         })
     }
+}
+
+fn start(directory: &Path) -> Result<(ServerThread, Inherited)> {
+    let server = ServerThread::start(Config::new(directory)).map_err(|error| refused(directory, &error))?;
+    close_in_children();
+    let inherited = Inherited::of(directory, server.socket(), server.mirror_dir());
+    Ok((server, inherited))
 }
 
 impl Drop for MemberUse {

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 
+use cfgstore_client::host::HostPaths;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
+use crate::host::placed::Placed;
 use crate::metrics::Registry;
 use crate::server::Server;
 use crate::start_error::StartError;
@@ -27,6 +29,7 @@ pub struct ServerThread {
 #[derive(Debug)]
 struct ServerInfo {
     data_dir: PathBuf,
+    lock: Placed,
     socket: PathBuf,
     mirror_dir: Option<PathBuf>,
     urls: Vec<String>,
@@ -54,6 +57,7 @@ impl ServerThread {
                     Ok(server) => {
                         let info = ServerInfo {
                             data_dir: server.data_dir().to_path_buf(),
+                            lock: Placed::at(HostPaths::new(server.data_dir()).lock()),
                             socket: server.socket().to_path_buf(),
                             mirror_dir: server.mirror_dir(),
                             urls: server.urls().to_vec(),
@@ -62,8 +66,11 @@ impl ServerThread {
                             registry: server.registry().clone(),
                         };
                         let _ = started.send(Ok(info));
-                        // Dropping the sender requests the shutdown.
-                        let _ = stopped.await;
+                        tokio::select! {
+                            // Dropping the sender requests the shutdown.
+                            _ = stopped => {}
+                            reason = server.displaced() => tracing::error!("shutting down: {reason}"),
+                        }
                         server.shutdown().await;
                     }
                 }
@@ -123,7 +130,12 @@ impl ServerThread {
         self.end();
     }
 
-    fn end(&mut self) {
+    /// Returns whether the server has lost its data directory, and therefore stops by itself.
+    pub(super) fn is_displaced(&self) -> bool {
+        self.info.lock.is_displaced() || self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    pub(super) fn end(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()

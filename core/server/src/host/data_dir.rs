@@ -8,6 +8,7 @@ use std::path::Path;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::trust;
 
+use super::placed::Placed;
 use crate::start_error::StartError;
 use crate::sys;
 
@@ -24,6 +25,8 @@ const OTHER_STORES: [(&str, &str); 3] = [("member", "etcd"), ("version-2", "ZooK
 #[derive(Debug)]
 pub(crate) struct DataDirLock {
     file: File,
+    /// The lock excludes other servers only while its file stays in place.
+    pub placed: Placed,
 }
 
 impl Drop for DataDirLock {
@@ -111,6 +114,29 @@ pub(crate) fn check_content(data_dir: &Path) -> Result<(), StartError> {
     })
 }
 
+/// Refuses to create a member above the directory of another, as after a restore into a subdirectory. It would
+/// serve an empty store without authentication.
+pub(crate) fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
+    let is_member = |dir: &Path| dir.join(IDENTITY).is_file() && dir.join("wal").is_dir();
+    let entries = data_dir.read_dir().into_iter().flatten().flatten();
+    let Some(below) = entries.map(|entry| entry.path()).find(|dir| is_member(dir)) else {
+        return Ok(());
+    };
+    if is_member(data_dir) {
+        tracing::warn!(directory = %below.display(), "a subdirectory holds the data of another member, which is not served");
+        return Ok(());
+    }
+    Err(StartError::Config {
+        setting: "--data-dir",
+        reason: format!(
+            "{dir} holds no store, but its subdirectory {below} does: move the contents of that up into {dir}, or \
+             name it as the data directory. For an empty store, choose another directory",
+            dir = data_dir.display(),
+            below = below.display()
+        ),
+    })
+}
+
 fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
     let mut file = OpenOptions::new()
         .read(true)
@@ -130,6 +156,10 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
         }
         Err(error) => return Err(StartError::io("lock", path, error)),
     }
+    let found = file
+        .metadata()
+        .map_err(|error| StartError::io("lock", path, error))?;
+    let placed = Placed::of(path.to_path_buf(), &found);
     // The pid is used only in the error message of a second process.
     let written = file
         .set_len(0)
@@ -138,7 +168,7 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
     match written {
         // A full disk must not prevent the store from serving its existing data.
         Err(error) if !is_full(&error) => Err(StartError::io("write the lock file", path, error)),
-        _ => Ok(DataDirLock { file }),
+        _ => Ok(DataDirLock { file, placed }),
     }
 }
 

@@ -295,13 +295,17 @@ async fn run<S: Source>(
     loop {
         match inbox.next(source.next_event(), heartbeat_due).await {
             Wakeup::Event(event) => source.handle(event, &mut mirrors),
+            Wakeup::Heartbeat if mirrors.is_displaced() => break,
             Wakeup::Heartbeat => heartbeat_due = heartbeat(&mut source, &mut mirrors),
             // The request arrived while the mirror was being opened, or there is no space for the mirror.
             Wakeup::OpenRequest(request) => respond(request, &mirrors),
             Wakeup::Stop => break,
         }
     }
-    source.finish(&mut mirrors);
+    // An agent would save its last copy into the directory of its successor.
+    if !mirrors.is_displaced() {
+        source.finish(&mut mirrors);
+    }
     mirrors.close();
 }
 

@@ -12,6 +12,7 @@ use cfgstore_mirror::{
 };
 use tokio::sync::watch;
 
+use super::placed::Placed;
 use super::pools::Pools;
 
 /// Bounds of the exponential backoff after a failed publish.
@@ -108,6 +109,8 @@ pub(crate) fn is_public(key: &[u8]) -> bool {
 /// The write side of the mirror. Only the mirror thread uses it.
 pub(crate) struct MirrorWriter {
     options: PublisherOptions,
+    /// The lock of the data directory. Once it is displaced, the mirror's link belongs to another server.
+    lock: Placed,
     /// `None` while there is no usable directory.
     publisher: Option<Publisher>,
     reports: Reports,
@@ -128,9 +131,14 @@ struct Failure {
 impl MirrorWriter {
     /// Opens the mirror, keeping the data of the previous process, and reports its path. If
     /// shared memory is full, a later publish creates the mirror.
-    pub fn open(options: PublisherOptions, reports: Reports) -> Result<MirrorWriter, PublishError> {
+    pub fn open(
+        options: PublisherOptions,
+        lock: Placed,
+        reports: Reports,
+    ) -> Result<MirrorWriter, PublishError> {
         let mut writer = MirrorWriter {
             options,
+            lock,
             publisher: None,
             reports,
             failure: None,
@@ -144,6 +152,10 @@ impl MirrorWriter {
     }
 
     fn open_publisher(&self) -> Result<Publisher, PublishError> {
+        if self.lock.is_displaced() {
+            let path = self.lock.path().with_file_name("");
+            return Err(PublishError::Removed { path });
+        }
         let publisher = Publisher::open(self.options.clone())?;
         if let Some(damage) = publisher.found_damage() {
             tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
@@ -319,8 +331,10 @@ impl MirrorWriter {
     }
 
     fn abandon_dir(&mut self) {
-        if let Some(publisher) = self.publisher.take() {
-            publisher.retire();
+        match self.publisher.take() {
+            Some(publisher) if self.lock.is_displaced() => publisher.discard(),
+            Some(publisher) => publisher.retire(),
+            None => {}
         }
     }
 
@@ -337,7 +351,7 @@ impl MirrorWriter {
         match publisher.heartbeat(cfgstore_mirror::boot_ms(), is_current && !is_failing) {
             Ok(()) => true,
             Err(PublishError::Removed { path }) => {
-                tracing::error!(path = %path.display(), "the mirror directory was removed; creating a new one");
+                tracing::error!(path = %path.display(), "the mirror or one of its files was removed; creating a new one");
                 self.abandon_dir();
                 false
             }
@@ -350,8 +364,10 @@ impl MirrorWriter {
 
     /// Closes the mirror. Readers keep the published data, and the next process reuses the directory.
     pub fn close(self) {
-        if let Some(publisher) = self.publisher {
-            publisher.close();
+        match self.publisher {
+            Some(publisher) if self.lock.is_displaced() => publisher.discard(),
+            Some(publisher) => publisher.close(),
+            None => {}
         }
     }
 }
@@ -363,7 +379,7 @@ mod tests {
     use super::*;
 
     fn writer(options: PublisherOptions) -> MirrorWriter {
-        MirrorWriter::open(options, Reports::default()).unwrap()
+        MirrorWriter::open(options, Placed::at("/".into()), Reports::default()).unwrap()
     }
 
     fn publish(writer: &mut MirrorWriter, value: &[u8]) -> bool {

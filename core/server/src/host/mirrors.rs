@@ -17,6 +17,7 @@ use cfgstore_mirror::{
 
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
+use super::placed::Placed;
 use super::rules::{Rule, Rules};
 
 /// What the readers of a host may read. By default, that is nothing.
@@ -42,12 +43,27 @@ impl Rights {
     }
 }
 
+/// The modes with which an administrator admits the server's group.
+#[derive(Clone)]
+struct GroupAccess {
+    has_rules: bool,
+    socket_dir: PathBuf,
+    /// The mode of `--mirror-dir` counts only at the start, because the server sets it afterwards.
+    by_mirror_dir: bool,
+}
+
+impl GroupAccess {
+    fn is_admitted(&self) -> bool {
+        !self.has_rules && (self.by_mirror_dir || acl::group_may_search(&self.socket_dir))
+    }
+}
+
 /// The settings of a host's mirrors, and the channels on which each one reports its state.
 pub(crate) struct Layout {
     paths: HostPaths,
     options: PublisherOptions,
-    /// Whether the administrator has admitted the server's group.
-    admits_group: bool,
+    lock: Placed,
+    group: GroupAccess,
     pub main: Reports,
     pub rules: Vec<(Arc<Rule>, Reports)>,
     pub metrics: Arc<HostMetrics>,
@@ -57,10 +73,13 @@ impl Layout {
     pub fn new(paths: HostPaths, socket: &Path, mirror_dir: Option<&Path>, rules: &Rules) -> Layout {
         Layout {
             options: mirror_writer::publisher_options(&paths, mirror_dir),
+            lock: Placed::at(paths.lock()),
             paths,
-            admits_group: rules.is_empty()
-                && (acl::group_may_search(&socket.with_file_name("."))
-                    || mirror_dir.is_some_and(acl::group_may_search)),
+            group: GroupAccess {
+                has_rules: !rules.is_empty(),
+                socket_dir: socket.with_file_name("."),
+                by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
+            },
             main: Reports::default(),
             metrics: Arc::default(),
             rules: rules
@@ -88,7 +107,7 @@ impl Layout {
         let is_shared = if dir.exists() {
             acl::group_may_search(dir)
         } else {
-            self.admits_group
+            self.group.is_admitted()
         };
         PublisherOptions {
             dir_mode: if is_shared { SHARED_MODE } else { PRIVATE_MODE },
@@ -117,7 +136,10 @@ pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
     rules: Vec<RuleMirror>,
-    admits_group: bool,
+    lock: Placed,
+    group: GroupAccess,
+    /// Whether the store lets an admitted group read. `None` until the rights are known.
+    group_may_read: Option<bool>,
 }
 
 struct RuleMirror {
@@ -135,13 +157,14 @@ struct RuleMirror {
 impl Mirrors {
     /// Opens all mirrors, and removes those of rules that no longer exist.
     pub fn open(layout: &Layout) -> Result<Mirrors, PublishError> {
-        let main = MirrorWriter::open(layout.main_options(), layout.main.clone())?;
+        let main = MirrorWriter::open(layout.main_options(), layout.lock.clone(), layout.main.clone())?;
         let mut obsolete = layout.paths.rule_links();
         let mut rules = Vec::new();
         for (rule, reports) in &layout.rules {
             let link = layout.paths.rule_link(&rule.subject);
             obsolete.retain(|other| *other != link);
-            let writer = MirrorWriter::open(layout.rule_options(link, Some(rule)), reports.clone())?;
+            let options = layout.rule_options(link, Some(rule));
+            let writer = MirrorWriter::open(options, layout.lock.clone(), reports.clone())?;
             let is_ahead = writer
                 .current()
                 .zip(main.current())
@@ -163,7 +186,9 @@ impl Mirrors {
             main,
             metrics: layout.metrics.clone(),
             rules,
-            admits_group: layout.admits_group,
+            lock: layout.lock.clone(),
+            group: layout.group.clone(),
+            group_may_read: None,
         })
     }
 
@@ -185,7 +210,14 @@ impl Mirrors {
         self.main.limit_to(&rights.readable);
         // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
         self.sync_rules();
-        self.main.share_with_group(self.admits_group && group_may_read);
+        self.group_may_read = Some(group_may_read);
+        self.main
+            .share_with_group(group_may_read && self.group.is_admitted());
+    }
+
+    /// Returns whether the data directory was taken from this server.
+    pub fn is_displaced(&self) -> bool {
+        self.lock.is_displaced()
     }
 
     /// Publishes a full copy of `ranges`. Returns whether that succeeded for the main mirror.
@@ -241,6 +273,10 @@ impl Mirrors {
 
     /// See [`MirrorWriter::heartbeat`]. The result is that of the main mirror.
     pub fn heartbeat(&mut self, is_current: bool) -> bool {
+        // This follows a changed mode. A directory that is missing has none.
+        if let Some(may_read) = self.group_may_read.filter(|_| self.group.socket_dir.exists()) {
+            self.main.share_with_group(may_read && self.group.is_admitted());
+        }
         let is_current = is_current && !self.main.is_failing();
         if is_current {
             self.metrics.confirmed_boot_ms.store(boot_ms(), Relaxed);

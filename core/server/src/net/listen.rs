@@ -1,20 +1,24 @@
 //! Binds listening sockets and accepts connections.
 
 use std::io;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use cfgstore_client::host::HostPaths;
+use cfgstore_common::IgnorePoison;
 use rustix::net::sockopt;
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream, unix};
+use tokio::time::{Instant, timeout_at};
 
 use crate::config::ListenAddress;
+use crate::host::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::host::rules::{Rules, server_uid};
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
-use crate::start_error::{MAX_SOCKET_PATH_BYTES, StartError};
+use crate::net::socket_file::SocketFile;
+use crate::start_error::StartError;
 
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.
 const SOCKET_MODE: u32 = 0o660;
@@ -35,15 +39,43 @@ pub(crate) enum Listener {
     Unix(UnixSocket),
 }
 
-/// A unix socket, removed when dropped.
+/// A unix socket. Its file is removed when this and its [`Acceptor`] are dropped.
 #[derive(Debug)]
 pub(crate) struct UnixSocket {
     listener: Option<UnixListener>,
-    path: PathBuf,
-    /// The temporary path of the socket until it is renamed to `path`.
-    hidden: Option<PathBuf>,
+    binding: Binding,
     /// Set for the host's socket, which identifies processes by their unix user.
     pub rules: Option<Rules>,
+}
+
+/// All that is needed to bind a unix socket again.
+#[derive(Clone, Debug)]
+struct Binding {
+    path: PathBuf,
+    mode: u32,
+    file: Arc<Mutex<SocketFile>>,
+    /// For the host's socket: the rules, and the lock of the data directory.
+    host: Option<(Rules, Placed)>,
+}
+
+impl Binding {
+    fn file(&self) -> MutexGuard<'_, SocketFile> {
+        self.file.lock().ignore_poison()
+    }
+
+    fn admit(&self, file: &SocketFile) -> Result<(), StartError> {
+        self.host.as_ref().map_or(Ok(()), |(rules, lock)| {
+            rules.open_paths(&lock.path().with_file_name("."), file.path())
+        })
+    }
+
+    async fn bind_again(&self) -> io::Result<UnixListener> {
+        let (listener, mut file) = SocketFile::bind(&self.path, self.mode).await?;
+        self.admit(&file).map_err(io::Error::other)?;
+        file.publish(&self.path)?;
+        *self.file() = file;
+        Ok(listener)
+    }
 }
 
 impl Listener {
@@ -55,12 +87,19 @@ impl Listener {
                 Err(error) => Err(listen_error(address, error)),
             },
             ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => {
-                check_unused(path)
+                let (listener, file) = SocketFile::bind(path, SOCKET_MODE)
                     .await
                     .map_err(|error| listen_error(address, error))?;
-                UnixSocket::bind(path)
-                    .map(Listener::Unix)
-                    .map_err(|error| listen_error(address, error))
+                Ok(Listener::Unix(UnixSocket {
+                    listener: Some(listener),
+                    binding: Binding {
+                        path: path.clone(),
+                        mode: SOCKET_MODE,
+                        file: Arc::new(Mutex::new(file)),
+                        host: None,
+                    },
+                    rules: None,
+                }))
             }
         }
     }
@@ -69,21 +108,20 @@ impl Listener {
     pub fn address(&self) -> io::Result<ListenAddress> {
         match self {
             Listener::Tcp(listener) => listener.local_addr().map(ListenAddress::Tcp),
-            Listener::Unix(socket) => Ok(ListenAddress::Unix(socket.path.clone())),
+            Listener::Unix(socket) => Ok(ListenAddress::Unix(socket.binding.path.clone())),
         }
     }
 
     /// Lets every user of the host connect to a unix socket. For addresses that serve nothing but metrics and
     /// health.
-    pub fn allow_all_users(&self) -> Result<(), StartError> {
-        let Listener::Unix(socket) = self else {
+    pub fn allow_all_users(&mut self) -> Result<(), StartError> {
+        let Listener::Unix(UnixSocket { binding, .. }) = self else {
             return Ok(());
         };
-        std::fs::set_permissions(
-            socket.file(),
-            std::fs::Permissions::from_mode(MONITORING_SOCKET_MODE),
-        )
-        .map_err(|error| StartError::io("change the mode of", socket.file(), error))
+        binding.mode = MONITORING_SOCKET_MODE;
+        let file = binding.file();
+        file.set_mode(binding.mode)
+            .map_err(|error| StartError::io("change the mode of", file.path(), error))
     }
 
     /// Makes this the host's socket, and lets the subjects of `rules` connect to it.
@@ -92,21 +130,28 @@ impl Listener {
             return Ok(());
         };
         socket.rules = Some(rules.clone());
-        rules.open_paths(data_dir, socket.file())
+        socket.binding.host = Some((rules.clone(), Placed::at(HostPaths::new(data_dir).lock())));
+        socket.binding.admit(&socket.binding.file())
     }
 
-    /// Starts accepting. A unix socket must already be published. Dropping the returned [`UnixSocket`]
-    /// removes its file.
+    /// Starts accepting. A unix socket must already be published, and keeps its file at least until the
+    /// returned [`UnixSocket`] is dropped.
     pub fn into_acceptor(self) -> (Acceptor, Option<UnixSocket>) {
         match self {
             Listener::Tcp(listener) => (Acceptor::Tcp(listener), None),
             Listener::Unix(mut socket) => {
-                let listener = socket.listener.take().expect("a listener is taken once");
+                let listening = Listening {
+                    listener: socket.listener.take().expect("a listener is taken once"),
+                    binding: socket.binding.clone(),
+                    next_check: Instant::now() + CHECK_INTERVAL,
+                    repair: Repair::default(),
+                    is_failing: false,
+                };
                 // The processes of a host without rules trust each other, and often have one user.
                 let limits_users = !socket.rules.as_ref().is_some_and(Rules::is_empty);
                 (
                     Acceptor::Unix(UnixAcceptor {
-                        listener,
+                        listening: Box::new(listening.into()),
                         limits_users,
                     }),
                     Some(socket),
@@ -117,13 +162,12 @@ impl Listener {
 
     /// Moves a unix socket to the path at which clients expect it.
     pub fn publish(&mut self) -> Result<(), StartError> {
-        match self {
-            Listener::Tcp(_) => Ok(()),
-            Listener::Unix(socket) => {
-                let address = ListenAddress::Unix(socket.path.clone());
-                socket.publish().map_err(|error| listen_error(&address, error))
-            }
-        }
+        let Listener::Unix(UnixSocket { binding, .. }) = self else {
+            return Ok(());
+        };
+        let address = ListenAddress::Unix(binding.path.clone());
+        let published = binding.file().publish(&binding.path);
+        published.map_err(|error| listen_error(&address, error))
     }
 }
 
@@ -135,79 +179,6 @@ fn listen_error(address: &ListenAddress, source: io::Error) -> StartError {
     }
 }
 
-/// Fails if another process listens on `path`. A killed process leaves its socket file behind, so this tries
-/// to connect.
-async fn check_unused(path: &Path) -> io::Result<()> {
-    match std::fs::symlink_metadata(path) {
-        Ok(file) if file.file_type().is_socket() => {}
-        Ok(_) => return Err(io::Error::other("there is a file that is not a socket")),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-    }
-    match UnixStream::connect(path).await {
-        Ok(_) => Err(io::ErrorKind::AddrInUse.into()),
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
-            ) =>
-        {
-            Ok(())
-        }
-        Err(error) => Err(error),
-    }
-}
-
-impl UnixSocket {
-    fn bind(path: &Path) -> io::Result<UnixSocket> {
-        let hidden = hidden_name(path);
-        match std::fs::remove_file(&hidden) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let listener = UnixListener::bind(&hidden)?;
-        let socket = UnixSocket {
-            listener: Some(listener),
-            path: path.to_path_buf(),
-            hidden: Some(hidden),
-            rules: None,
-        };
-        std::fs::set_permissions(socket.file(), std::fs::Permissions::from_mode(SOCKET_MODE))?;
-        Ok(socket)
-    }
-
-    /// Atomically replaces any stale socket file, so that clients never find the path missing.
-    fn publish(&mut self) -> io::Result<()> {
-        if let Some(hidden) = &self.hidden {
-            std::fs::rename(hidden, &self.path)?;
-            self.hidden = None;
-        }
-        Ok(())
-    }
-
-    fn file(&self) -> &Path {
-        self.hidden.as_deref().unwrap_or(&self.path)
-    }
-}
-
-impl Drop for UnixSocket {
-    fn drop(&mut self) {
-        // If removal fails, the next process replaces the stale file.
-        let _ = std::fs::remove_file(self.file());
-    }
-}
-
-/// Returns a temporary name in the same directory that fits in a socket address whenever `path` does.
-fn hidden_name(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push("~");
-    if name.len() <= MAX_SOCKET_PATH_BYTES {
-        name.into()
-    } else {
-        path.with_file_name("~")
-    }
-}
-
 /// A socket that accepts connections.
 pub(crate) enum Acceptor {
     Tcp(TcpListener),
@@ -216,9 +187,49 @@ pub(crate) enum Acceptor {
 
 /// A unix socket that accepts connections.
 pub(crate) struct UnixAcceptor {
-    listener: UnixListener,
+    listening: Box<tokio::sync::Mutex<Listening>>,
     /// Whether the limit [per user](super::per_user) applies. Root and the server's user are always exempt.
     limits_users: bool,
+}
+
+/// A listener that binds its path again if the file is removed, because no new client could reach it.
+struct Listening {
+    listener: UnixListener,
+    binding: Binding,
+    next_check: Instant,
+    repair: Repair,
+    is_failing: bool,
+}
+
+impl Listening {
+    /// This is cancel-safe.
+    async fn accept(&mut self) -> io::Result<(UnixStream, unix::SocketAddr)> {
+        loop {
+            if let Ok(accepted) = timeout_at(self.next_check, self.listener.accept()).await {
+                return accepted;
+            }
+            self.next_check = Instant::now() + CHECK_INTERVAL;
+            let lock = self.binding.host.as_ref().map(|(_, lock)| lock);
+            if self.repair.is_due(&self.binding.file().placed, lock) {
+                self.bind_again().await;
+            }
+        }
+    }
+
+    async fn bind_again(&mut self) {
+        let socket = self.binding.path.display();
+        match self.binding.bind_again().await {
+            Ok(listener) => {
+                tracing::warn!(%socket, "the socket was removed or replaced, and is bound again");
+                (self.listener, self.is_failing) = (listener, false);
+            }
+            Err(_) if self.is_failing => {}
+            Err(error) => {
+                tracing::error!(%socket, %error, "the socket was removed or replaced, and cannot be bound; it will be retried");
+                self.is_failing = true;
+            }
+        }
+    }
 }
 
 impl Acceptor {
@@ -234,11 +245,11 @@ impl Acceptor {
                 }
             },
             Acceptor::Unix(UnixAcceptor {
-                listener,
+                listening,
                 limits_users,
             }) => loop {
                 let stream = retry(|| async {
-                    let (stream, address) = listener.accept().await?;
+                    let (stream, address) = listening.lock().await.accept().await?;
                     LocalStream::new(stream).map(|stream| (stream, address))
                 })
                 .await;
@@ -290,6 +301,8 @@ where
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[tokio::test]
@@ -352,12 +365,5 @@ mod tests {
         let first = Listener::bind(&address).await.unwrap();
         let error = Listener::bind(&first.address().unwrap()).await.unwrap_err();
         assert!(error.to_string().contains("in use by another process"), "{error}");
-    }
-
-    #[test]
-    fn the_hidden_name_always_fits() {
-        let long = PathBuf::from(format!("/{}", "d/".repeat(53)));
-        assert_eq!(hidden_name(Path::new("/d/s")), Path::new("/d/s~"));
-        assert!(hidden_name(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
     }
 }

@@ -35,6 +35,7 @@ pub(crate) mod request_body;
 pub(crate) mod routes;
 pub(crate) mod slots;
 mod socket;
+mod socket_file;
 mod zookeeper;
 
 use std::time::Duration;

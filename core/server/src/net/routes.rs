@@ -54,7 +54,7 @@ impl Listeners {
             zookeeper: Port::bind_all(&config.zookeeper.listen).await?,
             tls: config.start_client_tls()?,
         };
-        for port in &listeners.metrics {
+        for port in &mut listeners.metrics {
             port.listener.allow_all_users()?;
         }
         let addresses = |ports: &[Port]| ports.iter().flat_map(|port| port.urls.clone()).collect();

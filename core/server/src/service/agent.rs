@@ -158,7 +158,10 @@ impl MemberHolder {
         tokio::select! {
             () = gone(ctx, &entry) => HoldEnd::deleted(),
             end = stream.released_or_closed() => end,
-            () = ctx.stop.stopped() => HoldEnd::Failed(errors::stopped()),
+            () = ctx.stop.stopped() => match ctx.stop.abandon_reason() {
+                Some(reason) => HoldEnd::Lost(reason.to_owned()),
+                None => HoldEnd::Failed(errors::stopped()),
+            },
         }
     }
 }

@@ -297,3 +297,26 @@ async fn a_silent_client_is_dropped_on_tcp_but_not_on_the_hosts_socket() {
         assert_ne!(n, 0, "the connection over the unix socket was closed");
     }
 }
+
+#[test]
+fn an_in_process_member_is_started_again_after_its_directory_was_moved() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let address = format!("embedded:{}", data.display());
+    let options = cfgstore_client::Options {
+        call_timeout: std::time::Duration::from_secs(60),
+        ..Default::default()
+    };
+    let open = || cfgstore_server::embedded::Store::open(&address, options.clone()).unwrap();
+    let put =
+        |store: &cfgstore_server::embedded::Store| store.client().put("k", "v", &Default::default()).unwrap();
+    let first = open();
+    let revision = put(&first);
+    std::fs::rename(&data, dir.path().join("moved")).unwrap();
+    assert_eq!(put(&open()), revision, "the store should be a new one");
+    let mirror = data.join("mirror").read_link();
+    drop(first);
+    mirror
+        .into_iter()
+        .for_each(|mirror| std::fs::remove_dir_all(mirror).unwrap());
+}

@@ -1,0 +1,97 @@
+//! Stops a server whose data directory was removed, moved or replaced.
+//!
+//! The lock then excludes nobody, so the next client starts a second server at the same path. The first one must
+//! no longer acknowledge writes or hold locks, and must leave that path alone.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use cfgstore_client::host::HostPaths;
+use cfgstore_replica::Member;
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::time::MissedTickBehavior;
+
+use super::placed::{CHECK_INTERVAL, Placed, Repair};
+use crate::stop::Stop;
+use crate::sys;
+
+/// Watches the lock, and the log of `member`, and stops the server when one of them is displaced.
+pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, stop: &Stop) {
+    // The events only shorten the time in which two servers run, so the limit on inotify instances is no obstacle.
+    let events = watch_names(paths.data_dir()).ok();
+    let mut log_file = LogFile::of_stderr(&paths);
+    let mut checks = tokio::time::interval(CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let displaced = loop {
+        if lock.is_displaced() {
+            break lock.path();
+        }
+        if let Some(file) = member.as_ref().and_then(Member::displaced_file) {
+            break file;
+        }
+        tokio::select! {
+            Some(()) = next_event(events.as_ref()) => {}
+            _ = checks.tick() => log_file.iter_mut().for_each(|file| file.follow(&lock)),
+        }
+    };
+    member.iter().for_each(|member| member.displace(displaced));
+    stop.abandon(format!(
+        "{} was removed, moved or replaced while the server ran; stop the server with `cfgctl stop` before you \
+         change its data directory",
+        displaced.display()
+    ));
+}
+
+fn watch_names(dir: &Path) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
+    let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
+    let wanted = WatchFlags::DELETE | WatchFlags::MOVE | WatchFlags::MOVE_SELF;
+    inotify::add_watch(&events, dir, wanted)?;
+    sys::registered(Arc::new(events), Interest::READABLE)
+}
+
+async fn next_event(events: Option<&AsyncFd<Arc<OwnedFd>>>) -> Option<()> {
+    let read = |events: &Arc<OwnedFd>| Ok(rustix::io::read(events, &mut [0; 4096])?);
+    events?.async_io(Interest::READABLE, read).await.ok().map(drop)
+}
+
+/// The file to which a client that starts the server redirects stderr.
+struct LogFile {
+    file: Placed,
+    repair: Repair,
+}
+
+impl LogFile {
+    fn of_stderr(paths: &HostPaths) -> Option<LogFile> {
+        let stderr = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
+        let file = Placed::of(paths.log(), &stderr.metadata().ok()?);
+        let repair = Repair::default();
+        (!file.is_displaced()).then_some(LogFile { file, repair })
+    }
+
+    /// Continues in a new file after the old one was removed or rotated.
+    fn follow(&mut self, lock: &Placed) {
+        // After a failure, the old file stays in use until the next attempt.
+        if self.repair.is_due(&self.file, Some(lock)) && self.reopen().is_ok() {
+            tracing::info!("the log file was removed or rotated, and continues here");
+        }
+    }
+
+    fn reopen(&mut self) -> io::Result<()> {
+        let file = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .mode(0o600)
+            .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+            .open(self.file.path())?;
+        let placed = Placed::of(self.file.path().to_owned(), &file.metadata()?);
+        sys::redirect_stderr(&file)?;
+        self.file = placed;
+        Ok(())
+    }
+}

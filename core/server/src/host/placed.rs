@@ -1,0 +1,67 @@
+//! Notices that a file was removed, moved or replaced.
+
+use std::fs::Metadata;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Interval between checks that the server's files are in place.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A path and the file that it named. The file must stay open, or a new one could get its inode number.
+#[derive(Clone, Debug)]
+pub(crate) struct Placed {
+    path: PathBuf,
+    id: Option<(u64, u64)>,
+}
+
+impl Placed {
+    /// Records the file that `path` names now, or that there is none.
+    pub fn at(path: PathBuf) -> Placed {
+        let id = path.metadata().ok().as_ref().map(id_of);
+        Placed { path, id }
+    }
+
+    /// Records that `path` should name `file`.
+    pub fn of(path: PathBuf, file: &Metadata) -> Placed {
+        let id = Some(id_of(file));
+        Placed { path, id }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns whether the path certainly names another file, or none.
+    pub fn is_displaced(&self) -> bool {
+        match self.path.metadata() {
+            Ok(found) => self.id != Some(id_of(&found)),
+            Err(error) => {
+                self.id.is_some() && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+            }
+        }
+    }
+}
+
+fn id_of(file: &Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
+}
+
+/// Decides when to create a displaced file again.
+///
+/// That takes two checks in a row. A file that reappeared in the middle of `rm -r` would make that command fail.
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    was_displaced: bool,
+}
+
+impl Repair {
+    /// Call this once in each [`CHECK_INTERVAL`]. Nothing is due once the data directory's `lock` is displaced.
+    pub fn is_due(&mut self, file: &Placed, lock: Option<&Placed>) -> bool {
+        let is_displaced = file.is_displaced();
+        std::mem::replace(&mut self.was_displaced, is_displaced)
+            && is_displaced
+            && !lock.is_some_and(Placed::is_displaced)
+    }
+}

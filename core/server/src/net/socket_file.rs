@@ -1,0 +1,109 @@
+//! The file of a unix socket, which another program can remove or replace at any time.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::host::placed::Placed;
+use crate::start_error::MAX_SOCKET_PATH_BYTES;
+
+/// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
+#[derive(Debug)]
+pub(super) struct SocketFile {
+    pub placed: Placed,
+    /// Reserves the inode number after the listener is closed.
+    inode: File,
+}
+
+impl SocketFile {
+    /// Binds a socket under a temporary name beside `path`. Fails if another process listens on `path`.
+    pub async fn bind(path: &Path, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
+        check_unused(path).await?;
+        let hidden = hidden_name(path);
+        match std::fs::remove_file(&hidden) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let listener = UnixListener::bind(&hidden)?;
+        let flags = libc::O_PATH | libc::O_NOFOLLOW;
+        let inode = OpenOptions::new().read(true).custom_flags(flags).open(&hidden)?;
+        let placed = Placed::of(hidden, &inode.metadata()?);
+        let file = SocketFile { placed, inode };
+        file.set_mode(mode)?;
+        Ok((listener, file))
+    }
+
+    pub fn path(&self) -> &Path {
+        self.placed.path()
+    }
+
+    pub fn set_mode(&self, mode: u32) -> io::Result<()> {
+        std::fs::set_permissions(self.path(), PermissionsExt::from_mode(mode))
+    }
+
+    /// Atomically replaces any stale socket file, so that clients never find the path missing.
+    pub fn publish(&mut self, path: &Path) -> io::Result<()> {
+        let placed = Placed::of(path.to_owned(), &self.inode.metadata()?);
+        std::fs::rename(self.path(), path)?;
+        self.placed = placed;
+        Ok(())
+    }
+}
+
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        if !self.placed.is_displaced() {
+            // If removal fails, the next process replaces the stale file.
+            let _ = std::fs::remove_file(self.path());
+        }
+    }
+}
+
+/// Fails if another process listens on `path`. A killed process leaves its socket file behind, so this tries
+/// to connect.
+async fn check_unused(path: &Path) -> io::Result<()> {
+    match std::fs::symlink_metadata(path) {
+        Ok(file) if file.file_type().is_socket() => {}
+        Ok(_) => return Err(io::Error::other("there is a file that is not a socket")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(error),
+    }
+    match UnixStream::connect(path).await {
+        Ok(_) => Err(io::ErrorKind::AddrInUse.into()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
+            ) =>
+        {
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns a temporary name in the same directory that fits in a socket address whenever `path` does.
+fn hidden_name(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push("~");
+    if name.len() <= MAX_SOCKET_PATH_BYTES {
+        name.into()
+    } else {
+        path.with_file_name("~")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hidden_name_always_fits() {
+        let long = PathBuf::from(format!("/{}", "d/".repeat(53)));
+        assert_eq!(hidden_name(Path::new("/d/s")), Path::new("/d/s~"));
+        assert!(hidden_name(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
+    }
+}
