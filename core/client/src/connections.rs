@@ -360,10 +360,13 @@ fn permanent_error(endpoint: &Endpoint, error: &io::Error) -> Option<Error> {
     match error.kind() {
         Io::PermissionDenied => Some(Error::new(
             ErrorKind::Denied,
-            format!(
-                "no permission to connect to {endpoint} as user {}: {error}; add the user to the socket's group",
-                crate::sys::effective_user_id()
-            ),
+            match endpoint {
+                Endpoint::Unix(socket) => format!(
+                    "no permission to connect to {endpoint}: {}",
+                    crate::host::explain_denial(socket)
+                ),
+                Endpoint::Tcp(_) => format!("no permission to connect to {endpoint}: {error}"),
+            },
         )),
         Io::InvalidInput if endpoint.is_unix() => Some(Error::invalid(format!(
             "{endpoint} cannot be a socket: {error}; its path may have at most 107 bytes"

@@ -1,11 +1,13 @@
 //! Paths of cfgstore's files on a host.
 
+mod denial;
 mod process;
 
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+pub use denial::explain_denial;
 pub use process::{Process, Subject};
 
 use crate::address::MemberAddress;

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::host::HostPaths;
+use cfgstore_client::host::{HostPaths, explain_denial};
 use cfgstore_client::{
     Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, SecuritySettings, trust,
 };
-use cfgstore_mirror::{Reader, Snapshot};
+use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
 use crate::error::from_mirror;
 
@@ -65,6 +65,10 @@ pub struct Source {
     snapshot: Option<Arc<Snapshot>>,
     /// Whether to keep `snapshot` when a restarted agent publishes an older seed or copy from disk.
     pub(crate) skips_older_copies: bool,
+    /// Whether to wait for a running agent to replace a missing mirror, because reads have no other source.
+    waits_for_mirror: bool,
+    /// The mirror that the agent kept reporting during such a wait. It is not awaited again.
+    invisible_mirror: Option<PathBuf>,
     view: u64,
     next_check_ms: u64,
     stale_ms: u64,
@@ -136,7 +140,10 @@ impl Source {
             client_name: settings.client_name,
             ..Options::default()
         };
-        Source::with_options(options, Mode::NoThread)
+        Ok(Source {
+            waits_for_mirror: true,
+            ..Source::with_options(options, Mode::NoThread)?
+        })
     }
 
     /// `mode` applies to the connections to the agent.
@@ -165,6 +172,8 @@ impl Source {
             reader: None,
             snapshot: None,
             skips_older_copies: false,
+            waits_for_mirror: false,
+            invisible_mirror: None,
             view: 0,
             next_check_ms: 0,
             stale_ms: 0,
@@ -384,7 +393,17 @@ fn open(path: &Path) -> Result<Reader, Error> {
         let message = format!("the mirror at {} is not trusted: {untrusted}", path.display());
         Error::new(ErrorKind::Denied, message)
     })?;
-    Reader::open(path).map_err(|error| from_mirror(&error))
+    Reader::open(path).map_err(|error| match error {
+        ReadError::Denied { .. } => {
+            let message = format!(
+                "no permission to read {}: {}",
+                path.display(),
+                explain_denial(path)
+            );
+            Error::new(ErrorKind::Denied, message)
+        }
+        error => from_mirror(&error),
+    })
 }
 
 /// Converts an age to milliseconds. An unknown age becomes `u64::MAX`.

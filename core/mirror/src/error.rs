@@ -67,10 +67,7 @@ pub enum ReadError {
         what: &'static str,
     },
     /// This process has no permission to read the path.
-    #[error(
-        "no permission to read {path}: give cfgstored a --local-access rule for this user, and restart it",
-        path = .path.display()
-    )]
+    #[error("no permission to read {path}", path = .path.display())]
     Denied {
         /// The path.
         path: PathBuf,

@@ -1,10 +1,12 @@
 //! Safe wrappers for system calls that `std` lacks. All unsafe code of this crate is in this module.
 
+mod accounts;
 mod fork_local;
 mod library;
 mod poll;
 mod process;
 
+pub(crate) use accounts::{group_name, has_access_list, user_name};
 pub(crate) use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
 pub(crate) use poll::{Epoll, Event, Timer, is_readable};
