@@ -7,7 +7,7 @@ folder=$(mktemp -d)
 export CFGSTORE_DATA_DIR=$folder/store PATH="$PATH:$build"
 settings=(-d "extension=$build/cfgstore.so" -d "cfgstore.cfgstored=$build/cfgstored" -d "cfgstore.data_dir=$folder/store")
 finish() {
-    scripts/stop-store.sh "$folder/store"
+    "$build/cfgctl" stop --all >/dev/null
     rm -rf "$folder"
 }
 trap finish EXIT

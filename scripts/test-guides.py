@@ -127,7 +127,8 @@ def run_readme():
                 if run.returncode != 0 or not matches(expected, run.stdout):
                     raise Failed(f"the {language} example of README.md printed:\n{run.stdout}{run.stderr}")
         finally:
-            subprocess.run([ROOT / "scripts/stop-store.sh", store], check=False)
+            stop = [BUILD / "cfgctl", "stop", "--all", "--data-dir", store]
+            subprocess.run(stop, stdout=subprocess.DEVNULL, check=False)
     return f"{len(checks)} examples"
 
 

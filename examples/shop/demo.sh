@@ -23,7 +23,7 @@ stop() {
         [ -n "$pid" ] && kill "$pid" 2>/dev/null || continue
         timeout 20 tail --pid="$pid" -f /dev/null               # returns when the process is gone
     done
-    "$root/scripts/stop-store.sh" "$CFGSTORE_DATA_DIR"
+    [ ! -d "$CFGSTORE_DATA_DIR" ] || "$build/cfgctl" stop --all >/dev/null
 }
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }

@@ -1,5 +1,7 @@
 //! The first client that finds no socket starts exactly one detached store, or reports a clear error.
 
+mod host_files;
+
 use cfgstore_tests::{
     Fpm, FpmOptions, Host, HttpConnection, Process, descriptors, is_root, processes_in_group, wait_until,
 };

@@ -136,6 +136,12 @@ pub enum Command {
     },
     /// Print the server's status
     Status,
+    /// Stop this host's embedded store or agent, and wait until it has exited
+    ///
+    /// The command sends SIGTERM to the cfgstored that has locked the data directory, and succeeds if none runs.
+    /// Member addresses in --endpoints select this host's agent for those members. The next client starts the
+    /// server again, from the file that is installed then. Stop a service with its service manager instead.
+    Stop(Stop),
     /// Print the server's metrics in Prometheus' text format
     Metrics,
     /// List the hosts and PHP pools that read the cluster, with their revisions
@@ -176,6 +182,16 @@ pub enum Command {
     Role(RoleCommand),
     #[command(flatten)]
     Operate(OperateCommand),
+}
+
+#[derive(Debug, Args)]
+pub struct Stop {
+    /// Stop the store and every agent that clients have started in its data directory, whatever --endpoints says
+    #[arg(long)]
+    pub all: bool,
+    /// Seconds to wait for the exit
+    #[arg(long, default_value = "60", value_parser = positive_seconds, value_name = "SECONDS")]
+    pub wait: f64,
 }
 
 #[derive(Debug, Subcommand)]

@@ -18,8 +18,10 @@ mod output;
 mod retry;
 mod schema;
 mod security;
+mod server_process;
 mod signals;
 mod snapshot;
+mod stop;
 mod sys;
 mod time;
 mod tls;
@@ -69,9 +71,12 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
         Command::Status => {
-            let status = connect_running(connection)?.status().await?;
+            let mut status = connect_running(connection)?.status().await?;
+            let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
+            status.warnings.extend(outdated);
             output.status(&status).map_err(Failure::from)
         }
+        Command::Stop(stop) => stop::run(connection, &stop, output).await,
         Command::Hosts => hosts::run(&connect_running(connection)?, output).await,
         Command::Metrics => {
             let page = connect_running(connection)?.metrics().await?;

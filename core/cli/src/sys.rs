@@ -22,6 +22,26 @@ pub fn send_signal(process: u32, signal: libc::c_int) {
     }
 }
 
+/// Sends SIGTERM to one process. It is no error if that has already exited.
+pub fn terminate(process: u32) -> io::Result<()> {
+    let process = libc::pid_t::try_from(process).ok().filter(|id| *id > 0);
+    let process = process.ok_or(io::ErrorKind::InvalidInput)?;
+    // SAFETY: the call takes no pointers.
+    if unsafe { libc::kill(process, libc::SIGTERM) } == 0 {
+        return Ok(());
+    }
+    match io::Error::last_os_error() {
+        error if error.raw_os_error() == Some(libc::ESRCH) => Ok(()),
+        error => Err(error),
+    }
+}
+
+/// Returns the unit of the times in `/proc`.
+pub fn clock_ticks_per_sec() -> u64 {
+    // SAFETY: the call takes no pointers.
+    unsafe { libc::sysconf(libc::_SC_CLK_TCK) }.max(1).unsigned_abs()
+}
+
 /// Makes the child receive SIGTERM when this process dies, so that it does not keep running without the lock.
 pub fn terminate_with_parent(command: &mut Command) {
     let set_signal = || {
