@@ -1,6 +1,7 @@
 //! Options for opening a store.
 
 use std::ffi::{OsStr, c_char};
+use std::mem::offset_of;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -100,6 +101,7 @@ pub struct cfgstore_options_t {
     /// agent confirms it every second, so use at least 3000. Default: no limit.
     pub max_staleness_ms: i64,
     /// 1 sends every read to the server, which makes it linearizable. Default: 0, which reads from the mirror.
+    /// If `size` ends before this field, every read goes to the server.
     pub linearizable: i64,
     /// The user to log in as. Default: $CFGSTORE_USER.
     pub user: *const c_char,
@@ -133,8 +135,10 @@ pub struct cfgstore_options_t {
     pub server_name_length: usize,
 }
 
-/// Size of the struct in its first version.
-pub(crate) const FIRST_SIZE: usize = 168;
+/// Size of the struct in its first version. It never changes, because compiled programs pass it.
+///
+/// A new field goes at the end, leaves no padding, and keeps the behaviour of older programs if it is zero.
+pub(crate) const FIRST_SIZE: usize = 120;
 
 /// Longest path, name or address.
 const MAX_TEXT_BYTES: usize = 16 * 1024;
@@ -247,7 +251,8 @@ fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
     let mut limit = Duration::ZERO;
     set_duration(&mut limit, given.max_staleness_ms, "options->max_staleness_ms")?;
     let linearizable = match given.linearizable {
-        0 => false,
+        // A program whose header lacks the field relies on linearizable reads, which also report leases.
+        0 => given.size <= offset_of!(cfgstore_options_t, linearizable),
         1 => true,
         other => {
             return Err(invalid(format!(
@@ -295,10 +300,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_version_has_its_size() {
-        assert_eq!(
-            std::mem::offset_of!(cfgstore_options_t, linearizable) + size_of::<i64>(),
-            FIRST_SIZE
-        );
+    fn every_earlier_version_ends_where_a_field_begins() {
+        let ends = [
+            offset_of!(cfgstore_options_t, keyring),
+            offset_of!(cfgstore_options_t, seed),
+            offset_of!(cfgstore_options_t, user),
+            offset_of!(cfgstore_options_t, server_name_length) + size_of::<usize>(),
+        ];
+        assert_eq!(ends, [FIRST_SIZE, 136, 168, 280]);
     }
 }

@@ -21,7 +21,7 @@ static void options(const char *address) {
     bad = good;
     for (size = 0; size < 200000; size += size < 16 ? 1 : size < 200 ? 3 : 7777) {
         bad.size = size;
-        if (size < offsetof(cfgstore_options_t, user) || size % sizeof(size_t) != 0 || size > 4096) {
+        if (size < offsetof(cfgstore_options_t, keyring) || size % sizeof(size_t) != 0 || size > 4096) {
             opened = NOT_NULL;
             EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
             CHECK(opened == NULL && message_has("options->size"));
@@ -30,7 +30,7 @@ static void options(const char *address) {
     bad.size = SIZE_MAX;
     EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
 
-    /* A program of the first version: the later fields are not read. */
+    /* A program of an earlier version: the later fields are not read. */
     bad.size = offsetof(cfgstore_options_t, user);
     bad.user_length = 1;
     OK(cfgstore_open(&bad, &opened, &error));

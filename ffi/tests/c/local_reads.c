@@ -104,6 +104,23 @@ static void linearizable(const char *address) {
     cfgstore_close(direct);
 }
 
+/* Options of every size work. Those that end before `linearizable` read from the server. */
+static void older_options(const char *address, bool has_mirror) {
+    cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
+    cfgstore_mirror_status_t status;
+    cfgstore_t *older;
+    options.address = address;
+    options.address_length = strlen(address);
+    for (options.size = offsetof(cfgstore_options_t, keyring); options.size <= sizeof options; options.size += 8) {
+        OK(cfgstore_open(&options, &older, &error));
+        write_pair(older, (int)options.size);
+        CHECK(read_number(older, "a") == (int)options.size);
+        OK(cfgstore_mirror_status(older, &status, &error));
+        CHECK(status.synced == (has_mirror && options.size > offsetof(cfgstore_options_t, linearizable)));
+        cfgstore_close(older);
+    }
+}
+
 int main(int argc, char **argv) {
     cfgstore_result_t *results[ROUNDS];
     cfgstore_mirror_status_t status;
@@ -129,6 +146,7 @@ int main(int argc, char **argv) {
     for (i = 0; i < READERS; i++)
         CHECK(pthread_join(threads[i], NULL) == 0);
     linearizable(argv[1]);
+    older_options(argv[1], status.synced);
 
     /* Results outlive their revision and their store, and another thread may free them. */
     cfgstore_close(store);
