@@ -5,17 +5,21 @@ use cfgstore_client::{
 };
 use serde_json::{Value, json};
 
-use crate::arguments::{Connection, NotifyCommand, SetNotify};
+use crate::arguments::{Connection, NotifyCommand, Security, SetNotify};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
 
 pub async fn run(
     connection: &Connection,
-    command: NotifyCommand,
+    mut command: NotifyCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let client = &crate::connect(connection)?;
+    let mut connection = connection.clone();
+    if let NotifyCommand::Set(set) = &mut command {
+        take_mail_login(&mut connection.security, set);
+    }
+    let client = &crate::connect(&connection)?;
     match command {
         NotifyCommand::Set(set) => {
             if set.target.smtp.is_some() && set.smtp_user.is_empty() && connection.security.user.is_some() {
@@ -53,6 +57,19 @@ pub async fn run(
             Ok(())
         }
         NotifyCommand::Retry { name, ids, forget } => retry(client, &name, &ids, forget, output).await,
+    }
+}
+
+/// Makes `--user` and `--password` the login for the mail server if the password is a secret reference, as the
+/// mail server's must be. Otherwise they log in to the store, as in every other command.
+fn take_mail_login(security: &mut Security, set: &mut SetNotify) {
+    if let (Some(user), Some(password)) = (&security.user, &security.password)
+        && set.target.smtp.is_some()
+        && set.smtp_user.is_empty()
+        && matches!(password.expose().split_once(':'), Some(("env" | "file", _)))
+    {
+        (set.smtp_user, set.smtp_password) = (user.expose().to_owned(), password.expose().to_owned());
+        (security.user, security.password) = (None, None);
     }
 }
 
@@ -146,6 +163,7 @@ fn rule_json(status: &NotificationStatus) -> Value {
         "done_through_revision": status.done_through_revision,
         "dead_letters": status.dead_letters,
         "last_error": status.last_error,
+        "trouble": status.last_error,
     });
     if let Some(rule) = &status.rule {
         json["prefix"] = to_line(&rule.prefix).into();

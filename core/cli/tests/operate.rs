@@ -224,6 +224,30 @@ fn leases_live_as_long_as_they_are_kept_alive() {
 }
 
 #[test]
+fn user_and_password_are_the_mail_login_if_the_password_is_a_reference() {
+    let server = Server::cfgstored_with(&["--bcrypt-cost", "4"]);
+    let stored_login = |login: &str| {
+        let line =
+            format!("notify set m --prefix a --smtp smtp://127.0.0.1:1 --from a@b.c --to a@b.c {login}");
+        server.ok(&line.split(' ').collect::<Vec<_>>());
+        let listed = json(&server.ok(&["notify", "list", "--json", "--user", "root:secret"]));
+        let email = &listed["notifications"][0]["target"]["email"];
+        ["user", "password"].map(|field| email[field].as_str().unwrap_or("").to_owned())
+    };
+    for reference in ["file:smtp", "env:CFGSTORE_SECRET_SMTP"] {
+        let login = format!("--user mailer --password {reference}");
+        assert_eq!(stored_login(&login), ["mailer", reference]);
+    }
+
+    server.ok(&["user", "add", "root:secret"]);
+    server.ok(&["user", "grant-role", "root", "root"]);
+    server.ok(&["auth", "enable"]);
+    assert_eq!(stored_login("--user root --password secret"), ["", ""]);
+    let both = "--user root --password secret --smtp-user mailer --smtp-password file:smtp";
+    assert_eq!(stored_login(both), ["mailer", "file:smtp"]);
+}
+
+#[test]
 fn notifications_are_set_listed_retried_and_removed() {
     let server = Server::cfgstored_with(&["--notify-give-up-after", "0"]);
     // The webhook fails twice.
@@ -267,6 +291,7 @@ fn notifications_are_set_listed_retried_and_removed() {
     let rules = listed["notifications"].as_array().unwrap();
     let ops = rules.iter().find(|rule| rule["name"] == "ops").unwrap();
     assert_eq!((&ops["kinds"][0], &ops["values"]), (&"put".into(), &true.into()));
+    assert_eq!((&ops["last_error"], &ops["trouble"]), (&"".into(), &"".into()));
 
     server.ok(&["put", "app/a", "1"]);
     server.ok(&["put", "app/b", "1"]);

@@ -95,6 +95,8 @@ pub struct SetNotify {
     #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], value_delimiter = ',', value_name = "ADDRESSES")]
     pub to: Vec<String>,
     /// SMTP user name [default: no authentication]
+    ///
+    /// Without this option, --user and --password are the SMTP login if that password starts with env: or file:.
     #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], default_value = "", hide_default_value = true)]
     pub smtp_user: String,
     /// Reference to the SMTP password
