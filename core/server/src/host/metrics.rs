@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use cfgstore_mirror::boot_ms;
 
 use super::mirrors::Layout;
-use crate::metrics::{Collector, Durations, Samples, catalog};
+use crate::metrics::{Collector, Durations, Page, Samples, catalog};
 
 /// See the [`catalog`] for the meaning of the counters.
 #[derive(Default)]
@@ -17,7 +17,8 @@ pub(crate) struct HostMetrics {
     /// The highest revision of the mirrored store that this process has seen.
     pub known_revision: AtomicI64,
     pub reloads: AtomicU64,
-    pub publish: Durations,
+    publish: Durations,
+    last_publish_nanos: AtomicU64,
     pub write_visible: Durations,
     change_lag: Durations,
     pub locks_held: AtomicU64,
@@ -28,6 +29,12 @@ pub(crate) struct HostMetrics {
 }
 
 impl HostMetrics {
+    /// Records the time that one generation took to publish.
+    pub fn record_publish(&self, took: Duration) {
+        self.publish.record(took);
+        self.last_publish_nanos.store(took.as_nanos() as u64, Relaxed);
+    }
+
     /// Records the lag of one change. It counts as 0 if the leader's clock is too far ahead of this host's.
     pub fn record_change(&self, changed_unix_ms: i64, published: SystemTime) {
         let published = published.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -78,6 +85,16 @@ impl Collector for Layout {
             samples.add(&catalog::MIRROR_RESTORED, &[], main.is_restored);
             samples.add(&catalog::MIRROR_KEYS, &[], main.keys);
             samples.add(&catalog::MIRROR_SIZE, &[], size_bytes);
+        }
+    }
+
+    fn collect_superseded(&self, page: &mut Page) {
+        if self.metrics.confirmed_boot_ms.load(Relaxed) != 0 {
+            page.gauge(
+                "cfgstore_mirror_publish_seconds",
+                "Time to publish the latest generation.",
+                self.metrics.last_publish_nanos.load(Relaxed) as f64 / 1e9,
+            );
         }
     }
 }

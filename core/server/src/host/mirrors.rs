@@ -234,7 +234,7 @@ impl Mirrors {
             }
         }
         let is_published = publish(&mut self.main, ranges);
-        self.metrics.publish.record(began.elapsed());
+        self.metrics.record_publish(began.elapsed());
         self.metrics
             .reloads
             .fetch_add((is_published && !origin.restored).into(), Relaxed);
@@ -248,7 +248,7 @@ impl Mirrors {
             mirror.is_synced = mirror.writer.publish_changes(revision, changes);
         }
         let is_published = self.main.publish_changes(revision, changes);
-        self.metrics.publish.record(began.elapsed());
+        self.metrics.record_publish(began.elapsed());
         is_published
     }
 

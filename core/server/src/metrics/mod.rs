@@ -4,6 +4,7 @@
 //! [`Collector`] with its [`Registry`]. For each scrape or push, a worker thread gathers [`Samples`] from the
 //! collectors, which [`page`] and [`push`] render. The page also has the metrics of [`etcd`].
 
+mod aliases;
 mod body;
 mod calls;
 pub(crate) mod catalog;

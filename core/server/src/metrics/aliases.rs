@@ -1,0 +1,40 @@
+//! The names under which earlier releases reported metrics of the [`catalog`].
+//!
+//! Dashboards and alerts use them, so they stay on the page. They were never pushed.
+
+use super::catalog;
+use super::metric::{Samples, Value};
+use super::page::Page;
+
+pub(super) fn write(page: &mut Page, samples: &Samples) {
+    let version = env!("CARGO_PKG_VERSION");
+    page.info("cfgstore_version", "Version of cfgstored.", "version", version);
+    let mut families = samples.families().iter();
+    if let Some(failing) =
+        families.find(|family| std::ptr::eq(family.metric, &catalog::NOTIFICATIONS_FAILING))
+    {
+        let name = "cfgstore_notifications_in_trouble";
+        page.family(name, "gauge", failing.metric.help);
+        for series in &failing.series {
+            if let Value::Number(number) = series.value {
+                page.sample(name, &series.labels(), number);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_has_its_state_under_the_other_name() {
+        let (mut samples, mut page) = (Samples::default(), Page::default());
+        samples.add(&catalog::NOTIFICATIONS_FAILING, &["mail"], true);
+        samples.add(&catalog::NOTIFICATIONS_FAILING, &["site"], false);
+        write(&mut page, &samples);
+        let expected = "cfgstore_notifications_in_trouble{rule=\"mail\"} 1\n\
+                        cfgstore_notifications_in_trouble{rule=\"site\"} 0\n";
+        assert!(page.into_text().ends_with(expected));
+    }
+}
