@@ -8,7 +8,7 @@ LTO ?= yes
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
-.PHONY: lint test-zookeeper soak
+.PHONY: lint test-zookeeper test-upgrade freeze-release soak
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
 help:
@@ -23,6 +23,8 @@ help:
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
+	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
+	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
@@ -73,6 +75,12 @@ test-monitoring: setup-test build
 
 test-zookeeper: setup-test build
 	@scripts/test-zookeeper.sh --full
+
+test-upgrade: setup-test build
+	@scripts/test-upgrade.sh $(OLD)
+
+freeze-release: setup-test build
+	@scripts/test-compat.sh freeze $(RELEASE)
 
 bench-php: setup-test build
 	@php-ext/bench/bench.sh

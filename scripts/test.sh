@@ -97,6 +97,10 @@ beside "build of the tests" "monitoring" scripts/test-monitoring.sh
 step "extension tests"             php-ext/run-tests.sh
 step "php examples"                scripts/test-examples.sh
 step "python tests"                scripts/test-python.sh
+step "interfaces of earlier releases" scripts/test-compat.sh surface
+step "data of earlier releases"    scripts/test-compat.sh stored
+step "checks of compatibility"     scripts/test-compat.sh checker
+step "remedies of the upgrade page" scripts/test-compat.sh remedies
 step "README and deployment guide" scripts/test-guides.py
 step "demo"                        scripts/test-demo.sh
 step "demo against an etcd"        scripts/test-demo-endpoints.sh
@@ -120,7 +124,7 @@ step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tes
 step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=1 fresh::
 
 echo
-grep '^NOT CHECKED' "$logs/dependency-policy.log"
+grep -h '^NOT CHECKED' "$logs/dependency-policy.log" "$logs/interfaces-of-earlier-releases.log"
 echo "took $((SECONDS - started)) s"
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

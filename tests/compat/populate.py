@@ -1,0 +1,189 @@
+"""Writes the fixtures of a release: stores with every kind of content, and their backups and copies."""
+
+import json
+import tarfile
+from pathlib import Path
+
+from harness import Failure, Receiver, b64, new_url, wait_for
+from stored import (
+    FIXTURES,
+    PASSWORDS,
+    SEALED,
+    differences,
+    open_fixture,
+    read_mirror,
+    read_store,
+    start_cluster,
+    unpack,
+    zookeeper_flags,
+)
+from zookeeper import ZooKeeper
+
+VALUES = {
+    "null": b"null", "true": b"true", "integer": b"-9223372036854775808", "float": b"1.10", "empty": b"",
+    "string": '"Grüße 🙂"'.encode(), "list": b'[1, [2], {}]', "text": b"no JSON", "binary": bytes(range(256)),
+    "object": b'{"host": "db1", "port": 5432}', "large": b'"' + b"x" * 100_000 + b'"',
+}
+
+
+def knows(workspace, word, *command):
+    return word.encode() in workspace.run(workspace.build / command[0], *command[1:], "--help").stdout
+
+
+def fill(server, root):
+    workspace, keyring, cfgctl = server.workspace, root / "keyring.json", server.cfgctl
+    for theme in ("spring", "summer", "autumn"):
+        cfgctl("put", "/shop/theme", f'"{theme}"', "--comment", f"für {theme}")
+    cfgctl("compaction", 3)
+    for name, value in VALUES.items():
+        server.v3("kv/put", key=b64(f"/types/{name}"), value=b64(value))
+    server.v3("kv/put", key=b64(b"/types/\xff\0key"), value=b64("1"))
+    cfgctl("put", "/shop/gone", "1")
+    cfgctl("del", "/shop/gone", "--comment", "no longer needed")
+    puts = [{"request_put": {"key": b64(f"/shop/{name}"), "value": b64("{}")}} for name in ("a", "b")]
+    server.v3("kv/txn", success=[*puts, {"request_delete_range": {"key": b64("/types/true")}}])
+    cfgctl("rollback", "/shop/theme", "--to", 3, "--comment", "undo")
+    cfgctl("retention", "set", "/short/", "--count", 2)
+    cfgctl("retention", "set", "/aged/", "--count", 500, "--max-age", "30d")
+    for number in range(4):
+        cfgctl("put", "/short/counter", number)
+    (root / "schema").write_text('{"type": "integer", "minimum": 0}')
+    cfgctl("schema", "bind", "/limits/*", root / "schema")
+    (root / "schema").unlink()
+    cfgctl("put", "/limits/orders", 10)
+    cfgctl("--keyring", keyring, "keys", "new", "--id", "first", "--pattern", "/secret/*")
+    cfgctl("schema", "bind", "/secret/*", "--sealed")
+    cfgctl("--keyring", keyring, "put", SEALED[0], '{"password": "one"}')
+    cfgctl("--keyring", keyring, "keys", "rotate", "--id", "second")
+    cfgctl("--keyring", keyring, "put", SEALED[1], '{"password": "two"}')
+    server.v3("lease/grant", ID=7, TTL=86400)
+    server.v3("lease/grant", ID=8, TTL=3600)
+    server.v3("kv/put", key=b64("/registered/web1"), value=b64("true"), lease=7)
+    # No check writes below /told/ or /quiet/, so these rules have nothing more to send.
+    refusing = Receiver(503)
+    hook = ["--webhook", refusing.url + "/hook", "--secret", "env:CFGSTORE_SECRET_HOOK"]
+    cfgctl("notify", "set", "site", "--prefix", "/told/", "--values", *hook)
+    cfgctl("notify", "set", "chat", "--prefix", "/quiet/", "--slack", "env:CFGSTORE_SECRET_SLACK", "--channel", "#ops")
+    smtp = "smtp-" if knows(workspace, "--smtp-user", "cfgctl", "notify", "set") else ""
+    mail = ["--smtp", refusing.url.replace("http", "smtp"), "--from", "a@example.com", "--to", "b@example.com"]
+    mail += [f"--{smtp}user", "mailer", f"--{smtp}password", "file:smtp"]
+    cfgctl("notify", "set", "mail", "--prefix", "/quiet/", "--kinds", "put", *mail)
+    cfgctl("put", "/told/key", 1)
+    wait_for("a dead letter", lambda: b"site" in cfgctl("--json", "notify", "dead-letters").stdout)
+
+
+def add_users(server):
+    server.cfgctl("role", "add", "shop")
+    server.cfgctl("role", "grant-permission", "shop", "readwrite", "/shop/", "--prefix")
+    server.cfgctl("role", "grant-permission", "shop", "read", "/limits/orders")
+    server.cfgctl("user", "add", "certified", "--no-password")
+    for name, password in PASSWORDS.items():
+        server.cfgctl("user", "add", f"{name}:{password}")
+        server.cfgctl("user", "grant-role", name, name)
+    server.cfgctl("auth", "enable")
+    server.cfgctl("--user", "shop:" + PASSWORDS["shop"], "put", "/shop/currency", '"EUR"')
+    server.token = server.v3("auth/authenticate", name="root", password=PASSWORDS["root"])["token"]
+
+
+def add_tree(server, url):
+    client = ZooKeeper.session(url, "root:" + PASSWORDS["root"])
+    client.create("/app", "first")
+    client.set("/app", "second")
+    client.create("/app/null", None)
+    client.create("/app/guarded", "{}", acl=[(31, "auth", ""), (1, "ip", "10.0.0.0/8")])
+    client.create("/app/item-", "1", mode=2)
+    client.delete(client.create("/app/item-", "2", mode=2))
+    client.create("/app/container", "", mode=4)
+    client.create("/app/container/child", "")
+    client.create("/app/lasting", "", mode=5, ttl_ms=2**40 - 1)
+    client.create("/app/ephemeral", "here", mode=1)
+    server.cfgctl("put", "/zk/implied/parent/leaf", 1)
+    code = "$c = new Cfgstore\\Client(); $c->putJob('mail', ['to' => 'a']); $c->putJob('mail', ['to' => 'b']);"
+    server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
+
+
+def purge_log(server):
+    """Logs writes that change nothing until the first segment is gone, so that the data depends on a snapshot."""
+    code = """$c = new Cfgstore\\Client();
+        for ($i = 0; $i < 4; $i++) {
+            try { $c->putBytes('/ballast', str_repeat("\\0", 1 << 20), ifRevision: 1); }
+            catch (Cfgstore\\Exception\\ConflictException) {}
+        }"""
+    for _ in range(100):
+        if not (server.data_dir / "wal/0000000000000001.wal").exists():
+            return
+        server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
+    raise Failure("the log was never purged")
+
+
+def create(workspace, target):
+    target.mkdir(parents=True)
+
+    def pack(name, root, members, about, original):
+        """Writes a fixture, once its own release has shown the same content before and after packing."""
+
+        def portable(info):
+            if Path(info.name).name in ("lock", "cfgstore.sock") or info.issym():
+                return None
+            info.uid, info.gid, info.uname, info.gname = 0, 0, "", ""
+            return info
+
+        archive = target / f"{name}.tar.gz"
+        with tarfile.open(archive, "w:gz") as tar:
+            for member in ("keyring.json", *members):
+                tar.add(root / member, member, filter=portable)
+        content = open_fixture(workspace, unpack(workspace, archive, f"again-{name}"), about)
+        for fault in differences(original, content.get("a", content)):
+            print(f"{name}: after reopening, {fault}")
+        (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
+        print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
+
+    levels = [0] + [1] * knows(workspace, "\n  user ", "cfgctl") + [2] * knows(workspace, "zookeeper", "cfgstored")
+    for level in levels:
+        label = ["", "users-", "zookeeper-"][level]
+        for ending in ("killed", "stopped"):
+            root = workspace.directory / f"{label}{ending}"
+            root.mkdir(mode=0o700)
+            url, flags = zookeeper_flags(level)
+            client_url = new_url()
+            flags += [f"--listen-client-urls={client_url}"] if (level, ending) == (0, "killed") else []
+            server = workspace.start(root / "store", "--notify-give-up-after=1s", *flags)
+            fill(server, root)
+            if level >= 1:
+                add_users(server)
+            if level >= 2:
+                add_tree(server, url)
+            if ending == "stopped":
+                purge_log(server)
+            server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")
+            original = read_store(server, root / "keyring.json", level, url)
+            if level >= 2:
+                del original["leases"]  # Reading the nodes has opened a further session.
+            if ending == "killed":
+                server.cfgctl("snapshot", "save", root / "backup.db")
+            if (level, ending) == (0, "killed"):
+                server.cfgctl("mirror", "save", root / "seed.snap")
+                agent = workspace.start(root / "agent", f"--endpoints={client_url}")
+                copy = {"mirror": read_mirror(agent, root / "keyring.json")}
+                wait_for("the agent's copy", (root / "agent/last.snap").exists)
+                agent.stop()
+            server.kill() if ending == "killed" else server.stop()
+            pack(label + ending, root, ["store"], {"kind": "store", "level": level}, original)
+            if ending == "killed":
+                pack(label + "backup", root, ["backup.db"], {"kind": "backup", "level": level}, original)
+            if (level, ending) == (0, "killed"):
+                pack("agent", root, ["agent"], {"kind": "agent"}, copy)
+                pack("seed", root, ["seed.snap"], {"kind": "seed"}, copy)
+
+    # The peer URLs are part of the data. Each release gets its own, so that its cluster can run beside the others.
+    first = 28500 + 3 * len(list(FIXTURES.iterdir()))
+    peers = {name: f"http://127.0.0.1:{first + index}" for index, name in enumerate("abc")}
+    root = workspace.directory / "cluster"
+    root.mkdir(mode=0o700)
+    members = start_cluster(workspace, root, peers, "--notify-give-up-after=1s")
+    fill(members[0], root)
+    original = read_store(members[0], root / "keyring.json", 0)
+    members[0].stop()
+    members[1].kill()
+    members[2].stop()
+    pack("cluster", root, list(peers), {"kind": "cluster", "peers": peers}, original)

@@ -1,0 +1,106 @@
+"""Each exception in docs/upgrade.md has the symptom that the page names, and its remedy works."""
+
+import http.client
+import json
+import shutil
+import sys
+import unittest
+
+from harness import PATIENCE, b64, new_url, new_workspace, port_of, run_unit_tests
+
+# Debian's user nobody, in the group of the servers that root starts.
+IN_THE_GROUP = ("setpriv", "--reuid=65534", "--regid=0", "--clear-groups")
+
+
+def status_with(url, header, value):
+    connection = http.client.HTTPConnection("127.0.0.1", port_of(url), timeout=PATIENCE)
+    connection.request("POST", "/v3/kv/range", json.dumps({"key": b64("x")}), {header: value})
+    status = connection.getresponse().status
+    connection.close()
+    return status
+
+
+class Remedies(unittest.TestCase):
+    def setUp(self):
+        self.workspace = self.enterContext(new_workspace())
+        self.root = self.workspace.directory
+
+    def start(self, *flags, name="store"):
+        return self.workspace.start(self.root / name, *flags)
+
+    def for_everybody(self, program):
+        """Copies a program out of the build, which other users may be unable to reach."""
+        self.root.chmod(0o755)
+        return shutil.copy(self.workspace.build / program, self.root)
+
+    def test_origins_and_host_names_are_listed(self):
+        origin, host = "https://console.example.com", "config.example.com"
+        listed = ("--cors", origin, "--host-whitelist", f"{host},127.0.0.1")
+        everything = ("--cors", "*", "--host-whitelist", "*")
+        for flags, expected in (((), [403, 421]), (listed, [200, 200]), (everything, [200, 200])):
+            url = new_url()
+            server = self.start(f"--listen-client-urls={url}", *flags)
+            found = [status_with(url, "Origin", origin), status_with(url, "Host", host)]
+            self.assertEqual(found, expected)
+            server.kill()
+
+    def test_a_prepared_directory_admits_the_group(self):
+        cfgctl = self.for_everybody("cfgctl")
+        self.workspace.run("install", "-d", "-m", "0750", "prepared")
+        for name, is_admitted in (("new", False), ("prepared", True)):
+            command = [cfgctl, "--endpoints", self.start(name=name).endpoint, "--timeout=60", "put", "a", 1]
+            done = self.workspace.run(*IN_THE_GROUP, *command, check=False)
+            self.assertEqual(done.returncode == 0, is_admitted, done)
+
+    def test_the_group_reads_a_seed_after_chmod(self):
+        cfgstored, server = self.for_everybody("cfgstored"), self.start()
+        server.cfgctl("put", "a", 1)
+        server.cfgctl("mirror", "save", "seed.snap")
+        self.assertNotEqual(self.workspace.run(*IN_THE_GROUP, "cat", "seed.snap", check=False).returncode, 0)
+        self.workspace.run("chmod", "0640", "seed.snap")
+        self.workspace.run("install", "-d", "-m", "0700", "-o", "65534", "agent")
+        flags = [f"--endpoints={new_url()}", f"--seed={self.root}/seed.snap"]
+        agent = self.workspace.start(self.root / "agent", *flags, program=[*IN_THE_GROUP, cfgstored])
+        code = "posix_setuid(65534); echo cfgstore_get('a');"
+        self.assertEqual(self.workspace.php(code, "extension=posix", f"cfgstore.endpoints={agent.endpoint}"), "1")
+
+    def test_reads_work_with_a_readable_keyring_or_without_one(self):
+        server, keyring = self.start(), self.root / "keyring.json"
+        server.cfgctl("put", "a", 1)
+        code = "try { echo cfgstore_get('a'); } catch (Cfgstore\\Exception\\SealedException) { echo 'sealed'; }"
+        settings = [f"cfgstore.endpoints={server.endpoint}", f"cfgstore.keyring={keyring}"]
+        self.assertEqual(self.workspace.php(code, *settings), "sealed")
+        self.assertEqual(self.workspace.php(code, settings[0]), "1")
+        server.cfgctl("--keyring", keyring, "keys", "new", "--pattern", "/secret/*")
+        self.assertEqual(self.workspace.php(code, *settings), "1")
+
+    def test_destructive_commands_run_with_yes(self):
+        server = self.start()
+        server.cfgctl("put", "/app/a", 1)
+        (self.root / "empty").mkdir()
+
+        def content():
+            return server.v3("kv/range", key=b64("/app/a")).get("kvs"), server.json("retention", "list")
+
+        for line in (
+            "apply -f empty --prefix /app/ --prune",
+            "retention set /none/ --count 0",
+            "retention set /hour/ --count 5 --max-age 23h",
+        ):
+            before = content()
+            self.assertEqual((server.cfgctl(*line.split(), check=False).returncode, content()), (2, before))
+            server.cfgctl(*line.split(), "--yes")
+            self.assertNotEqual(content(), before)
+
+    def test_python_reads_from_the_server_if_asked(self):
+        code = """import cfgstore, sys
+for options in {}, {"linearizable": True}:
+    client = cfgstore.open(sys.argv[1], call_timeout=60, **options)
+    client.put("a", 1)
+    print(client.get("a"), client.mirror_status().synced)"""
+        printed = self.workspace.run(sys.executable, "-c", code, self.start().endpoint).stdout
+        self.assertEqual(printed, b"1 True\n1 False\n")
+
+
+if __name__ == "__main__":
+    sys.exit(run_unit_tests())

@@ -1,0 +1,184 @@
+"""The stored data of earlier releases must open, whole, in every later one. Arguments select fixtures by name.
+
+A fixture is NAME.tar.gz with NAME.json, the content that its own release showed. Never change either.
+A later release may add fields to the content. The keys and passwords in the fixtures protect nothing.
+"""
+
+import concurrent.futures
+import hashlib
+import json
+import sys
+
+from harness import HERE, Failure, b64, new_url, new_workspace, report, wait_for
+from zookeeper import ZooKeeper
+
+FIXTURES = HERE / "fixtures"
+EVERYTHING = {"key": b64(b"\0"), "range_end": b64(b"\0")}
+PASSWORDS = {"root": "root-example", "shop": "shop-example"}
+SEALED = ["/secret/first", "/secret/second"]
+TRANSIENT = ("header", "trouble", "last_error", "done_through_revision")
+
+
+def digest(value):
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:32]
+
+
+def shorten(value):
+    """Replaces long strings by their digests, and drops what describes a running process."""
+    if isinstance(value, dict):
+        return {k: shorten(v) for k, v in value.items() if k not in TRANSIENT}
+    if isinstance(value, list):
+        return [shorten(item) for item in value]
+    return f"sha256:{digest(value)}" if isinstance(value, str) and len(value) > 400 else value
+
+
+def read_mirror(server, keyring):
+    """What PHP reads from shared memory."""
+    code = """$c = new Cfgstore\\Client(); $keys = [];
+        foreach (array_keys($c->all()) as $key) {
+            $entry = $c->entry((string) $key);
+            $keys[] = [bin2hex($key), sha1($c->getBytes((string) $key)), $entry->revision, $entry->version];
+        }
+        echo json_encode(['revision' => $c->revision(), 'keys' => $keys]);"""
+    settings = [f"cfgstore.endpoints={server.endpoint}", f"cfgstore.keyring={keyring}"]
+    return json.loads(server.workspace.php(code, *settings))
+
+
+def read_store(server, keyring, level, zookeeper=None):
+    content = {}
+    if level >= 1:
+        tokens = {name: server.v3("auth/authenticate", name=name, password=p)["token"] for name, p in PASSWORDS.items()}
+        server.token = tokens["shop"]
+        content["status for shop"] = {
+            key: server.http("/v3/kv/range", json.dumps({"key": b64(key)}))[0] for key in ("/shop/theme", "/types/null")
+        }
+        server.token = tokens["root"]
+        content["auth"] = server.v3("auth/status")
+        content["users"] = {n: server.v3("auth/user/get", name=n) for n in server.v3("auth/user/list")["users"]}
+        content["roles"] = {n: server.v3("auth/role/get", role=n) for n in server.v3("auth/role/list")["roles"]}
+    now = server.v3("kv/range", **EVERYTHING)
+    revision = int(now["header"]["revision"])
+    content.update(revision=revision, keys=now["kvs"], revisions={})
+    for past in range(1, revision + 1):
+        status, body = server.http("/v3/kv/range", json.dumps({**EVERYTHING, "revision": past}))
+        compacted = status != 200 and b"compacted" in body
+        content["revisions"][str(past)] = "compacted" if compacted else digest(json.loads(body).get("kvs"))
+    content["leases"] = {}
+    for lease in server.v3("lease/leases").get("leases", []):
+        found = server.v3("lease/timetolive", ID=lease["ID"], keys=True)
+        content["leases"][lease["ID"]] = {"ttl": found["grantedTTL"], "keys": sorted(found.get("keys", []))}
+    for command in ("log", "schema list", "retention list", "notify list", "notify dead-letters"):
+        content[command] = server.json(*command.split())
+    content["sealed"] = {key: server.cfgctl("--keyring", keyring, "get", key).stdout.decode() for key in SEALED}
+    content["mirror"] = read_mirror(server, keyring)
+    if level >= 2:
+        content["nodes"] = ZooKeeper.session(zookeeper, "root:" + PASSWORDS["root"]).nodes("/")
+        code = "echo (new Cfgstore\\Client())->countJobs('mail');"
+        content["jobs"] = int(server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}"))
+    return shorten(content)
+
+
+def go_on(server, revision):
+    """The store must also work: it enforces its schema and continues its revisions."""
+    if server.cfgctl("put", "/limits/orders", '"many"', check=False).returncode == 0:
+        raise Failure("a value that violates the stored schema was accepted")
+    written = int(server.v3("kv/put", key=b64("/next"), value=b64("1"))["header"]["revision"])
+    if written != revision + 1:
+        raise Failure(f"the next write has revision {written}, not {revision + 1}")
+
+
+def zookeeper_flags(level):
+    url = new_url() if level >= 2 else None
+    return url, [f"--listen-zookeeper-urls={url}", "--zookeeper-prefix=/zk/"] if url else []
+
+
+def start_cluster(workspace, root, peers, *further):
+    cluster = ",".join(f"{name}={url}" for name, url in peers.items())
+    members = []
+    for name, peer in peers.items():
+        flags = [f"--name={name}", f"--initial-cluster={cluster}", f"--listen-peer-urls={peer}"]
+        flags += [f"--initial-advertise-peer-urls={peer}", f"--listen-client-urls={new_url()}"]
+        members.append(workspace.start(root / name, *flags, *further, wait=False))
+    for member in members:
+        member.ready()
+        wait_for("a leader", member.serves)
+    return members
+
+
+def open_fixture(workspace, root, about):
+    """Opens an unpacked fixture as a user would, and returns its content."""
+    keyring, level, kind = root / "keyring.json", about.get("level", 0), about["kind"]
+    if kind in ("agent", "seed"):
+        seed = [f"--seed={root}/seed.snap"] if kind == "seed" else []
+        agent = workspace.start(root / "agent", f"--endpoints={new_url()}", *seed)
+        content = {"mirror": read_mirror(agent, keyring)}
+        agent.kill()
+        return content
+    if kind == "cluster":
+        members = start_cluster(workspace, root, about["peers"])
+        content = {member.data_dir.name: read_store(member, keyring, level) for member in members}
+        listed = members[0].v3("cluster/member/list")
+        content["cluster"] = listed["header"]["cluster_id"]
+        content["members"] = {m["name"]: [m["ID"], m["peerURLs"]] for m in listed["members"]}
+        go_on(members[0], content["a"]["revision"])
+        for member in members:
+            member.kill()
+        return content
+    if kind == "backup":
+        workspace.run(workspace.build / "cfgctl", "snapshot", "restore", "backup.db", "--data-dir=store", cwd=root)
+    url, flags = zookeeper_flags(level)
+    server = workspace.start(root / "store", *flags)
+    content = read_store(server, keyring, level, url)
+    if kind == "store":
+        content["cluster"] = server.v3("maintenance/status")["header"]["cluster_id"]
+    go_on(server, content["revision"])
+    server.kill()
+    return content
+
+
+def differences(expected, found, place=""):
+    if isinstance(expected, dict) and isinstance(found, dict):
+        # The members of these objects are data, so an additional one is a difference too.
+        if place.rsplit(".", 1)[-1] in ("leases", "users", "roles", "nodes", "members"):
+            yield from (f"{place}.{name} is new" for name in found.keys() - expected.keys())
+        for name, value in expected.items():
+            if name in found:
+                yield from differences(value, found[name], f"{place}.{name}")
+            else:
+                yield f"{place}.{name} is missing"
+    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
+        for index, pair in enumerate(zip(expected, found, strict=True)):
+            yield from differences(*pair, f"{place}[{index}]")
+    elif expected != found:
+        yield f"{place} is {json.dumps(found)[:120]}, not {json.dumps(expected)[:120]}"
+
+
+def unpack(workspace, archive, name):
+    root = workspace.directory / name
+    root.mkdir(mode=0o700)
+    workspace.run("tar", "--no-same-owner", "-xpzf", archive, "-C", root)
+    return root
+
+
+def check(workspace, names):
+    def one(path):
+        name = f"{path.parent.name}/{path.stem}"
+        try:
+            about = json.loads(path.read_text())
+            root = unpack(workspace, path.with_suffix(".tar.gz"), name.replace("/", "-"))
+            faults = list(differences(about["content"], open_fixture(workspace, root, about)))
+        except Exception as error:
+            faults = [f"{type(error).__name__}: {error}"]
+        for fault in faults[:5]:
+            print(f"FAIL {name}: {fault}", flush=True)
+        return not faults
+
+    paths = [p for p in sorted(FIXTURES.glob("*/*.json")) if not names or any(name in str(p) for name in names)]
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(one, paths))
+    return report(sum(results), results.count(False))
+
+
+if __name__ == "__main__":
+    with new_workspace() as workspace:
+        sys.exit(check(workspace, sys.argv[1:]))

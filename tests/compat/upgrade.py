@@ -1,0 +1,239 @@
+"""Rolls three members, two agents and php-fpm forward under load, from $CFGSTORE_OLD_BUILD_DIR to $CFGSTORE_BUILD_DIR.
+
+usage: upgrade.py OLD_COMMIT
+
+While the versions are mixed, every kind of write passes through an old and a new member, with an old and a new leader.
+After each kind, all members must apply a further write. After each round, every member and every host must hold all
+that was acknowledged, and the members' hashes must agree.
+"""
+
+import base64
+import contextlib
+import json
+import sys
+import time
+
+from harness import Failure, b64, new_workspace, report
+from load import through_host, through_member
+from populate import purge_log
+from system import Host, Member, retry
+from writes import NUMBERS, Writes, change_members, require
+from zookeeper import ZooKeeper
+
+# The kinds of write for which a release has no command. While it runs, a new member must either do without that
+# command or refuse the write. A release that is not listed must serve every kind.
+LACKS = {"e4e3073": {"recipes", "rollback", "users", "logins", "queues", "zookeeper"}}
+# The text of the FailedPrecondition that a member of the new build responds with.
+REFUSAL = "runs a version of cfgstore without this feature"
+
+
+class Upgrade:
+    def __init__(self, old, new, lacks):
+        self.old, self.new, self.lacks = old, new, lacks
+        self.members = [Member(name) for name in "abc"]
+        self.hosts = [Host(name, new.directory, self.members) for name in ("web1", "web2")]
+        self.expected, self.writers, self.passed = {}, [], 0
+
+    def describe(self, member):
+        return f"{'old' if member.build is self.old else 'new'} member {member.name}"
+
+    def lacking(self):
+        return self.lacks if any(member.build is self.old for member in self.members) else set()
+
+    @contextlib.contextmanager
+    def step(self, name):
+        print(f"{name} …", end=" ")
+        began = time.monotonic()
+        yield
+        self.passed += 1
+        print(f"ok, {time.monotonic() - began:.0f} s")
+
+    def run(self):
+        (a, b, c), (web1, web2), old, new = self.members, self.hosts, self.old, self.new
+        with self.step("start the old release"):
+            self.start()
+        with self.step("upgrade member a, the agent of web1 and the extension of web2"):
+            self.restart(a, new)
+            web1.start_agent(new)
+            web2.start_fpm(new)
+            self.verify()
+        for leader in (c, a):
+            self.write_everything(leader, {a: new, c: old})
+        with self.step("upgrade member b, restart member c, and serve ZooKeeper's clients"):
+            self.restart(b, new, zookeeper=True)
+            self.restart(c, old, zookeeper="zookeeper" not in self.lacks)
+            self.verify()
+        for leader in (c, b):
+            self.write_everything(leader, {b: old, c: new})
+        with self.step("upgrade the rest"):
+            self.lead(c)
+            self.restart(c, new, zookeeper=True)
+            web1.start_fpm(new)
+            web2.start_agent(new)
+            self.verify()
+        self.write_everything(a, {c: new})
+        for writer in self.writers:
+            writer.ended.set()
+        print("acknowledged under load:", ", ".join(f"{w.acknowledged} through {w.name}" for w in self.writers))
+
+    def start(self):
+        for member in self.members:
+            member.start(self.old, self.members)
+        for member in self.members:
+            member.wait_until_serving()
+        # A member that joins later must then load a snapshot of the other version.
+        for member in self.members:
+            purge_log(member.server)
+        for host in self.hosts:
+            host.start_agent(self.old)
+            host.start_fpm(self.old)
+        self.writers = [through_member(member, self.expected) for member in self.members]
+        self.writers += [through_host(host, self.expected) for host in self.hosts]
+        self.verify()
+
+    def restart(self, member, build, zookeeper=False):
+        member.start(build, self.members, zookeeper=zookeeper)
+        member.wait_until_serving()
+
+    def lead(self, leader):
+        def is_leader():
+            current = next((member for member in self.members if member.id == leader.leader_id()), None)
+            if current not in (None, leader):
+                current.server.v3("maintenance/transfer-leadership", targetID=str(leader.id))
+            return all(member.leader_id() == leader.id for member in self.members)
+
+        retry(f"member {leader.name} to lead", is_leader)
+
+    def write_everything(self, leader, clients_by_member):
+        print(f"{self.describe(leader)} leads:")
+        for member, clients in clients_by_member.items():
+            writes = Writes(member, clients, self.members, self.expected)
+            for kind in Writes.KINDS:
+                is_lacking = kind in self.lacking()
+                if (kind == "zookeeper" and not member.zookeeper_url) or (is_lacking and member.build is self.old):
+                    continue
+                with self.step(f"  {kind} through {self.describe(member)}"):
+                    self.lead(leader)
+                    if is_lacking:
+                        self.attempt(Writes(member, self.new, self.members, self.expected), kind)
+                    else:
+                        getattr(writes, kind)()
+                    self.check_members_apply(self.members)
+        with self.step("  locks and recipes in php-fpm"):
+            self.use_hosts()
+        with self.step("  a member of the other version joins and leaves"):
+            self.lead(leader)
+            self.join_and_leave(leader)
+        with self.step("  nothing is lost, and the hashes agree"):
+            self.verify()
+
+    def attempt(self, writes, kind):
+        """Tries a kind of write that the old members lack."""
+        if kind == "zookeeper":
+            require(not ZooKeeper().connect(writes.member.zookeeper_url), "a session began beside an old member")
+            print("refused,", end=" ")
+            return
+        try:
+            getattr(writes, kind)()
+        except Failure as failure:
+            require(REFUSAL in str(failure), f"the write was not refused cleanly: {failure}")
+            print("refused,", end=" ")
+
+    def use_hosts(self):
+        for writer in self.writers:
+            writer.check_progress()
+        for host in self.hosts:
+            key = f"/data/{next(NUMBERS)}/locked"
+            require(host.request("lock", key) == 1, f"{host.name} did not read its own write")
+            self.expected.update({key: "1", f"{key}/gone": None})
+            if not self.lacking() & {"recipes", "queues"}:
+                require(host.request("recipes", key) == 1, f"{host.name} did not complete its job")
+
+    def join_and_leave(self, leader):
+        # An old member cannot join a store that has used what it lacks.
+        may_be_old = leader.build is self.new and self.lacking() == self.lacks
+        guest = Member(f"guest{next(NUMBERS)}")
+        added = change_members(leader, "add", peerURLs=[guest.peer_url], isLearner=True)["member"]["ID"]
+        guest.start(self.old if may_be_old else self.new, [*self.members, guest], state="existing")
+        change_members(leader, "promote", ID=added)
+        guest.wait_until_serving()
+        require(any((guest.server.data_dir / "snapshot").iterdir()), "the member joined without a snapshot")
+        self.compare([*self.members, guest])
+        change_members(leader, "remove", ID=added)
+        guest.server.kill()
+
+    def check_members_apply(self, members):
+        for member in members:
+            key = f"/data/applied/{next(NUMBERS)}"
+            member.server.v3("kv/put", key=b64(key), value=b64("1"))
+            self.expected[key] = "1"
+
+    def verify(self):
+        for writer in self.writers:
+            writer.check_progress()
+        self.compare(self.members)
+        expected = dict(self.expected)
+        for host in self.hosts:
+            retry(f"the mirror of {host.name}", lambda host=host: self.holds(host.name, mirror_of(host), expected))
+            retry(f"PHP on {host.name} to see its agent", lambda host=host: host.request("alive"))
+
+    def compare(self, members):
+        self.check_members_apply(members)
+        expected = dict(self.expected)
+        for member in members:
+            self.holds(f"member {member.name}", keys_of(member), expected)
+        with contextlib.ExitStack() as paused:
+            for writer in self.writers:
+                paused.enter_context(writer.turn)
+            # The members apply an entry at different moments, so one difference is not yet a fault.
+            retry("the members to agree", lambda: self.agree(members))
+
+    def agree(self, members):
+        found = {member.name: self.digest(member.server) for member in members}
+        require(all(digest == found["a"] for digest in found.values()), f"the members differ: {found}")
+        return True
+
+    def digest(self, server):
+        hashed = server.v3("maintenance/hashkv")
+        digest = [hashed["header"]["revision"], hashed["hash"], hashed.get("compact_revision")]
+        cfgctl = [self.new.build / "cfgctl", "--endpoints", server.endpoint, "--timeout=60", "--json"]
+        digest += [self.new.run(*cfgctl, rules, "list").stdout for rules in ("schema", "retention")]
+        digest.append(sorted(lease["ID"] for lease in server.v3("lease/leases").get("leases", [])))
+        if "users" not in self.lacking():
+            digest += [server.v3("auth/user/list").get("users"), server.v3("auth/role/list").get("roles")]
+        if "zookeeper" not in self.lacking():
+            digest.append(server.v3("maintenance/hash")["hash"])
+        return digest
+
+    @staticmethod
+    def holds(who, found, expected):
+        wrong = [f"{key} is {found.get(key)}, not {want}" for key, want in expected.items() if found.get(key) != want]
+        require(not wrong, f"{who} has lost {len(wrong)} acknowledged writes: {wrong[:5]}")
+        return True
+
+
+def keys_of(member):
+    pairs = member.server.v3("kv/range", key=b64("/data/"), range_end=b64("/data0"))["kvs"]
+    return {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv.get("value", "")).decode() for kv in pairs}
+
+
+def mirror_of(host):
+    return {key: json.dumps(value) for key, value in host.request("all", "/data/").items()}
+
+
+def main(old_commit):
+    lacks = next((kinds for commit, kinds in LACKS.items() if old_commit.startswith(commit)), set())
+    with new_workspace() as new, new_workspace("CFGSTORE_OLD_BUILD_DIR", new.directory) as old:
+        upgrade = Upgrade(old, new, lacks)
+        try:
+            upgrade.run()
+        except Exception as error:
+            print(f"\nFAIL {type(error).__name__}: {error}")
+            for log in sorted(new.directory.glob("*.log")):
+                print(f"--- {log.name}", *log.read_text(errors="replace").splitlines()[-10:], sep="\n")
+            return report(upgrade.passed, 1)
+        return report(upgrade.passed, 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

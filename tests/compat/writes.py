@@ -1,0 +1,187 @@
+"""Every kind of write, for the upgrade test. Each one checks its effect, and records the keys that must remain."""
+
+import itertools
+import json
+import sys
+
+from harness import Failure, Receiver, b64, new_url, wait_for
+from system import retry
+from zookeeper import ZooKeeper
+
+NUMBERS = itertools.count(1)
+
+
+def require(condition, what):
+    if not condition:
+        raise Failure(what)
+
+
+class Writes:
+    """Writes through one member, with the clients of one build. `expected` maps keys to values, or to None."""
+
+    # The kinds that need a higher feature level come later, so that each is the first to use its level.
+    KINDS = (
+        *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
+        *("membership", "rollback", "users", "logins", "queues", "zookeeper"),
+    )
+
+    def __init__(self, member, clients, members, expected):
+        self.member, self.clients, self.members, self.expected = member, clients, members, expected
+        self.v3, self.number = member.server.v3, next(NUMBERS)
+        self.name, self.prefix = f"n{self.number}", f"/data/{self.number}/"
+
+    def cfgctl(self, *arguments, **options):
+        program = self.clients.build / "cfgctl"
+        return self.clients.run(program, "--endpoints", self.member.client_url, "--timeout=60", *arguments, **options)
+
+    def python(self, code):
+        opening = "import cfgstore, sys; c = cfgstore.open(sys.argv[1], call_timeout=60); name = sys.argv[2]\n"
+        self.clients.run(sys.executable, "-c", opening + code, self.member.client_url, self.name)
+
+    def put(self, name, value, **fields):
+        response = self.v3("kv/put", key=b64(self.prefix + name), value=b64(value), **fields)
+        self.expected[self.prefix + name] = value
+        return int(response["header"]["revision"])
+
+    def every_member_refuses(self, name, value, reason):
+        for member in self.members:
+            wait_for(f"member {member.name} to serve", member.server.serves)
+            status, body = member.server.http("/v3/kv/put", json.dumps({"key": b64(name), "value": b64(value)}))
+            require(status != 200 and reason in body, f"member {member.name} responded with {status}: {body}")
+
+    def keys(self):
+        for name in ("kept", "deleted", "range/a", "range/b", "moved"):
+            self.put(name, "1")
+        self.cfgctl("put", self.prefix + "kept", 2, "--comment", "changed")
+        self.cfgctl("del", self.prefix + "deleted", "--comment", "removed")
+        self.v3("kv/deleterange", key=b64(self.prefix + "range/"), range_end=b64(self.prefix + "range0"))
+        source, target = b64(self.prefix + "moved"), b64(self.prefix + "target")
+        move = [{"request_delete_range": {"key": source}}, {"request_put": {"key": target, "value": b64("3")}}]
+        for is_first in (True, False):
+            done = self.v3("kv/txn", compare=[{"key": source, "target": "VALUE", "value": b64("1")}], success=move)
+            require(done.get("succeeded", False) == is_first, f"the transaction returned {done}")
+        values = {"kept": "2", "target": "3", **dict.fromkeys(("deleted", "range/a", "range/b", "moved"))}
+        self.expected.update({self.prefix + name: value for name, value in values.items()})
+
+    def leases(self):
+        kept, revoked, expiring = (self.v3("lease/grant", TTL=ttl)["ID"] for ttl in (86400, 86400, 1))
+        self.put("leased", "1", lease=kept)
+        self.cfgctl("lease", "keep-alive", f"{int(kept):x}", "--once")
+        self.put("revoked", "1", lease=revoked)
+        self.v3("lease/revoke", ID=revoked)
+        self.expected[self.prefix + "revoked"] = None
+        wait_for("a lease to expire", lambda: {"ID": expiring} not in self.v3("lease/leases")["leases"])
+
+    def locks(self):
+        self.cfgctl("lock", self.name, "--ttl", 60, "--", "true")
+        lease = self.v3("lease/grant", TTL=600)["ID"]
+        self.v3("lock/unlock", key=self.v3("lock/lock", name=b64(f"/lock/{self.name}"), lease=lease)["key"])
+        leader = self.v3("election/campaign", name=b64(f"/election/{self.name}"), lease=lease)["leader"]
+        self.v3("election/proclaim", leader=leader, value=b64("1"))
+        self.v3("election/resign", leader=leader)
+        self.v3("lease/revoke", ID=lease)
+
+    def recipes(self):
+        self.python(
+            "c.read_lock(name, ttl=60, wait=60).release()\n"
+            "c.write_lock(name, ttl=60, wait=60).release()\n"
+            "c.semaphore(name, 2, ttl=60, wait=60).release()\n"
+            "c.double_barrier(name, 1, ttl=60).leave()\n"
+            "with c.leader_latch(name, 'me', ttl=60) as latch: assert latch.await_leadership(wait=60)\n"
+        )
+
+    def queues(self):
+        self.python(
+            "c.put_job(name, 1); c.put_job(name, 2)\n"
+            "c.take_job(name, ttl=60, wait=60).complete()\n"
+            "assert c.count_jobs(name) == 1\n"
+        )
+
+    def compaction(self):
+        revision = self.put("compacted", "1")
+        self.cfgctl("compaction", revision)
+        status, body = self.member.server.http("/v3/kv/range", json.dumps({"key": b64("x"), "revision": revision - 1}))
+        require(status != 200 and b"compacted" in body, f"a compacted revision gave {status}: {body}")
+
+    def alarms(self):
+        self.v3("maintenance/alarm", action="ACTIVATE", memberID=str(self.member.id), alarm="NOSPACE")
+        self.every_member_refuses(self.prefix + "alarmed", "1", b"space")
+        self.cfgctl("alarm", "disarm")
+        self.put("disarmed", "1")
+
+    def schemas(self):
+        (self.clients.directory / "schema.json").write_text('{"type": "integer"}')
+        for name in ("bound", "unbound"):
+            self.cfgctl("schema", "bind", self.prefix + name, "schema.json")
+        self.cfgctl("schema", "unbind", self.prefix + "unbound")
+        self.every_member_refuses(self.prefix + "bound", "true", b"schema")
+        self.put("bound", "1")
+        self.put("unbound", "true")
+
+    def retention(self):
+        for name in ("short/", "removed/"):
+            self.cfgctl("retention", "set", self.prefix + name, "--count", 2, "--max-age", "30d")
+        self.cfgctl("retention", "remove", self.prefix + "removed/")
+        for value in "1234":
+            self.put("short/key", value)
+
+    def notifications(self):
+        receivers = {f"{self.name}-taken": Receiver(200), f"{self.name}-refused": Receiver(503)}
+        for name, receiver in receivers.items():
+            self.cfgctl("notify", "set", name, "--prefix", self.prefix + "told", "--webhook", receiver.url)
+        self.put("told", "1")
+        wait_for("the notifications", lambda: all(receiver.requests for receiver in receivers.values()))
+        wait_for("a dead letter", lambda: self.cfgctl("notify", "dead-letters", f"{self.name}-refused").stdout)
+        self.cfgctl("notify", "retry", f"{self.name}-refused", "--forget")
+        for name in receivers:
+            self.cfgctl("notify", "remove", name)
+
+    def membership(self):
+        added = change_members(self.member, "add", peerURLs=[new_url()], isLearner=True)["member"]["ID"]
+        change_members(self.member, "update", ID=added, peerURLs=[new_url()])
+        change_members(self.member, "remove", ID=added)
+
+    def rollback(self):
+        revision = self.put("undo/changed", "1")
+        self.put("undo/changed", "2")
+        self.put("undo/added", "1")
+        self.cfgctl("rollback", "--prefix", self.prefix + "undo/", "--to", revision, "--comment", "undo")
+        self.expected.update({self.prefix + "undo/changed": "1", self.prefix + "undo/added": None})
+
+    def users(self):
+        for name in (self.name, f"{self.name}-removed"):
+            self.cfgctl("role", "add", name)
+            self.cfgctl("role", "grant-permission", name, "readwrite", self.prefix, "--prefix")
+            self.cfgctl("user", "add", f"{name}:first")
+            self.cfgctl("user", "grant-role", name, name)
+        self.v3("auth/user/changepw", name=self.name, password="example")
+        self.v3("auth/role/revoke", role=name, key=b64(self.prefix), range_end=b64(self.prefix[:-1] + "0"))
+        self.v3("auth/user/revoke", name=name, role=name)
+        self.v3("auth/user/delete", name=name)
+        self.v3("auth/role/delete", role=name)
+
+    def logins(self):
+        if "root" not in self.v3("auth/user/list").get("users", []):
+            self.cfgctl("user", "add", "root:example")
+            self.cfgctl("user", "grant-role", "root", "root")
+        self.cfgctl("auth", "enable")
+        self.cfgctl("--user", f"{self.name}:example", "put", self.prefix + "own", 1)
+        refused = self.cfgctl("--user", f"{self.name}:example", "put", "/data/foreign", 1, check=False)
+        self.cfgctl("--user", "root:example", "auth", "disable")
+        require(refused.returncode == 5, f"a write without permission gave {refused}")
+        self.expected.update({self.prefix + "own": "1", "/data/foreign": None})
+
+    def zookeeper(self):
+        client, node = ZooKeeper.session(self.member.zookeeper_url), f"/{self.name}"
+        client.create(node, "1")
+        client.set(node, "2")
+        client.delete(client.create(f"{node}/item-", "1", mode=2))
+        client.create(f"{node}/ephemeral", "1", mode=1)
+        client.call(7, client.text(node) + client.acl([(29, "world", "anyone")]) + bytes(4))
+        client.call(-11, b"")
+        self.expected.update({f"/data/zk{node}": "2", f"/data/zk{node}/ephemeral": None})
+
+
+def change_members(member, action, **request):
+    """Members refuse a change until they have been connected for a while, and a learner until it has caught up."""
+    return retry(f"member {action}", lambda: member.server.v3(f"cluster/member/{action}", **request))
