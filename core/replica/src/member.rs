@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State};
+use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State, Txn};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Mutex, oneshot, watch};
@@ -34,7 +34,7 @@ use crate::raft::types::Raft;
 use crate::raft_thread::Running;
 use crate::space::LogSpace;
 use crate::stats::{Counters, InProgress};
-use crate::upgrade::UpgradeCheck;
+use crate::upgrade::{Asked, UpgradeCheck};
 use crate::wal::log::Owner;
 use crate::{MemberConfig, MemberInfo, MemberStats, MemberStatus, MembershipError};
 
@@ -167,14 +167,32 @@ impl Member {
         is_led && !command.grows() || inner.space.has_space_for(command).await
     }
 
-    /// Checks that all members can apply a command of `level`.
-    async fn check_support(&self, level: FeatureLevel) -> Result<(), ProposeError> {
+    /// Checks that the members can apply `commands`, which need `level`, and raises the store to that level if
+    /// the commands themselves do not.
+    async fn prepare_level(
+        &self,
+        level: FeatureLevel,
+        origin: Origin,
+        caller: &Caller,
+        commands: &[Command],
+    ) -> Result<(), ProposeError> {
         self.read_barrier().await.map_err(|error| match error {
             ReadError::ShuttingDown => ProposeError::ShuttingDown,
             ReadError::TooManyRequests => ProposeError::TooManyRequests,
             _ => ProposeError::NoLeader { leader_id: None },
         })?;
-        self.0.upgrade.allows(level).await
+        if commands
+            .iter()
+            .any(|command| FeatureLevel::raised_by(caller, command) == level)
+        {
+            return self.0.upgrade.allows(level, Asked::All).await;
+        }
+        // Rollbacks and disk alarms are needed in emergencies, when a member may be down.
+        self.0.upgrade.allows(level, Asked::Reachable).await?;
+        // An internal caller raises the store to their level, and the empty transaction changes nothing.
+        let raise = [Command::Txn(Txn::default())];
+        let receiver = self.0.proposer.enqueue(&Caller::internal(), &raise, origin)?;
+        self.await_outcome(receiver).await.map(drop)
     }
 
     async fn propose_one(
@@ -208,7 +226,7 @@ impl Member {
         if exceeded(&caller).is_some() {
             level.adapt(caller.to_mut());
             if let Some(needed) = exceeded(&caller) {
-                Box::pin(self.check_support(needed)).await?;
+                Box::pin(self.prepare_level(needed, origin, &caller, commands)).await?;
             }
         }
         if has_alarm || self.0.space.is_full() {

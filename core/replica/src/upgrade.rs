@@ -21,6 +21,14 @@ use crate::peer::link::Peers;
 use crate::raft::state_machine::Published;
 use crate::raft::types::MemberNode;
 
+/// The members that must confirm a level.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Asked {
+    All,
+    /// An older member that is down is excluded from the cluster until it is upgraded.
+    Reachable,
+}
+
 /// Asks the other members for the feature level that they support.
 #[derive(Clone)]
 pub(crate) struct UpgradeCheck {
@@ -33,9 +41,9 @@ pub(crate) struct UpgradeCheck {
 }
 
 impl UpgradeCheck {
-    /// Checks that the store is at `level`, or that all members support it. The caller must have passed a
+    /// Checks that the store is at `level`, or that the members support it. The caller must have passed a
     /// read barrier, so that the membership and the store's level are current.
-    pub(crate) async fn allows(&self, level: FeatureLevel) -> Result<(), ProposeError> {
+    pub(crate) async fn allows(&self, level: FeatureLevel, asked: Asked) -> Result<(), ProposeError> {
         let position = self.published.position();
         if position.state.feature_level() >= level {
             return Ok(());
@@ -43,7 +51,9 @@ impl UpgradeCheck {
         let (this, membership) = (self.clone(), position.membership);
         let checking = self.runtime.spawn(async move {
             let members = membership.membership().nodes();
-            let checks: Vec<_> = members.map(|(&id, node)| this.member(id, node, level)).collect();
+            let checks: Vec<_> = members
+                .map(|(&id, node)| this.member(id, node, level, asked))
+                .collect();
             try_join_all(checks).await.map(drop)
         });
         checking.await.unwrap_or(Err(ProposeError::ShuttingDown))
@@ -54,6 +64,7 @@ impl UpgradeCheck {
         member_id: u64,
         node: &MemberNode,
         level: FeatureLevel,
+        asked: Asked,
     ) -> Result<(), ProposeError> {
         if member_id == self.peers.own_id() {
             return Ok(());
@@ -73,6 +84,7 @@ impl UpgradeCheck {
             Ok(Some(_)) => Err(ProposeError::MemberTooOld { member_id }),
             // A member that has never started can still be started with the right version.
             _ if node.incarnation == 0 => Ok(()),
+            _ if asked == Asked::Reachable => Ok(()),
             _ => Err(ProposeError::MemberVersionUnknown { member_id }),
         }
     }

@@ -126,7 +126,14 @@ impl Command {
             Command::SetNotification(set) => set.rule.is_some(),
             Command::Tree(command) => command.grows(),
             Command::Validated(validated) => validated.command.grows(),
-            command => command.has_puts(),
+            Command::Put(_) | Command::Txn(_) | Command::Rollback(_) => self.has_puts(),
+            Command::DeleteRange(_)
+            | Command::Compact(_)
+            | Command::LeaseRevoke(_)
+            | Command::Alarm(_)
+            | Command::SetRetention(_)
+            | Command::NotificationProgress(_)
+            | Command::Auth(_) => false,
         }
     }
 

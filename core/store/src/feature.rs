@@ -3,9 +3,17 @@
 //! A store starts at the lowest level, and everything that it encodes is readable by every program that
 //! supports its level. The first command of a higher level raises the store's level permanently. A member
 //! proposes such a command only if all members support it.
+//!
+//! The matches here name every variant, so a new command or alarm does not compile until it has a level. The
+//! same holds for the rules of a snapshot in `codec/rule_kind.rs`.
 
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use crate::alarm::AlarmKind;
+use crate::auth::AuthCommand;
 use crate::caller::Caller;
-use crate::command::Command;
+use crate::command::{Command, Txn, TxnOp};
+use crate::tree::{Op, TreeCommand};
 
 /// A set of commands and encodings. Each level includes the levels below it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +21,8 @@ pub enum FeatureLevel {
     /// Keys, leases, alarms, rules and the change log.
     #[default]
     Keys = 0,
-    /// Users and roles, and the fields of a [`Caller`] that access control needs.
+    /// Users and roles, and the fields of a [`Caller`] that access control needs. Also the rollback command, the
+    /// disk alarm, the ancestors of a restored store, and the lag of its time.
     Users = 1,
     /// ZooKeeper's nodes and sessions, and jobs without history.
     Tree = 2,
@@ -27,19 +36,30 @@ impl FeatureLevel {
     pub const SUPPORTED: FeatureLevel = FeatureLevel::ALL[FeatureLevel::ALL.len() - 1];
 
     /// Returns the level that a member needs to decode and apply a command.
-    ///
-    /// A command that an older member can propose must keep its level, because that member checks nothing.
     pub fn of(caller: &Caller, command: &Command) -> FeatureLevel {
-        let needs_users = matches!(command, Command::Auth(_))
-            || caller.internal
-            || caller.auth_revision != 0
-            || caller.roles.is_some()
-            || caller.local_user.is_some();
-        match command {
-            Command::Tree(_) => FeatureLevel::Tree,
-            Command::Validated(validated) => FeatureLevel::of(caller, &validated.command),
-            _ if needs_users => FeatureLevel::Users,
-            _ => FeatureLevel::Keys,
+        of_caller(caller).max(of_command(command))
+    }
+
+    /// Returns the level to which applying a command raises the store.
+    ///
+    /// All releases must agree on this, and one has applied rollbacks and disk alarms without raising the
+    /// level. A member therefore raises it with a separate command before it proposes one of these.
+    pub fn raised_by(caller: &Caller, command: &Command) -> FeatureLevel {
+        if let Command::Validated(validated) = command {
+            FeatureLevel::raised_by(caller, &validated.command)
+        } else if matches!(command, Command::Rollback(_))
+            || matches!(command, Command::Alarm(change) if change.alarm.kind == AlarmKind::DiskFull)
+        {
+            of_caller(caller)
+        } else {
+            FeatureLevel::of(caller, command)
+        }
+    }
+
+    pub(crate) fn of_alarm(kind: AlarmKind) -> FeatureLevel {
+        match kind {
+            AlarmKind::NoSpace | AlarmKind::Corrupt => FeatureLevel::Keys,
+            AlarmKind::DiskFull => FeatureLevel::Users,
         }
     }
 
@@ -51,5 +71,123 @@ impl FeatureLevel {
             caller.auth_revision = 0;
             caller.local_user = None;
         }
+    }
+}
+
+fn of_caller(caller: &Caller) -> FeatureLevel {
+    let Caller {
+        user: _,
+        client: _,
+        address: _,
+        comment: _,
+        local_user,
+        auth_revision,
+        roles,
+        internal,
+    } = caller;
+    match *internal || *auth_revision != 0 || roles.is_some() || local_user.is_some() {
+        true => FeatureLevel::Users,
+        false => FeatureLevel::Keys,
+    }
+}
+
+fn of_command(command: &Command) -> FeatureLevel {
+    match command {
+        Command::Put(_)
+        | Command::DeleteRange(_)
+        | Command::Compact(_)
+        | Command::LeaseGrant(_)
+        | Command::LeaseRevoke(_)
+        | Command::SetSchema(_)
+        | Command::SetRetention(_)
+        | Command::SetNotification(_)
+        | Command::NotificationProgress(_) => FeatureLevel::Keys,
+        Command::Rollback(_) => FeatureLevel::Users,
+        Command::Txn(txn) => of_txn(txn),
+        Command::Alarm(change) => FeatureLevel::of_alarm(change.alarm.kind),
+        Command::Validated(validated) => of_command(&validated.command),
+        Command::Auth(command) => of_auth(command),
+        Command::Tree(command) => of_tree(command),
+    }
+}
+
+fn of_txn(txn: &Txn) -> FeatureLevel {
+    let levels = txn.success.iter().chain(&txn.failure).map(|op| match op {
+        TxnOp::Range(_) | TxnOp::Put(_) | TxnOp::DeleteRange(_) => FeatureLevel::Keys,
+        TxnOp::Txn(nested) => of_txn(nested),
+    });
+    levels.max().unwrap_or_default()
+}
+
+fn of_auth(command: &AuthCommand) -> FeatureLevel {
+    match command {
+        AuthCommand::Enable
+        | AuthCommand::Disable
+        | AuthCommand::InitTokenSecret { .. }
+        | AuthCommand::UserAdd { .. }
+        | AuthCommand::UserDelete { .. }
+        | AuthCommand::UserChangePassword { .. }
+        | AuthCommand::UserGrantRole { .. }
+        | AuthCommand::UserRevokeRole { .. }
+        | AuthCommand::RoleAdd { .. }
+        | AuthCommand::RoleDelete { .. }
+        | AuthCommand::RoleGrantPermission { .. }
+        | AuthCommand::RoleRevokePermission { .. } => FeatureLevel::Users,
+    }
+}
+
+fn of_tree(command: &TreeCommand) -> FeatureLevel {
+    let of_op = |op: &Op| match op {
+        Op::Create(_) | Op::Delete { .. } | Op::SetData { .. } | Op::SetAcl { .. } | Op::Check { .. } => {
+            FeatureLevel::Tree
+        }
+    };
+    match command {
+        TreeCommand::Write(write) => write.ops.iter().map(of_op).fold(FeatureLevel::Tree, Ord::max),
+        TreeCommand::Enable { .. }
+        | TreeCommand::SessionOpen { .. }
+        | TreeCommand::SessionMove { .. }
+        | TreeCommand::SessionClose { .. }
+        | TreeCommand::Reap { .. }
+        | TreeCommand::Import(_) => FeatureLevel::Tree,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::snapshot_level;
+    use crate::{Alarm, AlarmChange, Ancestor, Store};
+
+    #[test]
+    fn a_snapshot_has_the_level_of_its_newest_encoding() {
+        const NOW_MS: i64 = 1_800_000_000_000;
+        let level_after = |change: &dyn Fn(&mut Store)| {
+            let mut store = Store::new();
+            store.pass_time(NOW_MS);
+            change(&mut store);
+            assert_eq!(store.state().feature_level(), FeatureLevel::Keys);
+            snapshot_level(&store.state())
+        };
+        let raise = |kind| {
+            move |store: &mut Store| {
+                let alarm = Alarm { kind, member_id: 1 };
+                let change = Command::Alarm(AlarmChange { alarm, raised: true });
+                store.apply(NOW_MS, &Caller::default(), &change).unwrap();
+            }
+        };
+        let pause = |days: i64| move |store: &mut Store| store.pass_time(NOW_MS + days * 24 * 3_600_000);
+        let restore = |store: &mut Store| {
+            store.succeed(Ancestor {
+                cluster_id: 7,
+                revision: 1,
+                backup: 0,
+            });
+        };
+        assert_eq!(level_after(&raise(AlarmKind::NoSpace)), FeatureLevel::Keys);
+        assert_eq!(level_after(&pause(1)), FeatureLevel::Keys);
+        assert_eq!(level_after(&raise(AlarmKind::DiskFull)), FeatureLevel::Users);
+        assert_eq!(level_after(&pause(3)), FeatureLevel::Users);
+        assert_eq!(level_after(&restore), FeatureLevel::Users);
     }
 }

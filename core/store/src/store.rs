@@ -68,7 +68,10 @@ impl Store {
         command: &Command,
     ) -> Result<Outcome, CommandError> {
         // A command that fails also raises the level, because it is in the log that every member must decode.
-        self.state.feature_level = self.state.feature_level.max(FeatureLevel::of(caller, command));
+        self.state.feature_level = self
+            .state
+            .feature_level
+            .max(FeatureLevel::raised_by(caller, command));
         check(command, &CheckLimits::NONE)?;
         self.state.authorize(caller, command)?;
         self.check_alarms(command)?;

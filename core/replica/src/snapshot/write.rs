@@ -67,7 +67,7 @@ fn header(group_id: u64, position: &Position) -> BytesMut {
     put_membership(&position.membership, &mut membership);
     let mut out = BytesMut::with_capacity(HEADER_BYTES + membership.len());
     out.put_slice(&MAGIC);
-    out.put_u32_le(BASE_VERSION + state.feature_level() as u32);
+    out.put_u32_le(BASE_VERSION + cfgstore_store::codec::snapshot_level(state) as u32);
     out.put_u32_le(0); // checksum, set below
     out.put_u64_le((HEADER_BYTES + membership.len()) as u64);
     out.put_u64_le(group_id);

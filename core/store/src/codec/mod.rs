@@ -9,9 +9,9 @@
 //! input, and recurses no deeper than [`MAX_TXN_DEPTH`](crate::MAX_TXN_DEPTH). Checksums and framing are left
 //! to the log and file formats.
 //!
-//! Bits 4 to 7 of a caller, command kind 16 and rule kinds 7 to 11 appear only from
-//! [`FeatureLevel::Users`](crate::FeatureLevel::Users) onwards. Command kind 17, rule kinds 12 to 14 and
-//! nodes appear only from [`FeatureLevel::Tree`](crate::FeatureLevel::Tree) onwards.
+//! Bits 4 to 7 of a caller, command kinds 15 and 16, alarm kind 3 and rule kinds 5 to 11 need
+//! [`FeatureLevel::Users`](crate::FeatureLevel::Users). Command kind 17, rule kinds 12 to 14 and nodes need
+//! [`FeatureLevel::Tree`](crate::FeatureLevel::Tree).
 //!
 //! # Command
 //!
@@ -180,6 +180,7 @@ mod command;
 mod input;
 mod node;
 mod record;
+mod rule_kind;
 mod rules;
 mod tree;
 
@@ -191,6 +192,7 @@ pub use record::{
     encode_record,
 };
 
+pub use rule_kind::snapshot_level;
 pub use rules::{
     ChangeView, RuleItem, decode_change, decode_rule, encode_change, encode_rules, encode_rules_without_auth,
 };

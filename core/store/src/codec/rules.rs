@@ -6,6 +6,7 @@ use super::auth::{put_auth_status, put_role, put_user};
 use super::input::{DecodeError, DecodeReason, Input};
 use super::node::{put_acl, put_session, put_tree_header};
 use super::record::{RecordView, decode_record, encode_record};
+use super::rule_kind::{RuleKind, snapshot_level};
 use super::{FORMAT_VERSION, flags, put_bytes, put_i64, put_strings};
 use crate::auth::AuthItem;
 use crate::caller::Caller;
@@ -15,21 +16,6 @@ use crate::lineage::Ancestor;
 use crate::rules::{DeadLetter, NotificationRule, SchemaRule};
 use crate::state::State;
 use crate::tree::{Acl, Session, TreeHeader};
-
-const RULE_NUMBERS: u8 = 1;
-const RULE_RETENTION: u8 = 2;
-const RULE_SCHEMA: u8 = 3;
-const RULE_NOTIFICATION: u8 = 4;
-const RULE_LAG: u8 = 5;
-const RULE_ANCESTOR: u8 = 6;
-const RULE_FEATURE_LEVEL: u8 = 7;
-const RULE_LEASE_OWNER: u8 = 8;
-const RULE_AUTH_STATUS: u8 = 9;
-const RULE_USER: u8 = 10;
-const RULE_ROLE: u8 = 11;
-const RULE_TREE: u8 = 12;
-const RULE_SESSION: u8 = 13;
-const RULE_DELETED_NODE: u8 = 14;
 
 pub(super) fn put_caller(caller: &Caller, out: &mut Vec<u8>) {
     let texts = [
@@ -236,12 +222,14 @@ pub enum RuleItem {
 
 /// Returns a function that encodes an item from its kind and a writer of its fields, and passes it to `each`.
 fn item_encoder<E>(
+    state: &State,
     mut each: impl FnMut(&[u8]) -> Result<(), E>,
-) -> impl FnMut(u8, &WriteFields<'_>) -> Result<(), E> {
-    let mut out = Vec::new();
+) -> impl FnMut(RuleKind, &WriteFields<'_>) -> Result<(), E> {
+    let (mut out, level) = (Vec::new(), snapshot_level(state));
     move |kind, fill| {
+        debug_assert!(kind.level() <= level, "{kind:?} in a snapshot of {level:?}");
         out.clear();
-        out.extend_from_slice(&[FORMAT_VERSION, kind]);
+        out.extend_from_slice(&[FORMAT_VERSION, kind as u8]);
         fill(&mut out);
         each(&out)
     }
@@ -256,14 +244,14 @@ type WriteFields<'a> = dyn Fn(&mut Vec<u8>) + 'a;
 pub fn encode_rules<E>(state: &State, mut each: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
     // Users change rarely. At the start they keep their position, so a checkpoint need not rewrite them.
     if state.feature_level() >= FeatureLevel::Users {
-        let mut item = item_encoder(&mut each);
+        let mut item = item_encoder(state, &mut each);
         let auth = state.auth();
-        item(RULE_AUTH_STATUS, &|out| put_auth_status(auth, out))?;
+        item(RuleKind::AuthStatus, &|out| put_auth_status(auth, out))?;
         for (name, user) in auth.users() {
-            item(RULE_USER, &|out| put_user(name, user, out))?;
+            item(RuleKind::User, &|out| put_user(name, user, out))?;
         }
         for (name, role) in auth.roles() {
-            item(RULE_ROLE, &|out| put_role(name, role, out))?;
+            item(RuleKind::Role, &|out| put_role(name, role, out))?;
         }
     }
     encode_rules_without_auth(state, each)
@@ -278,8 +266,8 @@ pub fn encode_rules_without_auth<E>(
     state: &State,
     each: impl FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut item = item_encoder(each);
-    item(RULE_NUMBERS, &|out| {
+    let mut item = item_encoder(state, each);
+    item(RuleKind::Numbers, &|out| {
         let numbers = state.change_log.numbers();
         put_i64(out, numbers.time.unix_ms);
         put_i64(out, numbers.swept.0);
@@ -289,10 +277,10 @@ pub fn encode_rules_without_auth<E>(
     })?;
     let lag_ms = state.change_log.time.lag_ms;
     if lag_ms != 0 {
-        item(RULE_LAG, &|out| put_i64(out, lag_ms))?;
+        item(RuleKind::Lag, &|out| put_i64(out, lag_ms))?;
     }
     for (prefix, rule) in state.retention() {
-        item(RULE_RETENTION, &|out| {
+        item(RuleKind::Retention, &|out| {
             out.extend_from_slice(&rule.count.to_le_bytes());
             out.extend_from_slice(&rule.max_age_secs.to_le_bytes());
             put_i64(out, rule.floor_revision);
@@ -300,14 +288,14 @@ pub fn encode_rules_without_auth<E>(
         })?;
     }
     for (pattern, rule) in state.schemas() {
-        item(RULE_SCHEMA, &|out| {
+        item(RuleKind::Schema, &|out| {
             out.push(flags([rule.sealed]));
             put_bytes(out, pattern);
             put_bytes(out, &rule.schema);
         })?;
     }
     for (name, rule) in state.notifications() {
-        item(RULE_NOTIFICATION, &|out| {
+        item(RuleKind::Notification, &|out| {
             put_bytes(out, name.as_bytes());
             put_bytes(out, &rule.rule);
             put_i64(out, rule.done_through_revision);
@@ -319,35 +307,37 @@ pub fn encode_rules_without_auth<E>(
         })?;
     }
     for ancestor in state.ancestors() {
-        item(RULE_ANCESTOR, &|out| {
+        item(RuleKind::Ancestor, &|out| {
             out.extend_from_slice(&ancestor.cluster_id.to_le_bytes());
             put_i64(out, ancestor.revision);
             out.extend_from_slice(&ancestor.backup.to_le_bytes());
         })?;
     }
     if state.feature_level() > FeatureLevel::Keys {
-        item(RULE_FEATURE_LEVEL, &|out| out.push(state.feature_level() as u8))?;
+        item(RuleKind::FeatureLevel, &|out| {
+            out.push(state.feature_level() as u8)
+        })?;
     }
     for (id, roles) in state
         .leases()
         .filter_map(|lease| Some((lease.id, lease.owner()?)))
     {
-        item(RULE_LEASE_OWNER, &|out| {
+        item(RuleKind::LeaseOwner, &|out| {
             put_i64(out, id);
             put_strings(out, roles);
         })?;
     }
     if let Some(tree) = &state.tree {
-        item(RULE_TREE, &|out| put_tree_header(&tree.header(), out))?;
+        item(RuleKind::Tree, &|out| put_tree_header(&tree.header(), out))?;
         for (path, acl) in tree.deleted.iter() {
-            item(RULE_DELETED_NODE, &|out| {
+            item(RuleKind::DeletedNode, &|out| {
                 put_bytes(out, path.as_bytes());
                 put_acl(acl, out);
             })?;
         }
         for lease in state.leases() {
             if let Some(session) = lease.session() {
-                item(RULE_SESSION, &|out| put_session(lease.id, session, out))?;
+                item(RuleKind::Session, &|out| put_session(lease.id, session, out))?;
             }
         }
     }
@@ -361,8 +351,13 @@ pub fn encode_rules_without_auth<E>(
 pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
     let mut input = Input::new(input);
     input.version()?;
-    let item = match input.u8()? {
-        RULE_NUMBERS => RuleItem::Numbers {
+    let found = input.u8()?;
+    let Some(kind) = RuleKind::from_number(found) else {
+        let reason = DecodeReason::UnknownNumber { of: "rule", found };
+        return input.fail(input.offset() - 1, reason);
+    };
+    let item = match kind {
+        RuleKind::Numbers => RuleItem::Numbers {
             change_log: PruningProgress {
                 time: StoreTime {
                     unix_ms: input.i64()?,
@@ -373,8 +368,8 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             },
             schema_revision: input.i64()?,
         },
-        RULE_LAG => RuleItem::Lag(input.i64()?),
-        RULE_RETENTION => {
+        RuleKind::Lag => RuleItem::Lag(input.i64()?),
+        RuleKind::Retention => {
             let rule = Retention {
                 count: input.u32()?,
                 max_age_secs: input.u64()?,
@@ -383,14 +378,14 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             let prefix = Bytes::copy_from_slice(input.bytes()?);
             RuleItem::Retention { prefix, rule }
         }
-        RULE_SCHEMA => {
+        RuleKind::Schema => {
             let [sealed] = input.flags()?;
             let pattern = Bytes::copy_from_slice(input.bytes()?);
             let schema = Bytes::copy_from_slice(input.bytes()?);
             let rule = SchemaRule { schema, sealed };
             RuleItem::Schema { pattern, rule }
         }
-        RULE_NOTIFICATION => {
+        RuleKind::Notification => {
             let name = input.string()?;
             let mut rule = NotificationRule {
                 rule: Bytes::copy_from_slice(input.bytes()?),
@@ -403,32 +398,28 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             }
             RuleItem::Notification { name, rule }
         }
-        RULE_ANCESTOR => RuleItem::Ancestor(Ancestor {
+        RuleKind::Ancestor => RuleItem::Ancestor(Ancestor {
             cluster_id: input.u64()?,
             revision: input.i64()?,
             backup: input.u64()?,
         }),
-        RULE_FEATURE_LEVEL => RuleItem::FeatureLevel(input.one_of("feature level", &FeatureLevel::ALL)?),
-        RULE_LEASE_OWNER => RuleItem::LeaseOwner {
+        RuleKind::FeatureLevel => RuleItem::FeatureLevel(input.one_of("feature level", &FeatureLevel::ALL)?),
+        RuleKind::LeaseOwner => RuleItem::LeaseOwner {
             id: input.i64()?,
             roles: input.list(Input::string)?,
         },
-        RULE_TREE => RuleItem::Tree(input.tree_header()?),
-        RULE_DELETED_NODE => RuleItem::DeletedNode {
+        RuleKind::Tree => RuleItem::Tree(input.tree_header()?),
+        RuleKind::DeletedNode => RuleItem::DeletedNode {
             path: Bytes::copy_from_slice(input.bytes()?),
             acl: input.acl()?,
         },
-        RULE_SESSION => RuleItem::Session {
+        RuleKind::Session => RuleItem::Session {
             id: input.i64()?,
             session: input.session()?,
         },
-        RULE_AUTH_STATUS => RuleItem::Auth(input.auth_status()?),
-        RULE_USER => RuleItem::Auth(input.user()?),
-        RULE_ROLE => RuleItem::Auth(input.role()?),
-        found => {
-            let reason = DecodeReason::UnknownNumber { of: "rule", found };
-            return input.fail(input.offset() - 1, reason);
-        }
+        RuleKind::AuthStatus => RuleItem::Auth(input.auth_status()?),
+        RuleKind::User => RuleItem::Auth(input.user()?),
+        RuleKind::Role => RuleItem::Auth(input.role()?),
     };
     input.end()?;
     Ok(item)

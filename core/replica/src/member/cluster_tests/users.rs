@@ -5,7 +5,8 @@ use std::sync::Arc;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::join_server::{Join, JoinServer};
 use cfgstore_store::{
-    AuthCommand, AuthError, Caller, Command, Compact, FeatureLevel, LeaseGrant, ROOT, Secret,
+    Alarm, AlarmChange, AlarmKind, AuthCommand, AuthError, Caller, Command, Compact, FeatureLevel,
+    LeaseGrant, ROOT, Rollback, Secret,
 };
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -109,6 +110,31 @@ async fn a_member_that_restarts_alone_remembers_that_authentication_is_enabled()
     let _ = std::fs::remove_dir_all(data_dir);
 }
 
+/// Returns the command that deletes `key` again, which was created at `revision`.
+fn roll_back(key: &'static str, revision: i64) -> Command {
+    Command::Rollback(Rollback {
+        key: key.into(),
+        revision: revision - 1,
+        planned_at: revision,
+        ..Rollback::default()
+    })
+}
+
+#[tokio::test]
+async fn a_rollback_raises_the_level_while_a_member_is_down() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let (away, leader) = ((leader + 1) % 3, cluster.member(leader).clone());
+    cluster.member(away).ready().await;
+    cluster.end(away).await;
+    let created = apply(&leader, put("k", "v")).await;
+    assert_eq!(leader.state().feature_level(), FeatureLevel::Keys);
+    assert_eq!(apply(&leader, roll_back("k", created)).await, created + 1);
+    assert!(read(&leader, "k").is_none());
+    assert_eq!(leader.state().feature_level(), FeatureLevel::Users);
+    cluster.shutdown().await;
+}
+
 /// Responds like a member that knows no feature levels.
 struct OlderMember(u64);
 
@@ -132,8 +158,15 @@ async fn the_log_stays_readable_while_an_older_member_remains() {
     let member_id = member.add_member(vec![url], true).await.unwrap().id;
     tokio::spawn(Server::builder().serve_with_incoming(JoinServer::new(OlderMember(member_id)), incoming));
 
-    let refused = member.propose(Caller::default(), add_root()).await.unwrap_err();
-    assert_eq!(refused, ProposeError::MemberTooOld { member_id });
+    let alarm = Alarm {
+        kind: AlarmKind::DiskFull,
+        member_id,
+    };
+    let disk_full = Command::Alarm(AlarmChange { alarm, raised: true });
+    for command in [add_root(), roll_back("k", 1), disk_full] {
+        let refused = member.propose(Caller::internal(), command).await.unwrap_err();
+        assert_eq!(refused, ProposeError::MemberTooOld { member_id });
+    }
     let_a_lease_expire(member).await;
     assert_eq!(member.state().feature_level(), FeatureLevel::Keys);
 

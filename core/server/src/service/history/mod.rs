@@ -239,10 +239,11 @@ impl HistoryService {
         if request.key.is_empty() {
             return Err(errors::empty_key());
         }
+        let max_bytes = self.ctx.config.max_request_bytes;
         let response = self.edit(caller.clone(), request.dry_run, move |state| {
             let keys = KeyRange::new(&request.key, &request.range_end);
             auth::check(state, &caller, |access| check_edit(access, keys, request.dry_run))?;
-            edit::rollback(state, &request)
+            edit::rollback(state, &request, max_bytes)
         });
         response.await
     }

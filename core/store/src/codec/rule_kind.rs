@@ -1,0 +1,76 @@
+//! The kinds of [`RuleItem`](super::RuleItem), and the feature level that a program needs to decode each.
+
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use crate::feature::FeatureLevel;
+use crate::state::State;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RuleKind {
+    Numbers = 1,
+    Retention = 2,
+    Schema = 3,
+    Notification = 4,
+    Lag = 5,
+    Ancestor = 6,
+    FeatureLevel = 7,
+    LeaseOwner = 8,
+    AuthStatus = 9,
+    User = 10,
+    Role = 11,
+    Tree = 12,
+    Session = 13,
+    DeletedNode = 14,
+}
+
+impl RuleKind {
+    pub(super) fn from_number(number: u8) -> Option<RuleKind> {
+        use RuleKind::*;
+        let all = [
+            Numbers,
+            Retention,
+            Schema,
+            Notification,
+            Lag,
+            Ancestor,
+            FeatureLevel,
+            LeaseOwner,
+            AuthStatus,
+            User,
+            Role,
+            Tree,
+            Session,
+            DeletedNode,
+        ];
+        all.into_iter().find(|kind| *kind as u8 == number)
+    }
+
+    pub(super) fn level(self) -> FeatureLevel {
+        match self {
+            RuleKind::Numbers | RuleKind::Retention | RuleKind::Schema | RuleKind::Notification => {
+                FeatureLevel::Keys
+            }
+            RuleKind::Lag
+            | RuleKind::Ancestor
+            | RuleKind::FeatureLevel
+            | RuleKind::LeaseOwner
+            | RuleKind::AuthStatus
+            | RuleKind::User
+            | RuleKind::Role => FeatureLevel::Users,
+            RuleKind::Tree | RuleKind::Session | RuleKind::DeletedNode => FeatureLevel::Tree,
+        }
+    }
+}
+
+/// Returns the level that a program needs to read a snapshot of `state`. It can exceed the store's level,
+/// because a restore and a jump of the clock change the state without a command.
+pub fn snapshot_level(state: &State) -> FeatureLevel {
+    let lag = (state.change_log.time.lag_ms != 0).then_some(RuleKind::Lag);
+    let ancestor = state.ancestors().first().map(|_| RuleKind::Ancestor);
+    let rules = lag.into_iter().chain(ancestor).map(RuleKind::level);
+    let alarms = state
+        .alarms()
+        .iter()
+        .map(|alarm| FeatureLevel::of_alarm(alarm.kind));
+    rules.chain(alarms).fold(state.feature_level(), Ord::max)
+}
