@@ -82,6 +82,8 @@ struct State {
     copies_on_write: bool,
     /// A file that cannot be removed.
     immutable: Option<PathBuf>,
+    /// How long a write blocks its thread, as a direct write does.
+    write_time: std::time::Duration,
 }
 
 /// The disk. Clones share it.
@@ -234,6 +236,10 @@ impl SimDisk {
     /// Makes the removal of this file fail. `None` clears the fault.
     pub(crate) fn set_immutable(&self, path: Option<PathBuf>) {
         self.lock().immutable = path;
+    }
+
+    pub(crate) fn set_write_time(&self, time: std::time::Duration) {
+        self.lock().write_time = time;
     }
 
     /// Returns the disk after the process was killed. All writes are visible, but unsynced writes are still
@@ -435,7 +441,9 @@ impl DiskFile for SimFile {
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.disk.lock().write(
+        let mut state = self.disk.lock();
+        std::thread::sleep(state.write_time);
+        state.write(
             self.inode,
             Write::Bytes {
                 offset: offset as usize,

@@ -86,7 +86,7 @@ pub(crate) struct Log {
     pub(crate) spare: Option<Spare>,
     /// Initial amount of disk space that the log must leave free.
     pub(crate) reserve_bytes: u64,
-    /// How long the last commit's sync took.
+    /// How long the last commit's write and sync took.
     pub(crate) last_sync: Duration,
     builder: FrameBuilder,
 }
@@ -280,8 +280,9 @@ impl Log {
         }
         let frame = self.builder.finish(self.next_sequence, self.active.salt);
         assert_eq!(frame.len() as u64, total);
-        self.active.pages.append(frame, self.active.offset)?;
+        // A direct write waits for the disk itself, and may leave nothing to the sync.
         let started = Instant::now();
+        self.active.pages.append(frame, self.active.offset)?;
         synced(self.active.file.sync())?;
         self.last_sync = started.elapsed();
 

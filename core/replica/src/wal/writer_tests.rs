@@ -327,3 +327,13 @@ fn a_file_taken_is_not_touched_while_the_next_is_prepared() {
     }
     assert_eq!(Model::of(&open(&disk.kill()).unwrap().0).entries.len(), 10);
 }
+
+#[test]
+fn the_time_of_a_sync_includes_the_write() {
+    let disk = SimDisk::default();
+    let (mut log, _) = open(&disk).unwrap();
+    let write_time = Duration::from_millis(50);
+    disk.set_write_time(write_time);
+    commit(&disk, &mut log, &[entry(0, b"slow")]).unwrap();
+    assert!(log.last_sync >= write_time, "{:?}", log.last_sync);
+}
