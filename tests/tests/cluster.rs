@@ -116,6 +116,10 @@ fn a_rolling_restart_fails_no_read_and_loses_no_write() {
     }
     let report = load.finish();
     assert_eq!(report.failed_reads, 0, "{report:?}");
+    for index in cluster.present() {
+        let log = cluster.member(index).log();
+        assert!(!log.contains(" ERROR "), "a normal stop is no error: {log}");
+    }
 }
 
 #[test]

@@ -136,9 +136,9 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .filter
         .parse()
         .map_err(|error| format!("--log-level: {error}"))?;
-    // This target logs every rejected request as an error. The caller receives the error too and decides
-    // whether it matters.
-    let filter = filter.with_target("openraft::raft::api", LevelFilter::OFF);
+    // These modules log every rejected request as an error, also during a normal stop. The caller receives the
+    // error too and decides whether it matters.
+    let filter = filter.with_target("openraft::raft::", LevelFilter::OFF);
     let (output, is_terminal) = if logging.stdout {
         (
             BoxMakeWriter::new(std::io::stdout),
