@@ -1,5 +1,6 @@
 //! Adding, removing and replacing members, and rejecting members that must not join.
 
+use cfgstore_client::PutOptions;
 use cfgstore_tests::{Cluster, Host, Kind, Load, LoadOptions, Process, etcdctl_command, wait_until};
 
 /// Copies each new value to another key and then prints it.
@@ -80,6 +81,37 @@ fn grow_to_five_and_shrink_to_three_under_load() {
     assert_eq!(cluster.client(left).members().expect("members").len(), 3);
     let report = load.finish();
     assert_eq!(report.failed_reads, 0, "{report:?}");
+}
+
+#[test]
+fn an_agent_outlasts_the_members_in_its_settings() {
+    let mut cluster = Cluster::start(1, Kind::under_test());
+    let host = Host::new();
+    let endpoints = format!("--endpoints={}", cluster.member(0).client_url());
+    let agent = host.cfgstored(&[&endpoints]);
+    for _ in 1..3 {
+        let index = cluster.new_member();
+        cluster.join(index);
+    }
+    wait_until("the agent to learn of the new members", || {
+        let saved = std::fs::read_to_string(host.data_dir().join("last.members")).unwrap_or_default();
+        cluster.endpoints().iter().all(|url| saved.contains(url))
+    });
+    cluster.remove(0);
+    let follows = |value: &str| {
+        wait_until("the agent to forward a write", || {
+            host.client()
+                .put("k", value.to_owned(), &PutOptions::default())
+                .is_ok()
+        });
+        wait_until("PHP to read it", || {
+            host.php_code("echo cfgstore_get('k', '');") == value
+        });
+    };
+    follows("running");
+    agent.kill();
+    let _agent = host.cfgstored(&[&endpoints]);
+    follows("restarted");
 }
 
 #[test]

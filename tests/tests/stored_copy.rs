@@ -2,7 +2,7 @@
 //! status. It switches to live data when a member responds.
 
 use cfgstore_client::PutOptions;
-use cfgstore_tests::{Fpm, FpmOptions, Remote, wait_until};
+use cfgstore_tests::{Cluster, Fpm, FpmOptions, Host, Kind, Process, Remote, succeed, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -209,4 +209,59 @@ fn a_damaged_seed_is_reported_and_does_not_block_syncing() {
         .output()
         .expect("cfgstored");
     assert!(!refused.status.success(), "a member has its own data");
+}
+
+/// Prints the keys `db` and `flag` whenever they change.
+const FOLLOW: &str = "$c = new Cfgstore\\Client(timeout: 20); for ($last = ''; ; usleep(2000)) { \
+     $now = $c->get('db', '-') . ' ' . $c->get('flag', '-'); if ($now !== $last) echo $last = $now, PHP_EOL; }";
+
+#[test]
+fn an_agent_follows_a_restored_etcd_but_not_an_empty_one() {
+    let mut etcd = Cluster::start(1, Kind::Etcd);
+    let host = Host::new();
+    let backup = host.path("backup.db").display().to_string();
+    etcd.etcdctl(&["put", "db", "saved"]);
+    etcd.etcdctl(&["snapshot", "save", &backup]);
+    etcd.etcdctl(&["put", "db", "bad"]);
+    etcd.etcdctl(&["put", "flag", "bad"]);
+    let agent = host.cfgstored(&[&format!("--endpoints={}", etcd.member(0).client_url())]);
+    let php = Process::spawn(host.php().args(["-r", FOLLOW]));
+    php.line_with("bad bad");
+
+    // The first restore keeps the cluster id.
+    for (token, value) in [(etcd.token().to_owned(), "first"), ("other".to_owned(), "second")] {
+        agent.signal(libc::SIGSTOP);
+        etcd.kill(0);
+        etcd.wipe(0);
+        let member = etcd.member(0);
+        succeed(
+            etcd.etcdctl_command()
+                .args(["snapshot", "restore", &backup, "--name", member.name()])
+                .args([
+                    "--initial-cluster",
+                    &etcd.peers(),
+                    "--initial-cluster-token",
+                    &token,
+                ])
+                .args(["--initial-advertise-peer-urls", member.peer_url(), "--data-dir"])
+                .arg(member.data_dir()),
+        );
+        etcd.start_member(0);
+        etcd.wait_serving(0);
+        // The key gets the revision that it has in PHP's cache, and the store passes the agent's revision.
+        for key in ["db", "other", "other"] {
+            etcd.etcdctl(&["put", key, value]);
+        }
+        agent.signal(libc::SIGCONT);
+        php.line_with(&format!("{value} -"));
+    }
+
+    etcd.kill(0);
+    etcd.wipe(0);
+    etcd.start_member(0);
+    wait_until("the agent to refuse the empty store", || {
+        let status = host.client().agent_status().expect("the status");
+        status.is_some_and(|status| status.last_error.contains("belongs to cluster"))
+    });
+    assert_eq!(host.php_code("echo cfgstore_get('db');"), "second");
 }

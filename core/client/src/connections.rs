@@ -1,5 +1,6 @@
 //! Chooses an endpoint, connects to it and logs in, with retries.
 
+use std::borrow::Cow;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -25,7 +26,7 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);
 
 /// The endpoint that was tried last, and the reason why it could not be used.
-type LastError<'a> = Option<(&'a Endpoint, io::Error)>;
+type LastError = Option<(Endpoint, io::Error)>;
 
 /// The endpoints of a client and its connection to one of them.
 pub(crate) struct Connections {
@@ -102,8 +103,20 @@ impl Connections {
         self
     }
 
-    pub fn endpoints(&self) -> &[Endpoint] {
-        &self.endpoints
+    /// Returns the configured endpoints, followed by the other members that a pinned cluster has listed.
+    pub fn endpoints(&self) -> Cow<'_, [Endpoint]> {
+        let mut endpoints = Cow::Borrowed(&self.endpoints[..]);
+        for member in self
+            .cluster
+            .iter()
+            .flat_map(ClusterPin::members)
+            .map(Endpoint::Tcp)
+        {
+            if !endpoints.contains(&member) {
+                endpoints.to_mut().push(member);
+            }
+        }
+        endpoints
     }
 
     /// Returns the shared connection with the current token, after reconnecting or logging in if necessary.
@@ -179,7 +192,8 @@ impl Connections {
 
     /// Prefers the next endpoint if this one is preferred.
     fn avoid(&self, endpoint: &Endpoint) {
-        if self.endpoints[self.preferred.load(Ordering::Relaxed) % self.endpoints.len()] == *endpoint {
+        let endpoints = self.endpoints();
+        if endpoints[self.preferred.load(Ordering::Relaxed) % endpoints.len()] == *endpoint {
             self.preferred.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -212,12 +226,13 @@ impl Connections {
     }
 
     /// Tries each endpoint once. The outer error is permanent, and the inner one may pass.
-    async fn try_each(&self, deadline: Instant) -> Result<std::result::Result<Connection, LastError<'_>>> {
+    async fn try_each(&self, deadline: Instant) -> Result<std::result::Result<Connection, LastError>> {
         let mut last = None;
         let mut failed_handshakes = 0;
         let first = self.preferred.load(Ordering::Relaxed);
-        for index in first..first + self.endpoints.len() {
-            let endpoint = &self.endpoints[index % self.endpoints.len()];
+        let endpoints = self.endpoints();
+        for index in first..first + endpoints.len() {
+            let endpoint = &endpoints[index % endpoints.len()];
             let error = match self.open(endpoint, deadline).await {
                 Ok(connection) => return Ok(Ok(connection)),
                 Err(error) => error,
@@ -228,14 +243,14 @@ impl Connections {
             // One member with a bad certificate must not keep the client from using the others.
             if let Some(cause) = HandshakeError::find(&error) {
                 failed_handshakes += 1;
-                if failed_handshakes == self.endpoints.len() {
+                if failed_handshakes == endpoints.len() {
                     return Err(Error::new(
                         ErrorKind::Tls,
                         format!("cannot connect to {endpoint}: {cause}"),
                     ));
                 }
             }
-            last = Some((endpoint, error));
+            last = Some((endpoint.clone(), error));
             self.avoid(endpoint);
         }
         Ok(Err(last))
@@ -278,7 +293,7 @@ impl Connections {
             return Ok(connection);
         };
         // Leave time to try another member if this one hangs.
-        let limit = if self.endpoints.len() > 1 {
+        let limit = if self.endpoints().len() > 1 {
             remaining / 2
         } else {
             remaining
@@ -293,13 +308,13 @@ impl Connections {
         Ok(connection.with_token(token))
     }
 
-    fn unreachable(&self, tried: &str, last: LastError<'_>) -> Error {
+    fn unreachable(&self, tried: &str, last: LastError) -> Error {
         if let Some(error) = last.as_ref().and_then(|(_, error)| cause::<Error>(error)) {
             return error.clone();
         }
-        let named: Vec<String> = self.endpoints.iter().map(Endpoint::to_string).collect();
+        let named: Vec<String> = self.endpoints().iter().map(Endpoint::to_string).collect();
         let cause = match last {
-            Some((endpoint, error)) if self.endpoints.len() > 1 => format!(" (last, {endpoint}: {error})"),
+            Some((endpoint, error)) if named.len() > 1 => format!(" (last, {endpoint}: {error})"),
             Some((_, error)) => format!(": {error}"),
             None => String::new(),
         };

@@ -197,6 +197,11 @@ impl HostPaths {
         self.data_dir.join("last.rights")
     }
 
+    /// The addresses of the members that an agent last received.
+    pub fn last_members(&self) -> PathBuf {
+        self.data_dir.join("last.members")
+    }
+
     /// Log file that receives the stderr of an autostarted `cfgstored`.
     pub fn log(&self) -> PathBuf {
         self.data_dir.join("cfgstored.log")

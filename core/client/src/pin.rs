@@ -7,13 +7,17 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::auth_client::AuthClient;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
+use cfgstore_proto::mvccpb::KeyValue;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
+use crate::address::MemberAddress;
 use crate::call::{Call, on};
 use crate::connection::Connection;
+use crate::endpoint::Endpoint;
 use crate::error::ErrorKind;
 use crate::fork::SocketFd;
+use crate::{Client, etcd, listed_members};
 
 /// Metadata key of the `MemberList` response that lists the cluster's ancestors: the clusters from whose
 /// backups it was restored. The value is a comma-separated list of hexadecimal ids.
@@ -23,8 +27,10 @@ pub const ANCESTORS_HEADER: &str = "cfgstore-ancestors";
 ///
 /// Revisions of different clusters are unrelated, so a copy of one cluster must not receive changes from
 /// another at the same addresses. The cluster id of every connection is checked before use. The pin moves
-/// only to a cluster that lists the pinned one as an ancestor. It never moves back, and connections to the
-/// old cluster are closed.
+/// only to a cluster that was restored from a backup of the pinned one. It never moves back, and connections
+/// to the old cluster are closed.
+///
+/// The clients also use the members that the cluster lists, so they outlast the replacement of all others.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterPin(Arc<Mutex<Pinned>>);
 
@@ -34,13 +40,21 @@ struct Pinned {
     id: u64,
     /// Sockets connected to members of the pinned cluster.
     sockets: Vec<Weak<SocketFd>>,
+    /// The addresses in the newest member list.
+    members: Vec<MemberAddress>,
+    /// See [`ClusterPin::set_oldest_key`].
+    oldest_key: Option<KeyValue>,
+    /// The clusters from which the pin has moved away.
+    left: Vec<u64>,
 }
 
 impl ClusterPin {
     /// Pins the cluster `id`, or the first cluster reached if `id` is 0.
     pub fn new(id: u64) -> ClusterPin {
-        let sockets = Vec::new();
-        ClusterPin(Arc::new(Mutex::new(Pinned { id, sockets })))
+        ClusterPin(Arc::new(Mutex::new(Pinned {
+            id,
+            ..Pinned::default()
+        })))
     }
 
     /// Returns the pinned cluster id, or 0 if no cluster is known yet.
@@ -56,6 +70,21 @@ impl ClusterPin {
         }
     }
 
+    /// Returns the addresses that the cluster has listed. It is empty if the members are reached through a proxy.
+    pub fn members(&self) -> Vec<MemberAddress> {
+        self.pinned().members.clone()
+    }
+
+    /// Sets the addresses that are used until a member sends its list.
+    pub fn set_members(&self, members: Vec<MemberAddress>) {
+        self.pinned().members = members;
+    }
+
+    /// Sets the pinned cluster's oldest key. etcd names no ancestors, so a restored one is recognised by it.
+    pub fn set_oldest_key(&self, oldest: Option<KeyValue>) {
+        self.pinned().oldest_key = oldest;
+    }
+
     fn pinned(&self) -> MutexGuard<'_, Pinned> {
         self.0.lock().ignore_poison()
     }
@@ -67,9 +96,24 @@ impl ClusterPin {
             .member_list(request)
             .await
             .map_err(|status| list_failed(connection, &status))?;
-        let ancestors = ancestors(response.metadata());
-        let found = response.into_inner().header.map_or(0, |header| header.cluster_id);
-        self.accept(found, &ancestors, connection.socket())
+        let mut ancestors = ancestors(response.metadata());
+        let list = response.into_inner();
+        let (found, known) = (list.header.map_or(0, |header| header.cluster_id), self.id());
+        if known != 0 && known != found && !ancestors.contains(&known) {
+            let oldest = self.pinned().oldest_key.clone();
+            if let Some(oldest) = oldest
+                && etcd::is_restored(connection, &oldest).await.unwrap_or(false)
+            {
+                ancestors.push(known);
+            }
+        }
+        self.accept(found, &ancestors, connection.socket())?;
+        if let Endpoint::Tcp(reached) = connection.endpoint()
+            && let Some(members) = listed_members::usable(reached, &list.members)
+        {
+            self.set_members(members);
+        }
+        Ok(())
     }
 
     /// Fails if a server that has refused the client belongs to another cluster. Such a refusal is not a
@@ -99,7 +143,7 @@ impl ClusterPin {
         let mut pinned = self.pinned();
         let known = pinned.id;
         if known != found {
-            if known != 0 && !ancestors.contains(&known) {
+            if known != 0 && (!ancestors.contains(&known) || pinned.left.contains(&found)) {
                 return Err(io::Error::other(format!(
                     "it belongs to cluster {found:016x}, which was not restored from a backup of cluster \
                      {known:016x}, of which this host has a copy; use the members of the original cluster, \
@@ -107,13 +151,32 @@ impl ClusterPin {
                 )));
             }
             pinned.id = found;
+            if known != 0 {
+                pinned.left.push(known);
+                pinned.members.clear();
+                pinned.oldest_key = None;
+            }
             for old in pinned.sockets.drain(..).filter_map(|old| old.upgrade()) {
                 old.shut_down();
             }
         }
-        pinned.sockets.retain(|socket| socket.strong_count() > 0);
-        pinned.sockets.push(Arc::downgrade(socket));
+        let socket = Arc::downgrade(socket);
+        pinned
+            .sockets
+            .retain(|other| other.strong_count() > 0 && !other.ptr_eq(&socket));
+        pinned.sockets.push(socket);
         Ok(())
+    }
+
+    /// Asks a member for the current member list, through a client that is pinned to this cluster.
+    pub async fn update_members(&self, client: &Client) -> io::Result<()> {
+        let deadline = client.deadline();
+        let connection = client
+            .connections()
+            .shared(deadline)
+            .await
+            .map_err(io::Error::other)?;
+        tokio::time::timeout_at(deadline, self.check(&connection)).await?
     }
 }
 
@@ -175,6 +238,7 @@ mod tests {
         );
         // A member of the old cluster is now rejected.
         pin.accept(1, &[], &old).unwrap_err();
+        pin.accept(1, &[3], &old).unwrap_err();
         assert_eq!(pin.id(), 3);
         let still_open = new_end.read(&mut [0]).unwrap_err();
         assert_eq!(still_open.kind(), io::ErrorKind::WouldBlock);

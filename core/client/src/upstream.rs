@@ -47,8 +47,9 @@ pub struct Forwarder {
 }
 
 struct Shared {
-    /// Time to find a member and to log in.
+    /// Time to connect to one member.
     connect_timeout: Duration,
+    login_timeout: Duration,
     calls: Connections,
     /// Streams use a separate connection, so that slow readers cannot starve unary calls.
     streams: Connections,
@@ -70,7 +71,8 @@ impl Forwarder {
         };
         Forwarder {
             shared: Arc::new(Shared {
-                connect_timeout: options.connect_timeout * calls.endpoints().len() as u32 + login_timeout,
+                connect_timeout: options.connect_timeout,
+                login_timeout,
                 streams: connections().with_login_of(&calls),
                 calls,
             }),
@@ -164,7 +166,8 @@ impl Forwarder {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.shared.connect_timeout
+        let members = self.shared.calls.endpoints().len() as u32;
+        Instant::now() + self.shared.connect_timeout * members + self.shared.login_timeout
     }
 }
 

@@ -44,6 +44,8 @@ pub struct Watch {
     /// If set, these ranges are watched instead of `span`.
     ranges: Option<Ranges>,
     with_previous: bool,
+    /// See [`Watch::verify_continuity`].
+    verifies_continuity: bool,
     what: String,
     /// The trace in which the watch was created. Only the first opening belongs to it.
     trace: Option<TraceContext>,
@@ -113,6 +115,7 @@ impl Watch {
             span,
             ranges: None,
             with_previous: options.with_previous,
+            verifies_continuity: false,
             what: format!("watch of {}", printable(&options.start)),
             trace: trace::current(),
             next_revision: options.from_revision,
@@ -155,6 +158,15 @@ impl Watch {
         watch.span.key = first_key.clone();
         watch.ranges = Some(ranges);
         Ok(watch)
+    }
+
+    /// Makes the watch fail with [`ErrorKind::Compacted`] where etcd may lose changes without an error.
+    ///
+    /// That is so after a reconnect, because a restored etcd keeps its cluster id and may have passed the
+    /// watch's revision again. Releases before 3.4.34 and 3.5.16 also drop a deletion at the compacted
+    /// revision, which a watch of all keys sees as a revision without events.
+    pub fn verify_continuity(&mut self) {
+        self.verifies_continuity = true;
     }
 
     /// Returns the changes of the next revision. This method is cancel-safe.
@@ -435,6 +447,13 @@ impl Watch {
         }
         let header = response.header.unwrap_or_default();
         let current = header.revision;
+        if self.verifies_continuity && self.may_have_missed_changes(&response) {
+            let message = format!(
+                "{} may have missed changes at revision {} of etcd; the current state must be read again",
+                self.what, self.next_revision
+            );
+            return self.fail(Error::new(ErrorKind::Compacted, message));
+        }
         if response.created {
             let now = StoreRevision {
                 cluster_id: header.cluster_id,
@@ -463,6 +482,14 @@ impl Watch {
             self.handle_events(response.events);
         }
         self.reached = self.reached.max(current);
+    }
+
+    fn may_have_missed_changes(&self, response: &pb::WatchResponse) -> bool {
+        if response.created {
+            return self.times_opened > 0;
+        }
+        let is_of_all_keys = self.ranges.is_none() && self.span.key == "\0" && self.span.range_end == "\0";
+        is_of_all_keys && events::skips_a_revision(self.next_revision, response)
     }
 
     fn handle_events(&mut self, events: Vec<cfgstore_proto::mvccpb::Event>) {

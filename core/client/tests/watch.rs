@@ -281,6 +281,37 @@ fn with_cluster_id(cluster_id: u64, response: WatchResult) -> WatchResult {
 }
 
 #[test]
+fn a_watch_that_verifies_continuity_fails_at_a_missing_revision_and_at_a_reconnect() {
+    let gaps = [
+        vec![events(&[("a", 13)])],
+        vec![events(&[("a", 12), ("a", 14)])],
+        vec![progress(12)],
+        Vec::new(),
+    ];
+    for gap in gaps {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Scripted::start(&socket_in(&dir));
+        let is_reconnect = gap.is_empty();
+        let complete = [created(10), progress(10), events(&[("a", 11), ("b", 11)])];
+        server.on_watch(complete.into_iter().chain(gap).collect());
+        server.on_watch(vec![created(12), events(&[("a", 12)])]);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.unwrap().block_on(async {
+            let client = cfgstore_client::Client::new(Options {
+                address: Address::Unix(server.path().to_owned()),
+                ..Options::default()
+            });
+            let mut watch = client.unwrap().watch(WatchOptions::prefix("")).unwrap();
+            watch.verify_continuity();
+            assert_eq!(watch.next().await.unwrap().changes.len(), 2);
+            let error = watch.next().await.unwrap_err();
+            assert_eq!(error.kind, ErrorKind::Compacted, "{error}");
+        });
+        assert_eq!(server.seen().len(), 1 + usize::from(is_reconnect));
+    }
+}
+
+#[test]
 fn a_watch_fails_when_the_store_is_replaced() {
     for mode in MODES {
         let dir = tempfile::tempdir().unwrap();

@@ -11,6 +11,7 @@ mod scope;
 mod slots;
 mod store;
 mod value;
+mod version;
 
 pub use registry::Registry;
 pub use scope::{Found, Scope};

@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use super::slots::{Slot, Slots};
 use super::value::Value;
+use super::version::Version;
 use super::{Store, path};
 use crate::engine::convert::{Map, convert};
 use crate::engine::zval::{self, Shared};
@@ -170,12 +171,9 @@ impl Scope {
     /// Makes the slot of a key current. The value is decoded only if it has changed.
     fn update_slot(&self, key: &[u8], entry: Option<&Entry>) -> Result<Ref<'_, Slot>> {
         let hash = zval::hash(key);
-        let version = (
-            self.store.cluster_id(),
-            entry.map_or(0, |entry| entry.mod_revision),
-        );
+        let (cluster_id, base) = (self.store.cluster_id(), self.store.base());
         let find = || Ref::filter_map(self.slots.borrow(), |slots| slots.get(key, hash)).ok();
-        if let Some(slot) = find().filter(|slot| slot.version == version) {
+        if let Some(slot) = find().filter(|slot| slot.version.is_of(cluster_id, base, entry)) {
             slot.view.set(self.store.view());
             return Ok(slot);
         }
@@ -190,6 +188,7 @@ impl Scope {
             self.has_request_values.set(true);
             globals().registry.has_request_values.set(true);
         }
+        let version = Version::new(cluster_id, base, entry);
         self.slots
             .borrow_mut()
             .set(key, hash, self.store.view(), version, value);

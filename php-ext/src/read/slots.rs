@@ -9,15 +9,13 @@ use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 
 use super::value::Value;
+use super::version::Version;
 use crate::engine::zval;
 
 const MIN_BUCKETS: usize = 16;
 /// Outdated slots are not pruned below this number of slots.
 const MIN_PRUNE_AT: usize = 1024;
 const WORD: usize = size_of::<usize>();
-
-/// Identifies a value: the cluster id, and the revision of the last change (0 if the key is absent).
-pub type Version = (u64, i64);
 
 /// The cached state of one key.
 pub struct Slot {

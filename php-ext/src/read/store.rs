@@ -42,6 +42,8 @@ struct View {
     number: u64,
     revision: i64,
     cluster_id: u64,
+    /// Identifies the mirror and the base generation.
+    base: u64,
     check_at_ms: u64,
     stale_ms: u64,
 }
@@ -100,6 +102,10 @@ impl Store {
 
     pub fn cluster_id(&self) -> u64 {
         self.view.get().cluster_id
+    }
+
+    pub fn base(&self) -> u64 {
+        self.view.get().base
     }
 
     /// Moves to the newest snapshot unless the view is fixed. Signal handlers and tracers may run.
@@ -204,6 +210,7 @@ impl Store {
             number: newest.number,
             revision: newest.revision,
             cluster_id: newest.cluster_id,
+            base: snapshot.mirror_id() ^ snapshot.base_generation(),
             check_at_ms: newest.check_at_ms,
             stale_ms: newest.stale_ms,
         });

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use cfgstore_proto::etcdserverpb::WatchResponse;
 use cfgstore_proto::mvccpb;
 use cfgstore_proto::mvccpb::event::EventType;
 use prost::Message as _;
@@ -119,6 +120,22 @@ fn change(event: mvccpb::Event, keyspace: &Keyspace) -> Option<Change> {
         create_revision: if is_put { kv.create_revision } else { 0 },
         lease: if is_put { kv.lease } else { 0 },
     })
+}
+
+/// Returns whether a response passes a revision from `next` onwards without an event of it.
+pub(super) fn skips_a_revision(mut next: i64, response: &WatchResponse) -> bool {
+    if response.events.is_empty() {
+        return response.header.is_some_and(|progress| progress.revision >= next);
+    }
+    response
+        .events
+        .iter()
+        .filter_map(|event| event.kv.as_ref())
+        .any(|kv| {
+            let is_skipped = kv.mod_revision > next;
+            next = next.max(kv.mod_revision + 1);
+            is_skipped
+        })
 }
 
 #[cfg(test)]

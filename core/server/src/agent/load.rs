@@ -59,6 +59,9 @@ pub(super) async fn load(
         true => client.watch(WatchOptions::prefix("").with_reserved())?,
         false => client.watch_ranges(pages.unread.clone().into(), catch_up.clone())?,
     };
+    if client.is_etcd().await? {
+        watch.verify_continuity();
+    }
     // Open the watch before requesting the first page, so that no change is missed.
     watch.opened().await?;
     let mut limit = FIRST_PAGE_KEYS;

@@ -4,12 +4,13 @@
 //!   processes.
 //! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
+//! - [`members`] follows the member list.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
 //! - [`monitor`] reports its health and metrics, and [`reporter`] sends its revision to a member.
 //!
 //! The mirror never mixes revisions of two stores. The agent checks the cluster id of every connection and
-//! treats members of another cluster as unreachable. Only a cluster that lists the current one among its
-//! ancestors can replace it, and the agent then reloads the whole store. A seed does not bind the agent to
+//! treats members of another cluster as unreachable. Only a cluster that was restored from a backup of the
+//! current one can replace it, and the agent then reloads the whole store. A seed does not bind the agent to
 //! any cluster.
 
 mod backlog;
@@ -20,12 +21,14 @@ mod give_up;
 mod holds;
 mod load;
 mod lock_keys;
+mod members;
 mod monitor;
 mod proxy;
 mod remote_source;
 mod reporter;
 mod rights;
 mod services;
+mod small_file;
 mod stored_copy;
 
 use std::path::{Path, PathBuf};

@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch};
 use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
+use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
 use tokio::runtime::{Handle, Runtime};
@@ -30,6 +31,7 @@ use super::backlog::{Backlog, publish_changes, publish_copy};
 use super::change_lag::ChangeLag;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
+use super::members::MemberList;
 use super::monitor::Upstream;
 use super::reporter::{Reporter, Reporting};
 use super::rights::{self, Standing};
@@ -105,6 +107,7 @@ pub(super) async fn start(
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
     let (roles, rights_path) = (rules.roles(), config.paths().last_rights());
     let client = config.client(&shared.cluster)?;
+    let members = MemberList::load(config, &shared.cluster);
     let for_reports = (client.clone(), shared.clone());
     let new_source = move |mirrors: &mut Mirrors| {
         if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
@@ -123,6 +126,7 @@ pub(super) async fn start(
         });
         let standing = shared.standing.subscribe();
         tokio::spawn(rights::follow(client.clone(), roles, shared.standing.clone()));
+        tokio::spawn(members.follow(client.clone(), standing.clone()));
         RemoteSource {
             phase: Phase::due(),
             fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
@@ -133,6 +137,7 @@ pub(super) async fn start(
             rights_path,
             is_paused: true,
             earlier_connections: 0,
+            searched_generation: None,
             change_lag: ChangeLag::new(),
             client,
             stored,
@@ -185,6 +190,8 @@ struct RemoteSource {
     is_paused: bool,
     /// How often the watches before the current one were opened.
     earlier_connections: u64,
+    /// The generation whose oldest key the pin has.
+    searched_generation: Option<u64>,
     change_lag: ChangeLag,
     client: Client,
     stored: StoredCopies,
@@ -506,7 +513,28 @@ impl RemoteSource {
         }
     }
 
-    fn report_failure(&self, reason: String, mirrors: &Mirrors) {
+    /// Lets the pin recognise a restored etcd. This reads all keys, so it waits until the members are lost.
+    fn offer_oldest_key(&mut self, mirrors: &Mirrors) {
+        let Some(copy) = mirrors.main.current() else {
+            return;
+        };
+        if self.searched_generation.replace(copy.generation()) == Some(copy.generation())
+            || copy.cluster_id() != self.shared.cluster.id()
+        {
+            return;
+        }
+        let oldest = copy.iter().flatten().min_by_key(|entry| entry.create_revision);
+        self.shared.cluster.set_oldest_key(oldest.map(|entry| KeyValue {
+            key: Bytes::copy_from_slice(entry.key),
+            value: Bytes::copy_from_slice(entry.value),
+            create_revision: entry.create_revision,
+            version: entry.version,
+            ..KeyValue::default()
+        }));
+    }
+
+    fn report_failure(&mut self, reason: String, mirrors: &Mirrors) {
+        self.offer_oldest_key(mirrors);
         match &*self.shared.sync_state.borrow() {
             SyncState::Failed(previous) if *previous == reason => return,
             SyncState::Failed(_) => tracing::debug!(%reason, "the mirror does not follow the members yet"),

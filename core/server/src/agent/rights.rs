@@ -1,8 +1,6 @@
 //! Follows what the agent and the roles of its rules may read.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,13 +119,8 @@ pub(super) fn load(path: &Path) -> Rights {
 /// Replaces the saved rights. After a failure, the old ones do not remain.
 pub(super) fn save(path: &Path, rights: &Rights) -> io::Result<()> {
     let message = to_wire(rights).encode_to_vec();
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(&[&crc32c::crc32c(&message).to_le_bytes(), &message[..]].concat())?;
-    file.sync_all()?;
-    File::open(path.with_file_name("."))?.sync_all()
+    super::small_file::replace(
+        path,
+        &[&crc32c::crc32c(&message).to_le_bytes(), &message[..]].concat(),
+    )
 }

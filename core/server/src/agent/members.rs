@@ -1,0 +1,82 @@
+//! Follows the member list, and remembers it for the agent's next start.
+//!
+//! The file has two lines of URLs: the agent's endpoints, and the members that they led to.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cfgstore_client::{Address, Client, ClusterPin, MemberAddress};
+use tokio::sync::watch;
+
+use super::AgentConfig;
+use super::rights::Standing;
+
+/// A new member must be known before the last old one is removed.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+pub(super) struct MemberList {
+    cluster: ClusterPin,
+    path: PathBuf,
+    /// The first line of the file. Other endpoints make the saved members obsolete.
+    heading: String,
+    saved: Vec<MemberAddress>,
+}
+
+impl MemberList {
+    /// Gives the saved members to the clients of `cluster`.
+    pub fn load(config: &AgentConfig, cluster: &ClusterPin) -> MemberList {
+        let (path, heading) = (
+            config.paths().last_members(),
+            config.upstream.urls().join(",") + "\n",
+        );
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        let saved = text
+            .strip_prefix(&heading)
+            // A line without its end was cut off, and its last address may be another one.
+            .and_then(|urls| urls.strip_suffix('\n'))
+            .and_then(|urls| AgentConfig::parse_members(urls).ok())
+            .unwrap_or_default();
+        cluster.set_members(saved.clone());
+        MemberList {
+            cluster: cluster.clone(),
+            path,
+            heading,
+            saved,
+        }
+    }
+
+    /// Keeps the list and the file current, for as long as `standing` has a sender.
+    pub async fn follow(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
+        // Without this condition, a refused agent would cause further logins.
+        while standing
+            .wait_for(|now| matches!(now, Standing::Admitted(_)))
+            .await
+            .is_ok()
+        {
+            if !self.cluster.members().is_empty()
+                && let Err(error) = self.cluster.update_members(&client).await
+            {
+                tracing::debug!(%error, "the member list was not updated");
+            }
+            self.save(self.cluster.members());
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    fn save(&mut self, members: Vec<MemberAddress>) {
+        if members == self.saved {
+            return;
+        }
+        let urls = Address::Members(members.clone()).urls().join(",");
+        tracing::info!(
+            members = urls,
+            "the agent uses these members besides its endpoints"
+        );
+        if let Err(error) =
+            super::small_file::replace(&self.path, format!("{}{urls}\n", self.heading).as_bytes())
+        {
+            tracing::warn!(%error, "the member list was not saved, so a restarted agent knows only its endpoints");
+        }
+        self.saved = members;
+    }
+}
