@@ -115,6 +115,12 @@ fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(),
 }
 
 fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<(), Failure> {
+    if restore.mark_compacted != (restore.bump_revision > 0) {
+        return Err(Failure::invalid(
+            "--mark-compacted and a --bump-revision above 0 work only together: give both or neither"
+                .to_owned(),
+        ));
+    }
     let mut config = MemberConfig::new(data_dir);
     config.name = restore.name.clone();
     if let Some(list) = &restore.initial_cluster {
@@ -136,6 +142,13 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         };
     }
     let mut loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
+    loaded
+        .store
+        .bump_revision(restore.bump_revision)
+        .map_err(|error| Failure::invalid(format!("--bump-revision is too large: {error}")))?;
+    // Members with different amounts have different states, so they must refuse each other. The file's digest
+    // has 32 bits.
+    loaded.source.backup ^= restore.bump_revision.rotate_left(32);
     loaded.store.succeed(loaded.source);
     let member = cfgstore_replica::restore(&config, &loaded.store)
         .map_err(|error| Failure::invalid(error.to_string()))?;

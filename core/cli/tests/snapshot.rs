@@ -271,3 +271,74 @@ fn restore_prints_the_cluster_id_that_clients_see() {
     assert_eq!(printed["cluster_id"], status["cluster_id"]);
     assert_ne!(printed["cluster_id"], printed["group_id"]);
 }
+
+#[test]
+fn a_bumped_revision_makes_a_resumed_watch_fail() {
+    // An empty store has no record, which the stored state must still express.
+    for values in [&["1", "2"][..], &[]] {
+        let source = Server::cfgstored();
+        for value in values {
+            source.ok(&["put", "k", value]);
+        }
+        let saved = values.len() + 1;
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().to_str().unwrap().to_owned();
+        let file = format!("{root}/backup.db");
+        source.ok(&["snapshot", "save", &file]);
+        let restore = |name: &str, flags: &str| {
+            let cluster = "--initial-cluster default=http://127.0.0.1:1";
+            let line = format!("snapshot restore {file} --json --data-dir {root}/{name} {flags}");
+            let line = if name == "store" {
+                line
+            } else {
+                format!("{line} {cluster}")
+            };
+            source.run(&line.split(' ').collect::<Vec<_>>())
+        };
+        for flags in [
+            "--bump-revision 5",
+            "--mark-compacted",
+            "--bump-revision 5 --mark-compacted=false",
+            "--bump-revision 9223372036854775807 --mark-compacted",
+        ] {
+            assert_eq!(restore("store", flags).status.code(), Some(2), "{flags}");
+        }
+        let cluster_id = |name, amount| {
+            let output = restore(name, &format!("--bump-revision {amount} --mark-compacted"));
+            assert!(output.status.success(), "{output:?}");
+            json(&String::from_utf8_lossy(&output.stdout))["cluster_id"].clone()
+        };
+        assert_eq!(cluster_id("a", 5), cluster_id("b", 5));
+        assert_ne!(cluster_id("c", 5), cluster_id("d", 6));
+        fs::create_dir_all(format!("{root}/store/lost+found")).unwrap();
+        cluster_id("store", 1000);
+
+        let mut restored = Server::cfgstored_in(dir, &free_url());
+        let again = format!("{root}/again.db");
+        restored.ok(&["snapshot", "save", &again]);
+        let copy = restored.ok(&[
+            "snapshot",
+            "restore",
+            &again,
+            "--json",
+            "--data-dir",
+            &format!("{root}/copy"),
+        ]);
+        assert_eq!(json(&copy)["revision"], saved + 1000);
+        restored.ok(&["put", "new", "3"]);
+        restored.restart_cfgstored();
+        let got = json(&restored.etcdctl(&["get", "--prefix", "", "-w", "json"]));
+        let revisions: Vec<_> = got["kvs"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|kv| kv["mod_revision"].clone())
+            .collect();
+        let kept = (!values.is_empty()).then_some(saved);
+        assert_eq!(revisions, Vec::from_iter(kept.into_iter().chain([saved + 1001])));
+        let resumed = (saved + 5).to_string();
+        let (_, message) =
+            restored.fails(&["watch", "new", "--from-revision", &resumed, "--max-changes", "1"]);
+        assert!(message.contains("compacted"), "{message}");
+    }
+}

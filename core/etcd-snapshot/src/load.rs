@@ -384,6 +384,10 @@ impl SnapshotFile {
         })?;
         self.bolt.walk(bucket, |entry| {
             let (revision, tombstone) = self.revision(&entry)?;
+            // etcd's `--bump-revision` leaves an empty record. The compact revision has the same number.
+            if entry.value.is_empty() {
+                return Ok(());
+            }
             let kv = KeyValue::decode(entry.value).ok_or_else(|| {
                 let fault = format!("the record of revision {} cannot be read", revision.main);
                 self.content_error(fault)
@@ -519,4 +523,50 @@ fn matches_trailer(file: &File, content_bytes: u64) -> std::io::Result<bool> {
     let mut trailer = [0; TRAILER_BYTES as usize];
     file.read_exact_at(&mut trailer, content_bytes)?;
     Ok(hash.finalize().as_slice() == trailer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bolt::write::{Layout, Pages, Tree};
+    use crate::content::encode_revision_key;
+
+    /// Writes what etcd has after a restore with `--bump-revision 1000` of a store with one put.
+    fn write_bumped(mut pages: Pages<'_>) -> std::io::Result<Layout> {
+        let revision_key = |main| {
+            let mut key = Vec::new();
+            encode_revision_key(Revision { main, sub: 0 }, false, &mut key);
+            key
+        };
+        let mut put = Vec::new();
+        let kv = KeyValue {
+            key: b"k",
+            create_revision: 2,
+            mod_revision: 2,
+            version: 1,
+            ..KeyValue::default()
+        };
+        kv.encode(&mut put);
+        let mut records = Tree::new();
+        records.push(&mut pages, &revision_key(2), &put)?;
+        records.push(&mut pages, &revision_key(1002), b"")?;
+        let records = records.finish(&mut pages)?;
+        let mut meta = Tree::new();
+        meta.push(&mut pages, META_SCHEDULED_COMPACTION, &revision_key(1002))?;
+        let meta = meta.finish(&mut pages)?;
+        pages.finish(&[(BUCKET_KEY, records), (BUCKET_META, meta)])
+    }
+
+    #[test]
+    fn the_empty_record_of_a_bump_by_etcd_is_no_key() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        let layout = write_bumped(Pages::counted()).unwrap();
+        write_bumped(Pages::written(&mut file, &layout).unwrap()).unwrap();
+        let loaded = SnapshotFile::open(file.path(), true).unwrap().load().unwrap();
+        let state = loaded.store.state();
+        assert_eq!(
+            (state.revision(), state.compact_revision(), state.key_count()),
+            (1002, 1002, 1)
+        );
+    }
 }

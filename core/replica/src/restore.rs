@@ -67,7 +67,9 @@ pub(crate) fn restore_on(
 
     let wal_dir = dir.join("wal");
     disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
-    if !disk.list(dir).map_err(OpenError::io("list", dir))?.is_empty() {
+    // The directory may be the root of a file system.
+    let entries = disk.list(dir).map_err(OpenError::io("list", dir))?;
+    if entries.iter().any(|name| name != "lost+found") {
         return Err(OpenError::NotEmpty(dir.clone()));
     }
     disk.create_dir(&wal_dir)

@@ -27,6 +27,7 @@ mod alarm;
 mod auth;
 mod btree;
 mod budget;
+mod bump;
 mod caller;
 mod change_log;
 mod check;
@@ -67,6 +68,7 @@ pub use auth::{
     MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, User,
 };
 pub use budget::MAX_TXN_KEYS;
+pub use bump::BumpTooLarge;
 pub use caller::Caller;
 pub use change_log::{
     ChangeFilter, Commit, DEFAULT_RETENTION_COUNT, LoggedChange, MAX_CHANGE_LOG_BYTES, MAX_RETENTION_RULES,

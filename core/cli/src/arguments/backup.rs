@@ -53,6 +53,14 @@ pub struct Restore {
     /// Accept a file without a checksum, such as one from etcd's data directory
     #[arg(long)]
     pub skip_hash_check: bool,
+    /// Raise the revision by this amount, which should exceed the number of writes since the snapshot, so that
+    /// no client sees the revision fall. Requires --mark-compacted. Use the same amount for all members
+    #[arg(long, default_value_t = 0, value_name = "REVISIONS")]
+    pub bump_revision: u64,
+    /// Compact the store at the raised revision, so that watches that resume fail and their clients read again
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
+    #[arg(action = clap::ArgAction::Set, hide_possible_values = true, hide_default_value = true, value_name = "BOOL")]
+    pub mark_compacted: bool,
 }
 
 #[derive(Debug, Args)]

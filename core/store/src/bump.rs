@@ -1,0 +1,40 @@
+//! Skips revisions in a store that was restored from a backup.
+
+use thiserror::Error;
+
+use crate::log::Log;
+use crate::store::Store;
+
+/// The highest revision after a bump. It leaves room for later revisions, even with the offset of zxids.
+const MAX_BUMPED_REVISION: i64 = 1 << 60;
+
+/// The revision would become too high.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("the revision would exceed {MAX_BUMPED_REVISION}")]
+pub struct BumpTooLarge;
+
+impl Store {
+    /// Raises the revision by `amount` and compacts the store at the new revision, so that a watch that resumes
+    /// at a skipped revision fails. The keys keep their revisions, and the change log stays. An amount of 0
+    /// changes nothing. This is not a command, so the store must not be in use yet.
+    ///
+    /// # Errors
+    /// [`BumpTooLarge`]. The store is then unchanged.
+    pub fn bump_revision(&mut self, amount: u64) -> Result<(), BumpTooLarge> {
+        if amount == 0 {
+            return Ok(());
+        }
+        let state = &mut self.state;
+        let revision = state.revision.checked_add_unsigned(amount);
+        state.revision = revision
+            .filter(|revision| *revision <= MAX_BUMPED_REVISION)
+            .ok_or(BumpTooLarge)?;
+        if state.next_seq() == 1 {
+            // The loader accepts a revision above 1 only if a record has ever been numbered.
+            state.log = Log::starting_at(2);
+        }
+        let compacted = state.compact(state.revision);
+        compacted.expect("the new revision is current and not yet compacted");
+        Ok(())
+    }
+}
