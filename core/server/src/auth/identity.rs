@@ -149,7 +149,7 @@ fn check_needs(ctx: &Context, auth: &Auth, needs: Needs, caller: &Caller) -> Res
 }
 
 /// Returns the token of a request. A token that is not text counts as an invalid one, not as absent.
-fn token(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?;
     let token = value.to_str().unwrap_or_default();
     Some(token.strip_prefix("Bearer ").unwrap_or(token))

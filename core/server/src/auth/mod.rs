@@ -25,7 +25,7 @@ use tonic::Status;
 
 pub(crate) use call::{Call, describe, keys_text};
 pub(crate) use guard::Guard;
-pub(crate) use identity::{LOCAL_USER, ROLES, admit, admit_at_once};
+pub(crate) use identity::{LOCAL_USER, ROLES, admit, admit_at_once, token};
 pub use jwt::Jwt;
 pub(crate) use login::{log_in, log_in_without_token};
 pub use settings::{AuthSettings, TokenKind};

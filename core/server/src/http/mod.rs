@@ -30,9 +30,9 @@ use response::{json, not_get, text};
 
 const METRICS: &str = "/metrics";
 
-/// etcd's response to a client of the gateway that may expect its certificate to identify it.
-const COMMON_NAME_IGNORED: &str =
-    "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
+/// The response to a client of the gateway that expects its certificate to identify it. The first line is etcd's.
+const COMMON_NAME_IGNORED: &str = "CommonName of client sending a request against gateway will be ignored and not used as expected\n\
+     Log in at /v3/auth/authenticate, and send the token in the header Authorization\n";
 
 /// Returns whether `path` is for metrics or health checks, which are served even when all client slots are in
 /// use.
@@ -142,7 +142,9 @@ impl Inner {
                 .extensions
                 .get::<Peer>()
                 .is_some_and(|peer| peer.common_name.is_some());
-            if has_name && ctx.member.state().auth().is_enabled() {
+            // etcd also refuses a named certificate beside a token, because its gateway calls with the server's
+            // own certificate. Ours has no identity to lend, and removes the client's.
+            if has_name && ctx.member.state().auth().is_enabled() && !gateway::names_user(head) {
                 return text(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
             }
             return gateway.respond(head, body).await;

@@ -126,6 +126,11 @@ impl Gateway {
     }
 }
 
+/// Returns whether a request is a login or has a token, valid or not.
+pub(super) fn names_user(head: &request::Parts) -> bool {
+    head.uri.path() == "/v3/auth/authenticate" || auth::token(metadata::of(&head.headers).as_ref()).is_some()
+}
+
 /// Returns the error for a successful call whose response cannot be converted. A write must not appear
 /// rejected, because the client would repeat it.
 fn conversion_failure(path: &str, status: Status) -> Status {

@@ -72,17 +72,32 @@ async fn a_common_name_counts_only_without_a_token_and_never_in_the_gateway() {
             .with("token", "")
             .expect("KV/Range", "'key':<a/k>", BAD_TOKEN)
             .await;
-        let arguments = format!(
-            "-s --noproxy * --cacert ca.crt --cert client-{name}.crt --key client-{name}.key -d {{}} {url}/v3/kv/range"
+        let post = |path: &str, header: &str, body: &str| {
+            let files =
+                format!("-s --noproxy * --cacert ca.crt --cert client-{name}.crt --key client-{name}.key");
+            let mut curl = Command::new("curl");
+            curl.current_dir(dir).args(files.split(' '));
+            curl.args(["-H", header, "-d", body, &format!("{url}/v3/{path}")]);
+            String::from_utf8(curl.output().unwrap().stdout).unwrap()
+        };
+        let login = post(
+            "auth/authenticate",
+            "Accept: */*",
+            r#"{"name":"b","password":"secret-b"}"#,
         );
-        let output = Command::new("curl")
-            .current_dir(dir)
-            .args(arguments.split(' '))
-            .output()
-            .unwrap();
-        assert!(
-            String::from_utf8_lossy(&output.stdout).contains(in_gateway),
-            "{output:?}"
-        );
+        let login: serde_json::Value = serde_json::from_str(&login).expect(&login);
+        let token = login["token"].as_str().unwrap();
+        // The keys are a/k and b/k.
+        for (header, key, expected) in [
+            ("Accept: */*", "YS9r", in_gateway),
+            ("Authorization;", "YS9r", "invalid auth token"),
+            ("Authorization: wrong", "YS9r", "invalid auth token"),
+            (&format!("Authorization: {token}"), "YS9r", "permission denied"),
+            (&format!("Authorization: {token}"), "Yi9r", "revision"),
+            (&format!("Grpc-Metadata-Token: {token}"), "Yi9r", "revision"),
+        ] {
+            let response = post("kv/range", header, &format!(r#"{{"key":"{key}"}}"#));
+            assert!(response.contains(expected), "{name}, {header}: {response}");
+        }
     }
 }
