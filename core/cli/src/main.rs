@@ -66,14 +66,19 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Notify(command) => notify::run(connection, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
         Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
-        Command::User(command) => users::user(&connect(connection)?, command, output).await,
+        Command::User(command) => {
+            users::check_password_options(&command, &connection.security)?;
+            users::user(&connect(connection)?, command, output).await
+        }
         Command::Role(command) => users::role(&connect(connection)?, command, output).await,
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
         Command::Status => {
-            let mut status = connect_running(connection)?.status().await?;
+            let client = connect_running(connection)?;
+            let mut status = client.status().await?;
             let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
             status.warnings.extend(outdated);
+            status.warnings.extend(tls::own_warnings(&client.options().tls));
             output.status(&status).map_err(Failure::from)
         }
         Command::Stop(stop) => stop::run(connection, &stop, output).await,

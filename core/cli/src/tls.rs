@@ -1,40 +1,109 @@
-//! `cfgctl tls init`: certificate authorities and certificates for a cluster.
+//! `cfgctl tls init`: certificate authorities and certificates for a cluster. Also the expiry of cfgctl's own.
 
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use cfgstore_tls::{Authority, IssueError, Issued, KeyFiles, Subject};
+use cfgstore_tls::{Authority, ClientSettings, Connector, IssueError, Issued, KeyFiles, Subject};
 use serde_json::json;
 
 use crate::arguments::TlsInit;
 use crate::failure::Failure;
 use crate::output::Output;
 
+/// The subdirectory of the authority for connections between members.
+const PEER: &str = "peer";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Issues all certificates before it writes the first file, so that an invalid argument changes nothing.
 pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
     let mut for_clients = Directory::open(arguments.dir.clone(), "cfgstore development CA", arguments)?;
     let mut for_peers = Directory::open(
-        arguments.dir.join("peer"),
+        arguments.dir.join(PEER),
         "cfgstore development peer CA",
         arguments,
     )?;
     let default = (arguments.members.is_empty() && arguments.clients.is_empty()).then_some("localhost");
+    if default.is_some() && arguments.renew {
+        output
+            .warn("warning: without --member or --client, --renew renews only the certificate of localhost");
+    }
     for member in arguments.members.iter().map(String::as_str).chain(default) {
-        let (name, hosts) = member.split_once('=').unwrap_or((member, member));
-        let hosts = Vec::from_iter(hosts.split(',').chain(LOOPBACK).collect::<BTreeSet<_>>());
+        let (name, given) = member
+            .split_once('=')
+            .map_or((member, None), |(name, hosts)| (name, Some(hosts)));
         // Without a common name, a member's certificate cannot be mistaken for that of a user.
-        for_clients.issue(name, Subject::member("", &hosts))?;
-        for_peers.issue(name, Subject::member(name, &hosts))?;
+        for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, name)] {
+            let hosts = hosts_of(name, given, &directory.path, arguments)?;
+            let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
+            directory.issue(name, Subject::member(common_name, &hosts))?;
+        }
     }
     for user in &arguments.clients {
+        if KeyFiles::named(&arguments.dir, user)
+            .hosts()
+            .is_ok_and(|hosts| !hosts.is_empty())
+        {
+            return Err(Failure::invalid(format!(
+                "{user:?} has the certificate of a member: use --member, or choose another name"
+            )));
+        }
         for_clients.issue(user, Subject::client(user))?;
     }
     for_clients.write(output)?;
     for_peers.write(output)
+}
+
+/// Returns the hosts for a member's certificate in `directory`: the given ones, or else those of the certificate
+/// that it replaces, or else the member's name.
+fn hosts_of(
+    name: &str,
+    given: Option<&str>,
+    directory: &Path,
+    arguments: &TlsInit,
+) -> Result<BTreeSet<String>, Failure> {
+    // If one of a member's two certificates is lost, the other still has its hosts.
+    let places =
+        [directory, &arguments.dir, &arguments.dir.join(PEER)].map(|place| KeyFiles::named(place, name));
+    let previous = places
+        .iter()
+        .find(|files| arguments.renew && files.cert_file.exists());
+    let hosts = match (given, previous.map(KeyFiles::hosts)) {
+        (_, Some(Ok(hosts))) if hosts.is_empty() => {
+            return Err(Failure::invalid(format!(
+                "{name:?} does not have the certificate of a member: use --client, or choose another name"
+            )));
+        }
+        (Some(given), _) => given.split(',').map(str::to_owned).collect(),
+        (None, Some(hosts)) => hosts.map_err(|error| {
+            Failure::invalid(format!("{error}; name the hosts with --member {name}=HOST,…"))
+        })?,
+        (None, None) => name.split(',').map(str::to_owned).collect(),
+    };
+    Ok(hosts.into_iter().chain(LOOPBACK.map(str::to_owned)).collect())
+}
+
+/// Describes the certificates of this command that expire soon.
+pub fn own_warnings(settings: &ClientSettings) -> Vec<String> {
+    // The files were valid for the call. A pipe cannot be read again.
+    let files = [&settings.ca_file, &settings.cert_file, &settings.key_file];
+    let is_readable = files.into_iter().flatten().all(|path| path.is_file());
+    let has_files = settings.ca_file.is_some() || settings.cert_file.is_some();
+    let connector = (has_files && is_readable).then(|| Connector::new(settings).ok());
+    let expiries = connector
+        .flatten()
+        .map(|connector| connector.expiries())
+        .unwrap_or_default();
+    let named = [
+        ("cfgctl's certificate in --cert", expiries.identity),
+        ("an authority in cfgctl's --cacert", expiries.authority),
+    ];
+    let warnings = named
+        .into_iter()
+        .filter_map(|(name, expiry)| expiry?.warning(name, SystemTime::now()));
+    warnings.collect()
 }
 
 /// The directory of one authority, and the certificates that are to be added to it.
@@ -79,9 +148,11 @@ impl<'a> Directory<'a> {
                 path.display()
             )));
         }
-        let issued = self
-            .authority
-            .issue(&subject.valid_for_years(self.arguments.years))?;
+        let subject = match self.arguments.days {
+            Some(days) => subject.valid_for_days(days),
+            None => subject.valid_for_years(self.arguments.years),
+        };
+        let issued = self.authority.issue(&subject)?;
         self.issued.push((files, issued));
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! `cfgctl auth`, `cfgctl user` and `cfgctl role`.
 
 use bytes::Bytes;
-use cfgstore_client::{Access, Address, Client, ErrorKind, Permission, Secret};
+use cfgstore_client::{Access, Address, Client, ErrorKind, Permission, Secret, SecuritySettings};
 use serde_json::json;
 
-use crate::arguments::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
+use crate::arguments::{AuthCommand, PermissionKeys, RoleCommand, Security, UserCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::security::new_password;
@@ -61,12 +61,38 @@ async fn grant_root_role(client: &Client) -> Result<(), Failure> {
     }
 }
 
+/// Refuses the password of a login where it is evidently meant as the new password.
+pub fn check_password_options(command: &UserCommand, given: &Security) -> Result<(), Failure> {
+    let remedy = match command {
+        UserCommand::Add {
+            no_password: false, ..
+        } => "on standard input, or with --new-user-password",
+        UserCommand::Passwd { .. } => "on standard input",
+        _ => return Ok(()),
+    };
+    let option = match (&given.password, &given.password_file) {
+        (Some(_), _) => "--password",
+        (None, Some(_)) => "--password-file",
+        (None, None) => return Ok(()),
+    };
+    if given.user.is_some() || SecuritySettings::from_environment().user.is_some() {
+        return Ok(());
+    }
+    Err(Failure::invalid(format!(
+        "{option} is for the login with --user, and does not set a password; give the new password {remedy}"
+    )))
+}
+
 pub async fn user(client: &Client, command: UserCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        UserCommand::Add { user, no_password } => {
+        UserCommand::Add {
+            user,
+            no_password,
+            new_user_password,
+        } => {
             let given = user.expose();
             let (user, password) = match given.split_once(':') {
-                _ if no_password => (given, None),
+                _ if no_password || new_user_password.is_some() => (given, new_user_password),
                 Some((user, "")) => (user, Some(new_password(user)?)),
                 Some((user, password)) => (user, Some(Secret::new(password))),
                 None => (given, Some(new_password(given)?)),

@@ -5,6 +5,7 @@ mod hosts;
 #[path = "../../../tests/src/sink.rs"]
 mod sink;
 mod support;
+mod tls;
 mod users;
 
 use sink::HttpSink;

@@ -30,7 +30,8 @@ pub struct Status {
     pub db_size_bytes: i64,
     /// The agent's status, or `None` if the server is not a host agent.
     pub agent: Option<AgentStatus>,
-    /// Describes the member's addresses that other hosts can reach without TLS or users.
+    /// Describes the member's addresses that other hosts can reach without TLS or users, and the
+    /// certificates of the member and the agent that expire soon.
     pub warnings: Vec<String>,
 }
 

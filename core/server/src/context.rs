@@ -19,6 +19,7 @@ use tonic::Status;
 
 use crate::audit::AuditLog;
 use crate::auth::{self, Authenticator};
+use crate::certificates::Certificates;
 use crate::config::Config;
 use crate::errors;
 use crate::metrics::Metrics;
@@ -48,6 +49,7 @@ const MAX_SNAPSHOTS: usize = 4;
 pub(crate) struct Context {
     /// The result of [`Config::transport_warnings`] at startup.
     pub transport_warnings: Vec<String>,
+    pub certificates: Arc<Certificates>,
     pub member: Member,
     pub auth: Authenticator,
     pub audit: AuditLog,
@@ -86,12 +88,18 @@ pub(crate) struct Done {
 }
 
 impl Context {
-    pub fn new(member: Member, config: Config, compaction_hashes: CompactionHashes) -> Context {
+    pub fn new(
+        member: Member,
+        config: Config,
+        compaction_hashes: CompactionHashes,
+        certificates: Arc<Certificates>,
+    ) -> Context {
         let status = member.status();
         let hub = Hub::new(member.state().revision(), config.max_watches);
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         Context {
             transport_warnings: config.transport_warnings(),
+            certificates,
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
             auth: Authenticator::new(&config, &member),
             audit: AuditLog::default(),
@@ -247,5 +255,10 @@ impl Context {
 pub(crate) async fn open(dir: &tempfile::TempDir) -> Arc<Context> {
     let config = Config::new(dir.path());
     let member = Member::open(config.member_config()).await.unwrap();
-    Arc::new(Context::new(member, config, CompactionHashes::default()))
+    Arc::new(Context::new(
+        member,
+        config,
+        CompactionHashes::default(),
+        Arc::default(),
+    ))
 }

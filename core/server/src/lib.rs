@@ -24,6 +24,7 @@
 mod agent;
 mod audit;
 mod auth;
+mod certificates;
 mod config;
 mod context;
 pub mod embedded;

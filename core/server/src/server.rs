@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
+use crate::certificates::Certificates;
 use crate::config::{Config, ListenAddress};
 use crate::context::Context;
 use crate::host::data_dir::{self, DataDirLock};
@@ -97,6 +98,12 @@ impl Server {
 
         let mut member_config = config.member_config();
         member_config.peer_tls = config.start_peer_tls()?;
+        let certificates = Certificates {
+            client: listeners.tls.clone(),
+            peer: member_config.peer_tls.clone(),
+            agent: None,
+        }
+        .monitored();
         let hashes = CompactionHashes::default();
         // The hub is created after the member opens. No watch exists before that.
         let hub = Arc::new(OnceLock::<Hub>::new());
@@ -115,7 +122,7 @@ impl Server {
         if let Some(warning) = config.users_warning(member.state().auth().is_enabled()) {
             tracing::warn!("{warning}");
         }
-        let ctx = Arc::new(Context::new(member.clone(), config, hashes));
+        let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
         match Server::serve(&ctx, &rules, listeners, lock.placed.clone()).await {
@@ -156,6 +163,7 @@ impl Server {
         enable_tree::check_prefix(ctx)?;
         let mirror = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
         ctx.metrics.registry.register(ctx);
+        ctx.metrics.registry.register(&ctx.certificates);
         mirror.mirror().register(&ctx.metrics.registry);
         if let Err(error) = listeners.publish() {
             mirror.stop().await;

@@ -20,7 +20,8 @@ use crate::files::{self, KeyFiles};
 use crate::rustls::pki_types::CertificateDer;
 use crate::rustls::pki_types::pem::PemObject;
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
+const YEAR: Duration = Duration::from_secs(365 * DAY.as_secs());
 const AUTHORITY_YEARS: u32 = 10;
 /// Validity starts this much in the past, because another host's clock may be behind.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
@@ -76,8 +77,17 @@ impl Subject {
     }
 
     /// Lets the validity end this many years from now.
-    pub fn valid_for_years(mut self, years: u32) -> Subject {
-        self.validity.end = SystemTime::now() + YEAR * years;
+    pub fn valid_for_years(self, years: u32) -> Subject {
+        self.valid_for(YEAR * years)
+    }
+
+    /// Lets the validity end this many days from now.
+    pub fn valid_for_days(self, days: u32) -> Subject {
+        self.valid_for(DAY * days)
+    }
+
+    fn valid_for(mut self, span: Duration) -> Subject {
+        self.validity.end = SystemTime::now() + span;
         self
     }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::time::SystemTime;
 
 use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
 use x509_cert::der::oid::AssociatedOid;
@@ -88,6 +89,10 @@ impl<'a> Certificate<'a> {
 
     pub fn subject_text(&self) -> String {
         self.fields().subject().to_string()
+    }
+
+    pub fn not_after(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + self.fields().validity().not_after.to_unix_duration()
     }
 
     pub fn hosts(&self) -> Result<Hosts, CertificateError> {

@@ -9,6 +9,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::ClientStream;
 use crate::error::{SettingsError, explained};
+use crate::expiry::{Expiries, Expiry};
 use crate::files::{Identity, KeyFiles};
 use crate::protocol::Protocol;
 use crate::reload::Reloading;
@@ -80,6 +81,15 @@ impl Connector {
             identity,
             server_name: settings.server_name.as_deref().map(server_name).transpose()?,
         })))
+    }
+
+    /// Returns when the certificates that the next handshake would use expire.
+    pub fn expiries(&self) -> Expiries {
+        Expiries {
+            identity: Expiry::of_identity(self.0.identity.as_ref()),
+            authority: self.0.trust.as_ref().and_then(Expiry::of_trust),
+            ..Expiries::default()
+        }
     }
 
     /// Performs the handshake for HTTP/2 with `host`, which is a name or an IP address without a port. The

@@ -35,6 +35,18 @@ impl KeyFiles {
         }
     }
 
+    /// Reads the IP addresses and host names for which the certificate is valid. A client's has none.
+    ///
+    /// # Errors
+    /// Fails if the certificate is missing or invalid.
+    pub fn hosts(&self) -> Result<Vec<String>, SettingsError> {
+        let hosts = Certificate::parse(&certificates(&self.cert_file)?[0])
+            .and_then(|certificate| certificate.hosts())
+            .map_err(|_| SettingsError::file(&self.cert_file, "its certificate is malformed"))?;
+        let addresses = hosts.addresses.iter().map(ToString::to_string);
+        Ok(addresses.chain(hosts.names).collect())
+    }
+
     pub(crate) fn open(&self) -> Result<Reloading<Identity>, SettingsError> {
         Reloading::new(&[&self.cert_file, &self.key_file], |paths| {
             identity(&paths[0], &paths[1])

@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use cfgstore_common::IgnorePoison;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
@@ -13,6 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsStream};
 
 use crate::certificate::Certificate;
 use crate::error::{SettingsError, explained};
+use crate::expiry::{Expiries, Expiry, Presented};
 use crate::files::{Identity, KeyFiles};
 use crate::protocol::Protocol;
 use crate::refusals::RefusalLog;
@@ -89,6 +90,7 @@ struct Shared {
     trust: Reloading<Trust>,
     revocations: Option<Arc<Revocations>>,
     refusals: Mutex<RefusalLog>,
+    presented: Mutex<Presented>,
 }
 
 impl ServerTls {
@@ -110,6 +112,7 @@ impl ServerTls {
             trust: Trust::open(settings.ca_file.as_deref())?,
             revocations: settings.crl_file.as_deref().map(Revocations::open).transpose()?,
             refusals: Mutex::default(),
+            presented: Mutex::default(),
             thread: Arc::new(HandshakeThread::start()?),
             settings,
         });
@@ -117,6 +120,18 @@ impl ServerTls {
             shared.thread.spawn(revocations.clone().enforce());
         }
         Ok(ServerTls { shared })
+    }
+
+    /// Returns when the certificates that the next handshake would use expire, and those of recent clients.
+    pub fn expiries(&self) -> Expiries {
+        let shared = &self.shared;
+        let presented = shared.presented.lock().ignore_poison().first(SystemTime::now());
+        Expiries {
+            identity: Expiry::of_identity(shared.identity.as_ref()),
+            client_identity: Expiry::of_identity(shared.client_identity.as_ref()),
+            authority: Expiry::of_trust(&shared.trust),
+            presented,
+        }
     }
 
     /// Performs the handshake with a client. `from` is `None` for a unix socket. The caller limits the time.
@@ -186,6 +201,11 @@ impl Shared {
                 address::check(certificate.hosts().map_err(invalid)?, from).await?;
             }
             common_name = certificate.common_name();
+            let expiry = Expiry::of(&certificate);
+            self.presented
+                .lock()
+                .ignore_poison()
+                .record(expiry, SystemTime::now());
         }
         self.stream(tls.into(), common_name)
     }

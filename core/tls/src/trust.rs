@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use crate::certificate::{Certificate, Side};
 use crate::error::SettingsError;
+use crate::expiry::Expiry;
 use crate::files;
 use crate::reload::Reloading;
 use crate::rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -34,6 +35,8 @@ pub(crate) struct Trust {
     listed: Vec<CertificateDer<'static>>,
     /// The names of the authorities in the CA file, from which a client selects its certificate.
     pub hints: Vec<DistinguishedName>,
+    /// The first certificate of the CA file to expire.
+    pub expiry: Option<Expiry>,
 }
 
 #[derive(Debug)]
@@ -83,6 +86,7 @@ impl Trust {
             anchors: Vec::new(),
             listed: Vec::new(),
             hints: Vec::new(),
+            expiry: None,
         }
     }
 
@@ -109,6 +113,7 @@ impl Trust {
         }
         Ok(Trust {
             system: None,
+            expiry: Expiry::first_of(&listed),
             anchors,
             listed,
             hints,

@@ -98,6 +98,15 @@ groups:
     annotations:
       summary: The corruption alarm is active.
       description: Find the member with `cfgctl alarm list`, and replace it. See CfgstoreCorrupt in docs/monitoring.md.
+  - alert: CfgstoreCertificateExpiring
+    expr: cfgstore_certificate_remaining_seconds < 2592000
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: A certificate expires in less than 30 days.
+      description: Find it with `cfgctl status` or in the log, and replace it. See CfgstoreCertificateExpiring in
+        docs/monitoring.md.
   - alert: CfgstoreLocksLost
     expr: increase(cfgstore_locks_lost_total[10m]) > 0
     for: 0m

@@ -119,6 +119,16 @@ tests:
       - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 1m
         exp_samples: [{labels: '{alertname="CfgstoreCorrupt", instance="bad"}', value: 1}]
+  - name: CertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_certificate_remaining_seconds{instance="bad"}', values: 2591000-60x10}
+      - {series: 'cfgstore_certificate_remaining_seconds{instance="good"}', values: 2600000-60x10}
+      - {series: 'cfgstore_certificate_remaining_seconds{instance="renewed"}', values: 1000x8 31536000 31536000}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="CfgstoreCertificateExpiring", instance="bad"}', value: 1}]
   - name: LocksLost
     interval: 1m
     input_series:

@@ -89,6 +89,13 @@ Corrupt:
   prometheus: cfgstore_alarm{kind="corrupt"} == 1
   for: 0m
   datadog: max(last_1m):max:cfgstore.alarm{kind:corrupt} by {host} > 0
+CertificateExpiring:
+  severity: warning
+  summary: A certificate expires in less than 30 days.
+  action: Find it with `cfgctl status` or in the log, and replace it.
+  prometheus: cfgstore_certificate_remaining_seconds < 2592000
+  for: 10m
+  datadog: max(last_10m):min:cfgstore.certificate.remaining{*} by {host,certificate} < 2592000
 LocksLost:
   severity: warning
   summary: A process lost a lock while it held it.

@@ -9,7 +9,7 @@ import time
 import urllib.parse
 
 import fpm
-from harness import SCRATCH, SHIPPED, Server, background, cleanup, eventually, fetch, run, spawn
+from harness import BUILD, SCRATCH, SHIPPED, Server, background, cleanup, eventually, fetch, run, spawn
 
 
 def put(url, key, value):
@@ -66,7 +66,10 @@ class System:
         push = ["--dogstatsd-url=udp://127.0.0.1:8125", "--metrics-push-interval=3s", "--metrics-tags=env=test"]
         self.members = [start_member(number, *push) for number in (1, 2, 3)]
         endpoints = ",".join(member.ready().client_url for member in self.members)
-        self.agent = Server(11, f"--endpoints={endpoints}", "--on-change=app/=/bin/true", *push).ready()
+        # Only a process with a certificate reports its expiry.
+        run(BUILD / "cfgctl", "tls", "init", f"--dir={SCRATCH}/agent-tls")
+        authority = f"--cacert={SCRATCH}/agent-tls/ca.crt"
+        self.agent = Server(11, f"--endpoints={endpoints}", "--on-change=app/=/bin/true", authority, *push).ready()
         self.embedded = Server(12, "--listen-zookeeper-urls=http://127.0.0.12:2181").ready()
         self.servers = [*self.members, self.agent, self.embedded]
         eventually(lambda: self.agent.ctl("notify", "set", "graphs", "--prefix=app/", "--dogstatsd"))

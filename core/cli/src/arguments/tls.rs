@@ -29,7 +29,11 @@ pub struct TlsInit {
     /// Validity of the new certificates
     #[arg(long, default_value_t = 1, value_name = "YEARS", value_parser = clap::value_parser!(u32).range(1..=10))]
     pub years: u32,
-    /// Replace the certificates and keys of the given members and clients if they exist
+    /// The same in days, for certificates that should not all expire together
+    #[arg(long, conflicts_with = "years", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub days: Option<u32>,
+    /// Replace the certificates and keys of the given members and clients if they exist. A member without
+    /// =HOST keeps its hosts
     #[arg(long)]
     pub renew: bool,
 }

@@ -34,6 +34,10 @@ pub enum UserCommand {
         /// Add a user whom only a client certificate can identify
         #[arg(long)]
         no_password: bool,
+        /// The new user's password; other users of this host can see command lines
+        #[arg(long, value_parser = secret, allow_hyphen_values = true, conflicts_with = "no_password")]
+        #[arg(value_name = "PASSWORD")]
+        new_user_password: Option<Secret>,
     },
     /// Delete a user
     Delete {

@@ -195,15 +195,19 @@ impl Drop for Server {
     }
 }
 
-/// Returns a command for the `cfgstored` that was built with `cfgctl`.
-fn cfgstored_on(dir: &TempDir) -> Command {
+/// Returns the `cfgstored` that was built with `cfgctl`.
+pub fn cfgstored_program() -> std::path::PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_cfgctl")).with_file_name("cfgstored");
     assert!(
         program.exists(),
         "these tests need {}: run `cargo build -p cfgstore-server` first, or test the whole workspace",
         program.display()
     );
-    let mut command = Command::new(program);
+    program
+}
+
+fn cfgstored_on(dir: &TempDir) -> Command {
+    let mut command = Command::new(cfgstored_program());
     command.arg("--data-dir").arg(dir.path().join("store"));
     command
 }

@@ -171,3 +171,23 @@ fn commands_work_with_rights_on_one_prefix() {
         server.ok(&words(&format!("--user shop:s {line}")));
     }
 }
+
+#[test]
+fn the_password_of_a_login_is_not_mistaken_for_a_new_one() {
+    let server = Server::cfgstored_with(&["--bcrypt-cost", "4"]);
+    for line in [
+        "add root --password r",
+        "add root --password-file f",
+        "passwd root --password r",
+    ] {
+        let (code, message) = server.fails(&words(&format!("user {line}")));
+        assert!(
+            code == 2 && message.contains("give the new password on standard input"),
+            "{message}"
+        );
+    }
+    server.ok(&words("user add root --new-user-password r"));
+    server.ok(&words("auth enable"));
+    server.ok(&words("user add shop:s --user root --password r"));
+    server.ok(&words("--user shop:s user get shop"));
+}

@@ -114,12 +114,7 @@ impl AgentConfig {
                 reason: "names no member".to_owned(),
             });
         }
-        if self.tls != TlsOptions::default() {
-            cfgstore_tls::Connector::new(&self.tls).map_err(|error| StartError::Config {
-                setting: cfgstore_client::autostart::TLS_FILES,
-                reason: error.to_string(),
-            })?;
-        }
+        self.load_tls()?;
         if !self.metrics.prefixes.is_empty() {
             return Err(StartError::Config {
                 setting: "--metrics-prefixes",
@@ -127,6 +122,15 @@ impl AgentConfig {
             });
         }
         self.listening().validate()
+    }
+
+    /// Loads the files for connections to the members, if there are any.
+    pub(super) fn load_tls(&self) -> Result<Option<cfgstore_tls::Connector>, StartError> {
+        let loaded = (self.tls != TlsOptions::default()).then(|| cfgstore_tls::Connector::new(&self.tls));
+        loaded.transpose().map_err(|error| StartError::Config {
+            setting: cfgstore_client::autostart::TLS_FILES,
+            reason: error.to_string(),
+        })
     }
 
     /// Returns the settings of a member with the same sockets. An agent accepts connections and serves HTTP with

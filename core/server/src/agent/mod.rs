@@ -42,6 +42,7 @@ use tokio::task::JoinHandle;
 pub use config::AgentConfig;
 pub(crate) use monitor::Monitor;
 
+use crate::certificates::Certificates;
 use crate::grpc;
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::guard;
@@ -109,6 +110,12 @@ impl Agent {
         let rules = Rules::load(&config.local_access, &config.paths())?;
         let mut listening = config.listening();
         let mut listeners = Listeners::bind(&mut listening, &rules).await?;
+        let certificates = Certificates {
+            client: listeners.tls.clone(),
+            peer: None,
+            agent: config.load_tls()?,
+        }
+        .monitored();
         let shared = Shared::default();
         let mut sync_state = shared.sync_state.subscribe();
         let (mirror_thread, reporting) = remote_source::start(&config, &rules, shared.clone()).await?;
@@ -120,8 +127,8 @@ impl Agent {
         }
 
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
-        let started =
-            Agent::services(&config, &monitor).and_then(|services| listeners.publish().map(|()| services));
+        let started = Agent::services(&config, &monitor, certificates)
+            .and_then(|services| listeners.publish().map(|()| services));
         let services = match started {
             Ok(services) => services,
             Err(error) => {
@@ -165,7 +172,11 @@ impl Agent {
         })
     }
 
-    fn services(config: &AgentConfig, monitor: &Arc<Monitor>) -> Result<Services, StartError> {
+    fn services(
+        config: &AgentConfig,
+        monitor: &Arc<Monitor>,
+        certificates: Arc<Certificates>,
+    ) -> Result<Services, StartError> {
         let Monitor {
             stop, mirror, shared, ..
         } = &**monitor;
@@ -192,7 +203,12 @@ impl Agent {
             stop: stop.clone(),
             request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
         };
-        Ok(Services { holds, proxy })
+        monitor.registry.register(&certificates);
+        Ok(Services {
+            holds,
+            proxy,
+            certificates,
+        })
     }
 
     /// The data directory.

@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::HeaderMap;
 use tonic::codegen::http::request::Parts;
+use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
 
 use super::holds::{HOLD, Holds, STATUS};
 use super::proxy::Proxy;
+use crate::certificates::Certificates;
 use crate::grpc::request::{Reader, decode_each};
 use crate::grpc::response::{self, ResponseBody, encode, encode_each};
 use crate::grpc::{Backend, Responding};
 use crate::net::caller::Peer;
+
+const MEMBER_STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// Maximum size of a message that the agent does not forward.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -19,6 +23,30 @@ const MAX_MESSAGE_BYTES: usize = 4 << 20;
 pub(super) struct Services {
     pub holds: Holds,
     pub proxy: Proxy,
+    pub certificates: Arc<Certificates>,
+}
+
+impl Services {
+    /// Forwards the request for a member's status, and adds the warnings of the agent.
+    async fn member_status(
+        &self,
+        head: &mut Parts,
+        body: Body,
+        peer: &Arc<Peer>,
+    ) -> Result<Response<Body>, Status> {
+        let mut response = self.proxy.forward(head, body, peer).await?;
+        for warning in self
+            .certificates
+            .warnings(false)
+            .into_iter()
+            .flat_map(HeaderValue::try_from)
+        {
+            response
+                .headers_mut()
+                .append(cfgstore_client::Status::WARNING_METADATA, warning);
+        }
+        Ok(response)
+    }
 }
 
 impl Backend for Services {
@@ -29,6 +57,9 @@ impl Backend for Services {
         body: Body,
         peer: &'a Arc<Peer>,
     ) -> Responding<'a> {
+        if head.uri.path() == MEMBER_STATUS {
+            return Box::pin(self.member_status(head, body, peer));
+        }
         if ![STATUS, HOLD].contains(&head.uri.path()) {
             return Box::pin(self.proxy.forward(head, body, peer));
         }

@@ -32,6 +32,10 @@ catalog! {
     AUDIT_EVENTS: Counter<Number> "audit.events" [event] "Number of logins, refusals and administrative calls.";
     AUDIT_OMITTED: Counter<Number> "audit.omitted" [event]
         "Number of events that exceeded the rate limit of the audit log.";
+    CERTIFICATE_EXPIRY: Gauge<Seconds> "certificate.expiry.timestamp" [certificate]
+        "Unix time at which a certificate in use expires.";
+    CERTIFICATE_REMAINING: Gauge<Seconds> "certificate.remaining" [certificate]
+        "Time until a certificate in use expires. It is negative afterwards.";
 
     // Hosts
     MIRROR_REVISION: Gauge<Number> "mirror.revision" [] "Revision that the processes of this host read.";

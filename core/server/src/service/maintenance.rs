@@ -91,7 +91,7 @@ impl Maintenance {
 impl Maintenance {
     pub async fn status(
         &self,
-        _: Request<pb::StatusRequest>,
+        request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
         let status = self.0.member.status();
         let mut errors = Vec::new();
@@ -121,6 +121,10 @@ impl Maintenance {
         });
         let mut warnings = self.0.transport_warnings.clone();
         warnings.extend(self.0.config.users_warning(state.auth().is_enabled()));
+        // Only an administrator may learn the names of other users.
+        let access = state.auth().access(&request.call.caller);
+        let is_root = access.is_ok_and(|access| access.check_root().is_ok());
+        warnings.extend(self.0.certificates.warnings(is_root));
         for warning in warnings.iter().flat_map(|warning| warning.parse()) {
             response
                 .metadata_mut()

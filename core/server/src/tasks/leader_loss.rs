@@ -72,7 +72,12 @@ mod tests {
             config.bootstrap = Bootstrap::New { members, token };
         }
         let member = Member::open(config.member_config()).await.unwrap();
-        Arc::new(Context::new(member, config, CompactionHashes::default()))
+        Arc::new(Context::new(
+            member,
+            config,
+            CompactionHashes::default(),
+            Arc::default(),
+        ))
     }
 
     #[tokio::test]

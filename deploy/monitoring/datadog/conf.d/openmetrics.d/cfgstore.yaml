@@ -16,6 +16,8 @@ instances:
       - hook_runs: hook.runs
       - audit_events: audit.events
       - audit_omitted: audit.omitted
+      - certificate_expiry_timestamp_seconds: certificate.expiry.timestamp
+      - certificate_remaining_seconds: certificate.remaining
       - mirror_revision: mirror.revision
       - mirror_generation: mirror.generation
       - mirror_age_seconds: mirror.age

@@ -1,0 +1,122 @@
+//! Reports the expiry of the certificates that a process uses: as metrics, in the log and in its status.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
+
+use cfgstore_tls::{Connector, Expiry, ServerTls};
+
+use crate::metrics::{Collector, Samples, catalog};
+use crate::tasks::ticks;
+
+/// How often the files are examined for the log.
+const CHECK_PERIOD: Duration = Duration::from_secs(10);
+
+/// The label of the certificates that clients present.
+const USER: &str = "user";
+
+/// The users of certificates in one process.
+#[derive(Default)]
+pub(crate) struct Certificates {
+    /// Serves clients or metrics.
+    pub client: Option<ServerTls>,
+    pub peer: Option<ServerTls>,
+    /// Has the files with which an agent connects to the members.
+    pub agent: Option<Connector>,
+}
+
+/// The first certificate to expire among those of one purpose.
+struct Entry {
+    label: &'static str,
+    name: &'static str,
+    expiry: Expiry,
+}
+
+impl Certificates {
+    /// Logs each warning when it appears, and then daily, until the result is dropped.
+    pub fn monitored(self) -> Arc<Certificates> {
+        let certificates = Arc::new(self);
+        if !certificates.entries().is_empty() {
+            tokio::spawn(log_warnings(Arc::downgrade(&certificates)));
+        }
+        certificates
+    }
+
+    /// Describes the certificates that expire soon. `with_users` includes one that a client has presented.
+    pub fn warnings(&self, with_users: bool) -> Vec<String> {
+        let (entries, now) = (self.entries(), SystemTime::now());
+        let shown = entries.iter().filter(|entry| with_users || entry.label != USER);
+        shown
+            .filter_map(|entry| entry.expiry.warning(entry.name, now))
+            .collect()
+    }
+
+    fn entries(&self) -> Vec<Entry> {
+        let client = self.client.as_ref().map(ServerTls::expiries).unwrap_or_default();
+        let peer = self.peer.as_ref().map(ServerTls::expiries).unwrap_or_default();
+        let agent = self.agent.as_ref().map(Connector::expiries).unwrap_or_default();
+        let all = [
+            (
+                "client",
+                "the server's certificate in --cert-file",
+                client.identity,
+            ),
+            ("client_ca", "an authority in --trusted-ca-file", client.authority),
+            (USER, "the certificate of a client", client.presented),
+            ("peer", "the certificate in --peer-cert-file", peer.identity),
+            (
+                "peer_client",
+                "the certificate in --peer-client-cert-file",
+                peer.client_identity,
+            ),
+            (
+                "peer_ca",
+                "an authority in --peer-trusted-ca-file",
+                peer.authority,
+            ),
+            ("agent", "the agent's certificate in --cert", agent.identity),
+            (
+                "agent_ca",
+                "an authority in the agent's --cacert",
+                agent.authority,
+            ),
+        ];
+        let entry = |(label, name, expiry): (_, _, Option<Expiry>)| {
+            Some(Entry {
+                label,
+                name,
+                expiry: expiry?,
+            })
+        };
+        all.into_iter().filter_map(entry).collect()
+    }
+}
+
+async fn log_warnings(certificates: Weak<Certificates>) {
+    let (mut ticks, mut logged) = (ticks(CHECK_PERIOD), Vec::new());
+    loop {
+        ticks.tick().await;
+        let Some(certificates) = certificates.upgrade() else {
+            return;
+        };
+        let warnings = certificates.warnings(true);
+        for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
+            tracing::warn!("{warning}");
+        }
+        logged = warnings;
+    }
+}
+
+impl Collector for Certificates {
+    fn collect(&self, samples: &mut Samples) {
+        let unix_secs = |time: SystemTime| {
+            let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
+            since_epoch.unwrap_or_default().as_secs() as f64
+        };
+        let now = unix_secs(SystemTime::now());
+        for Entry { label, expiry, .. } in self.entries() {
+            let not_after = unix_secs(expiry.not_after);
+            samples.add(&catalog::CERTIFICATE_EXPIRY, &[label], not_after);
+            samples.add(&catalog::CERTIFICATE_REMAINING, &[label], not_after - now);
+        }
+    }
+}
