@@ -1,19 +1,17 @@
 #!/usr/bin/python3
-"""Runs the examples of README.md and the commands of the deployment guide, and checks their output.
+"""Runs the examples of README.md and the commands of the pages for operators, and checks their output.
 
-In deploy/guide.md every ```sh block is run, one after the other in one shell, and a ```text block is the expected output of the
-block before it, where … matches anything. Members get loopback addresses of their own and a fresh folder, and stop with the
-run. The settings, units and compose file in deploy/ are checked against the flags of the programs.
+tests/guides follows deploy/guide.md word for word on new hosts, and then the other pages. The settings, units and
+compose file in deploy/ are checked against the flags of the programs. It needs root, because the hosts are namespaces.
 
-CFGSTORE_BUILD_DIR names the folder of the programs (default: build). Arguments, if any, name the parts to run: readme, guide, units, compose.
+CFGSTORE_BUILD_DIR names the folder of the programs (default: build). Arguments, if any, name the parts to run: readme,
+units, compose, guide, or one of the steps that follow the guide in tests/guides/operator_pages.py.
 """
 
+import functools
 import os
 import pathlib
-import random
 import re
-import signal
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -23,93 +21,15 @@ DEPLOY = ROOT / "deploy"
 BUILD = pathlib.Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
 LIMIT_SECONDS = 240
 
-
-class Failed(Exception):
-    """A failed check, with its location."""
-
-
-def blocks(text):
-    """(line number, language, text) of each fenced block."""
-    found, fence = [], None
-    for number, line in enumerate(text.splitlines(), 1):
-        if fence is None and (match := re.fullmatch(r"```(\w+)", line)):
-            fence = (number, match[1], [])
-        elif fence is not None and line == "```":
-            found.append((fence[0], fence[1], "\n".join(fence[2])))
-            fence = None
-        elif fence is not None:
-            fence[2].append(line)
-    if fence is not None:
-        raise Failed(f"the block of line {fence[0]} never ends")
-    return found
-
-
-def matches(expected, printed):
-    pattern = "\n".join(".*".join(map(re.escape, line.split("…"))) for line in expected.strip().splitlines())
-    return re.fullmatch(pattern, printed.strip()) is not None
-
-
-def run_guide():
-    guide = DEPLOY / "guide.md"
-    steps = []  # line, commands, expected output or None
-    for line, language, text in blocks(guide.read_text()):
-        if language == "sh":
-            steps.append([line, text, None])
-        elif language == "text" and steps and steps[-1][2] is None:
-            steps[-1][2] = text
-        else:
-            raise Failed(f"guide.md:{line}: a {language} block that follows no sh block")
-    if not steps:
-        raise Failed("guide.md has no commands")
-
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="cfgstore-guide-"))
-    script = ["set -eu"]
-    for number, (_, commands, _) in enumerate(steps):
-        # There is no subshell, so later blocks see the functions and variables of earlier ones.
-        script += [f"echo {number} >'{folder}/step'", "{", commands, f"}} >'{folder}/{number}.out' 2>&1"]
-    # A random /24 of the loopback range avoids conflicts with other runs and with servers on 127.0.0.1.
-    net = f"127.{random.randint(10, 250)}.{random.randint(0, 250)}"
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "CFGSTORE_"))}
-    environment |= {member: f"{net}.{host}" for host, member in enumerate("ABCDE", 1)}
-    environment |= {"DATA": str(folder / "data"), "PATH": f"{BUILD}:{environment['PATH']}"}
-    shell = subprocess.Popen(
-        ["bash", "-c", "\n".join(script)], env=environment, stdin=subprocess.DEVNULL, start_new_session=True
-    )
-    try:
-        try:
-            status = shell.wait(timeout=LIMIT_SECONDS)
-        except subprocess.TimeoutExpired:
-            status = f"a timeout after {LIMIT_SECONDS} s"
-        last = int((folder / "step").read_text())
-        for number, (line, commands, expected) in enumerate(steps[: last + 1]):
-            printed = (folder / f"{number}.out").read_text()
-            ended_here = number == last and status != 0
-            if ended_here or (expected is not None and not matches(expected, printed)):
-                logs = "\n".join(
-                    f"{log.name}:\n" + "\n".join(log.read_text(errors="replace").splitlines()[-8:])
-                    for log in sorted((folder / "data").glob("*.log"))
-                )
-                what = f"ended with {status}" if ended_here else "prints something else"
-                raise Failed(
-                    f"guide.md:{line} {what}\n{commands}\n--- expected\n{expected}\n--- printed\n{printed}\n--- logs\n{logs}"
-                )
-    finally:
-        # Everything of the run is in the shell's session.
-        try:
-            os.killpg(shell.pid, signal.SIGKILL)
-        except ProcessLookupError:
-            pass
-        shell.wait()
-        for mirror in folder.glob("data/*/mirror"):
-            if mirror.is_symlink():
-                shutil.rmtree(os.readlink(mirror), ignore_errors=True)
-        shutil.rmtree(folder, ignore_errors=True)
-    return f"guide.md: {len(steps)} blocks"
+sys.path.insert(0, str(ROOT / "tests/guides"))
+from hosts import Hosts, isolate  # noqa: E402
+from operator_pages import STEPS  # noqa: E402
+from pages import Failed, blocks, matches  # noqa: E402
 
 
 def run_readme():
     """Runs the PHP, Python and C examples of README.md in order, against one fresh store."""
-    examples = {language: text for _, language, text in blocks((ROOT / "README.md").read_text())}
+    examples = {language: text for _, language, text in blocks("README.md")}
     checks = {
         "php": ('php8.2 -d extension="$BUILD/cfgstore.so" -d cfgstore.data_dir="$CFGSTORE_DATA_DIR"', "db1\n5432\nfeatures changed"),
         "python": ('PYTHONPATH="$BUILD/python" python3', "db1"),
@@ -187,16 +107,34 @@ def check_compose():
     return f"{len(compose['services'])} services"
 
 
+@functools.cache
+def hosts():
+    return Hosts(BUILD)
+
+
+def follow(step):
+    step(hosts())
+    return "followed"
+
+
 def main():
-    parts = {"readme": run_readme, "units": check_units, "compose": check_compose, "guide": run_guide}
+    isolate()
+    steps = {step.__name__: functools.partial(follow, step) for step in STEPS}
+    parts = {"readme": run_readme, "units": check_units, "compose": check_compose} | steps
+    names = sys.argv[1:] or list(parts)
+    if steps.keys() & names and "guide" not in names:
+        names.insert(0, "guide")
     passed = failed = 0
-    for name in sys.argv[1:] or parts:
+    for name in names:
         try:
-            print(f"PASS {name}: {parts[name]()}")
+            print(f"PASS {name}: {parts[name]()}", flush=True)
             passed += 1
         except Failed as failure:
             print(f"FAIL {name}: {failure}")
             failed += 1
+            # The later steps need the hosts in the state that this one should have left.
+            if name in steps:
+                break
     print(f"{passed} passed, {failed} failed")
     return 1 if failed else 0
 

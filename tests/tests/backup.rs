@@ -1,4 +1,4 @@
-//! Runs the commands in docs/backup.md. Only addresses and paths are replaced.
+//! Runs the commands in docs/backup.md with etcd. scripts/test-guides.py follows the page on hosts with the unit.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -19,10 +19,11 @@ fn documented(name: &str) -> &'static str {
 struct Host {
     directory: tempfile::TempDir,
     replacements: Vec<(String, String)>,
+    endpoints: String,
 }
 
 impl Host {
-    /// The cluster's members are m1 at 10.0.0.1, and so on.
+    /// The cluster's members are a at 10.0.0.1, and so on.
     fn of(cluster: &Cluster) -> Host {
         let directory = tempfile::tempdir().unwrap();
         let mut replacements = vec![
@@ -35,28 +36,19 @@ impl Host {
                 directory.path().display().to_string(),
             ),
         ];
+        let mut endpoints = Vec::new();
         for index in cluster.present() {
-            let (member, number) = (cluster.member(index), index + 1);
-            replacements.extend([
-                (
-                    format!("--data-dir /var/lib/cfgstore/m{number}"),
-                    format!("--data-dir {}", member.data_dir().display()),
-                ),
-                (format!("--name m{number} "), format!("--name {} ", member.name())),
-                (format!("m{number}=http"), format!("{}=http", member.name())),
-                (
-                    format!("http://10.0.0.{number}:2380"),
-                    member.peer_url().to_owned(),
-                ),
-                (
-                    format!("http://10.0.0.{number}:2379"),
-                    member.client_url().to_owned(),
-                ),
-            ]);
+            let (member, name) = (cluster.member(index), ["a", "b", "c"][index]);
+            replacements.push((
+                format!("{name}=https://10.0.0.{}:2380", index + 1),
+                format!("{}={}", member.name(), member.peer_url()),
+            ));
+            endpoints.push(member.client_url());
         }
         Host {
             directory,
             replacements,
+            endpoints: endpoints.join(","),
         }
     }
 
@@ -82,7 +74,7 @@ impl Host {
             .current_dir(self.directory.path())
             .env("PATH", format!("{}:{path}", build_dir().display()))
             .env("ETCDCTL_API", "3")
-            .env_remove("CFGSTORE_ENDPOINTS")
+            .env("CFGSTORE_ENDPOINTS", &self.endpoints)
             .stdin(Stdio::null())
             .output()
             .unwrap();
@@ -91,16 +83,16 @@ impl Host {
     }
 }
 
-/// Adapts the guide's commands for the first member to the member with this index.
-fn for_member(commands: &str, index: usize) -> String {
-    let number = index + 1;
+/// Adapts the commands of a restore to the member with this index, and keeps the history.
+fn for_member(commands: &str, cluster: &Cluster, index: usize) -> String {
+    let member = cluster.member(index);
     commands
-        .replace("--name m1 ", &format!("--name m{number} "))
-        .replace("/var/lib/cfgstore/m1", &format!("/var/lib/cfgstore/m{number}"))
         .replace(
-            "--initial-advertise-peer-urls http://10.0.0.1:",
-            &format!("--initial-advertise-peer-urls http://10.0.0.{number}:"),
+            ". /etc/cfgstore/member.env",
+            &format!("ETCD_NAME={}", member.name()),
         )
+        .replace("/var/lib/cfgstore", member.data_dir().to_str().unwrap())
+        .replace("--bump-revision 1000000000 --mark-compacted", "")
 }
 
 fn start_all(cluster: &mut Cluster) {
@@ -154,7 +146,7 @@ fn a_cluster_is_restored_from_etcd_and_goes_back() {
     let host = Host::of(&cluster);
     copy(&from_etcd, &host, "backup.db");
     for index in 0..3 {
-        let output = host.run_changed(&for_member(documented("restore"), index));
+        let output = host.run_changed(&for_member(documented("restore"), &cluster, index));
         assert!(output.contains("2 keys at revision 11"), "{output}");
     }
     start_all(&mut cluster);

@@ -1,0 +1,89 @@
+"""Hosts that are namespaces of this machine, and the administrator's shell on one of them."""
+
+import os
+import select
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from pages import ROOT, Failed, matches
+
+ADMIN = "10.0.0.100"
+ADDRESSES = [ADMIN, *(f"10.0.0.{number}" for number in (1, 2, 3, 4, 11, 12, 13))]
+STEP_LIMIT_SECONDS = 300
+
+
+def isolate() -> None:
+    """Runs this program again in namespaces that reach no network, and whose processes and mounts end with it."""
+    if os.getppid() == 1 and os.environ.get("CFGSTORE_TEST_ISOLATED"):
+        return
+    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # The hosts hide other places for temporary files. bash is process 1, because it reaps orphans.
+    with tempfile.TemporaryDirectory(prefix="cfgstore-guides-", dir="/tmp") as scratch:
+        command = [*unshare, "bash", "-c", 'ip link set lo up && "$@"; exit $?', "-", sys.executable, *sys.argv]
+        sys.exit(subprocess.call(command, env=os.environ | {"CFGSTORE_TEST_ISOLATED": scratch}))
+
+
+def system(line: str) -> None:
+    subprocess.run(["sh", "-ec", line], check=True)
+
+
+class Hosts:
+    """The hosts of ADDRESSES on one network. The shell starts in a source directory with a build."""
+
+    def __init__(self, build: Path) -> None:
+        self.scratch = scratch = Path(os.environ["CFGSTORE_TEST_ISOLATED"])
+        system(f"mount -t tmpfs -o mode=755 none {scratch}; ip link add hub type bridge; ip link set hub up")
+        for name, path in {"build": build, "deploy": ROOT / "deploy", "guides": ROOT / "tests/guides"}.items():
+            (scratch / "source" / name).mkdir(parents=True)
+            subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)
+        self.pids = {address: self._start(address) for address in ADDRESSES}
+        enter = ["nsenter", f"--target={self.pids[ADMIN]}", "--mount", "--net"]
+        environment = ["env", "-i", "-C", str(scratch / "source"), "HOME=/root", "PATH=/usr/sbin:/usr/bin"]
+        self.shell = subprocess.Popen(
+            [*enter, *environment, "bash", "-eu"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
+
+    def _start(self, address: str) -> int:
+        script, directory = self.scratch / "source/guides/host.sh", self.scratch / "hosts" / address
+        host = subprocess.Popen(["unshare", "--mount", "--net", "bash", script, directory], stdout=subprocess.PIPE)
+        if not host.stdout.readline():
+            raise Failed(f"the host {address} did not start")
+        system(
+            f"ip link add to{host.pid} type veth peer name eth0 netns {host.pid};"
+            f"ip link set to{host.pid} master hub up;"
+            f"nsenter --target {host.pid} --net sh -ec"
+            f" 'ip address add {address}/24 dev eth0; ip link set eth0 up; ip link set lo up'"
+        )
+        return host.pid
+
+    def path(self, address: str, path: str) -> Path:
+        """Returns where this process finds a file of a host."""
+        return Path(f"/proc/{self.pids[address]}/root{path}")
+
+    def run(self, commands: str, expected: str | None = None, *, on: str | None = None, typed: str = "") -> str:
+        """Runs commands in the shell, or as root `on` a host, and returns their output. Each must succeed.
+
+        In `expected`, … matches anything within a line. `typed` is the standard input.
+        """
+        script, output, keys = (self.scratch / name for name in ("script", "output", "input"))
+        script.write_text(commands + "\n")
+        keys.write_text(typed)
+        call = f"ssh root@{on} bash -eu {script}" if on else f". {script}"
+        print(f"{call} <{keys} >{output} 2>&1; echo", file=self.shell.stdin, flush=True)
+        has_ended = select.select([self.shell.stdout], [], [], STEP_LIMIT_SECONDS)[0]
+        has_succeeded = has_ended and self.shell.stdout.readline()
+        printed = output.read_text(errors="replace")
+        if has_succeeded and (expected is None or matches(expected, printed)):
+            return printed
+        what = "print something else" if has_succeeded else "fail" if has_ended else "do not end"
+        comparison = f"--- expected\n{expected}\n--- printed\n{printed}"
+        raise Failed(f"these commands {what}:\n{commands}\n{comparison}{self._logs()}")
+
+    def _logs(self) -> str:
+        return "".join(
+            f"\n--- {address} {log.name}\n" + "\n".join(log.read_text(errors="replace").splitlines()[-6:])
+            for address in ADDRESSES
+            for log in self.path(address, "/run/units").glob("*.log")
+        )

@@ -1,0 +1,183 @@
+"""Follows the deployment guide on new hosts, and then the other pages for operators on the guide's cluster."""
+
+import socket
+import struct
+import time
+
+from hosts import Hosts
+from pages import Failed, blocks, inline, section
+
+MEMBERS = A, B, C = "10.0.0.1", "10.0.0.2", "10.0.0.3"
+SPARE, WEB1, WEB2, SINGLE = "10.0.0.4", "10.0.0.11", "10.0.0.12", "10.0.0.13"
+READ = '<?php echo (new Cfgstore\\Client())->get("/shop/currency");'
+
+
+def request(hosts: Hosts, address: str) -> str:
+    """Returns what a script that reads a key prints in the php-fpm of a host."""
+    hosts.path(address, "/var/read.php").write_text(READ)
+    variables = {"SCRIPT_FILENAME": "/var/read.php", "REQUEST_METHOD": "GET"}
+    parameters = b"".join(bytes([len(name), len(value)]) + (name + value).encode() for name, value in variables.items())
+    records = [(1, struct.pack(">HB5x", 1, 0)), (4, parameters), (4, b""), (5, b"")]
+    with socket.socket(socket.AF_UNIX) as fpm:
+        fpm.settimeout(60)
+        try:
+            fpm.connect(str(hosts.path(address, "/run/php/php8.2-fpm.sock")))
+            fpm.sendall(b"".join(struct.pack(">BBHH2x", 1, kind, 1, len(body)) + body for kind, body in records))
+            return fpm.makefile("rb").read().decode(errors="replace")
+        except OSError as error:
+            return str(error)
+
+
+def wait_for_php(hosts: Hosts, currency: str, *addresses: str) -> None:
+    deadline = time.monotonic() + 120
+    for address in addresses:
+        while f"\r\n\r\n{currency}" not in (response := request(hosts, address)):
+            if time.monotonic() > deadline:
+                raise Failed(f"php-fpm on {address} does not read {currency}: {response!r}")
+            time.sleep(0.2)
+
+
+def guide(hosts: Hosts) -> None:
+    """Runs every sh block. A text block is the expected output of the block before it."""
+    found = blocks("deploy/guide.md")
+    for (heading, language, text), (_, next_language, next_text) in zip(found, [*found[1:], ("", "", "")], strict=True):
+        if language == "sh":
+            hosts.run(text, next_text if next_language == "text" else None)
+        elif language != "text":
+            raise Failed(f"a block below {heading!r} is neither sh nor text, so it would not be tested")
+    hosts.run("""cfgctl put /shop/currency '"CHF"'""")
+    wait_for_php(hosts, "CHF", WEB1, WEB2)
+
+
+def expiry(hosts: Hosts) -> None:
+    """The guide's daily job names each kind of certificate, and the guide's renewal silences it."""
+    hosts.run("""
+        cfgctl tls init --dir "$TLS" --renew --days 9 --member b --client web1 --client shop
+        send_certificates b "$B"
+        send_tls "$WEB1" cfgstore web1.crt web1.key
+        send_tls "$WEB2" www-data shop.crt shop.key""")
+    job = "env -i HOME=/root PATH=/usr/bin /etc/cron.daily/cfgstore-warnings"
+    for part in f"{B}.*--cert-file", f"{B}.*--peer-cert-file", f"{WEB1}.*CN=web1", f"{WEB2}.*CN=shop":
+        hosts.run(f"{job} | grep -e '{part}.*expires in 8 days'")
+    hosts.run(section("deploy/guide.md", "Renew certificates")[-1])
+    hosts.run(f"{job} | grep -v 'of a client' | wc -l", "0")
+
+
+def backup(hosts: Hosts) -> None:
+    page = "docs/backup.md"
+    hosts.run("mkdir ~/backups; pushd ~/backups")
+    for commands in section(page, "Save"):
+        hosts.run(commands)
+    hosts.run("""cfgctl put /shop/currency '"lost"'""")
+    wait_for_php(hosts, "lost", WEB1, WEB2)
+    *steps, check = section(page, "Restore a cluster")
+    for address in MEMBERS:
+        hosts.run(f"send {address} backup.db /root/backup.db 600")
+    for commands in steps:
+        for address in MEMBERS:
+            hosts.run(commands, on=address)
+    hosts.run('serving "$A" "$B" "$C"')
+    hosts.run(check)
+    hosts.run("cfgctl get /shop/currency; cfgctl auth status", '"CHF"\nAuthentication Status: true\n…')
+    wait_for_php(hosts, "CHF", WEB1, WEB2)
+    hosts.run("popd")
+
+
+def tls(hosts: Hosts) -> None:
+    hosts.run(section("docs/tls.md", "Create certificates")[0], on=SPARE)
+    hosts.run("cfgctl tls init " + inline("docs/tls.md", "--renew --member a"), on=SPARE)
+    hosts.run("openssl verify -CAfile tls/ca.crt -verify_hostname a.example.com tls/a.crt", "tls/a.crt: OK", on=SPARE)
+
+
+def users(hosts: Hosts) -> None:
+    """Both pages begin with a store that has no users."""
+    start = """
+        cfgstored --data-dir "$(mktemp -d -p /root)" --listen-client-urls http://127.0.0.1:2379 --bcrypt-cost 4 &>log &
+        trap 'kill $!; wait' EXIT
+        export CFGSTORE_ENDPOINTS=http://127.0.0.1:2379
+        cfgctl --timeout 60 get --prefix /
+    """
+    for name, commands in [
+        ("deploy", section("docs/users.md", "Users and roles")[0]),
+        ("shop", section("docs/connecting.md", "cfgctl")[0]),
+    ]:
+        hosts.path(SPARE, "/root/commands").write_text(commands)
+        hosts.path(SPARE, "/root/password.txt").write_text("secret\n")
+        check = f"cfgctl --user {name}:secret put /shop/open true; ! cfgctl get /shop/open"
+        hosts.run(f"{start}\n{hosts.scratch}/source/guides/typist.py secret bash -eu commands\n{check}", on=SPARE)
+    hosts.run("cfgctl user add admin:old; cfgctl user grant-role admin root")
+    reset = section("docs/users.md", "A forgotten root password")[0]
+    hosts.run(reset.replace("passwd root", "passwd admin"), "Password updated", on=A, typed="new\n")
+    hosts.run("retry cfgctl --user admin:new user list")
+
+
+def connecting(hosts: Hosts) -> None:
+    page = "docs/connecting.md"
+    command, ini, python = section(page, "Connecting with TLS and a user")
+    hosts.run("""
+        cfgctl user delete shop; cfgctl user add shop:secret; cfgctl user grant-role shop shop
+        cfgctl put /shop/database 1
+        cfgctl tls init --dir "$TLS" --renew --member "a=$A,a" --member "b=$B,b"
+        send_certificates a "$A"; send_certificates b "$B"
+        send "$WEB2" /dev/stdin /etc/shop/password 600 www-data <<<secret
+        send "$WEB2" "$TLS/ca.crt" /etc/shop/ca.crt 644""")
+    hosts.run(f'(cd "$TLS"; export CFGSTORE_PASSWORD=secret; {command})', "1")
+    script = f"import cfgstore\n{python}print(config.get('/shop/database'))"
+    hosts.run('(export PYTHONPATH=$PWD/build/python; cd "$TLS"; python3 -)', "1", typed=script)
+    # The page says to add a certificate for this cluster, and the guide's file has one.
+    hosts.run("cat >>/etc/php/8.2/mods-available/cfgstore.ini; systemctl restart php8.2-fpm", on=WEB2, typed=ini)
+    wait_for_php(hosts, "CHF", WEB2)
+    hosts.run(section(page, "Users with rights on one prefix")[0])
+
+
+def host_list(hosts: Hosts) -> None:
+    hosts.run("retry sh -c 'cfgctl hosts | grep \"current .* /var/lib/cfgstore-agent\"'")
+    commands = section("docs/hosts.md", "Waiting for a change")[0]
+    hosts.run(f"(cd; mkdir config; echo 5 >config/retries.json; {commands})")
+    hosts.run("cfgctl get /shop/retries", "5")
+
+
+def agent(hosts: Hosts) -> None:
+    """A seed from the page lets a new agent serve PHP while no member responds."""
+    save = section("docs/agent.md", "Seeds")[0].replace("http://", "https://")
+    hosts.run("install build/cfgstored /usr/bin/")
+    hosts.run(f'(cd; {save}\nsend "$WEB1" seed.snap /etc/cfgstore/seed.snap 600 cfgstore)')
+    restart = """
+        systemctl stop cfgstore-agent
+        rm -r /var/lib/cfgstore-agent /dev/shm/*
+        sed -i.saved 's/:2379/:1/g; $a CFGSTORE_SEED=/etc/cfgstore/seed.snap' /etc/cfgstore/agent.env
+        systemctl start cfgstore-agent; systemctl restart php8.2-fpm"""
+    hosts.run(restart, on=WEB1)
+    wait_for_php(hosts, "CHF", WEB1)
+    hosts.run("mv /etc/cfgstore/agent.env{.saved,}; systemctl restart cfgstore-agent", on=WEB1)
+
+
+def monitoring(hosts: Hosts) -> None:
+    page = "docs/monitoring.md"
+    flag, variable = inline(page, "--listen-metrics-urls http://ADDRESS"), inline(page, "ETCD_LISTEN_METRICS_URLS")
+    setting = f"{variable}={flag.split()[1]}".replace("ADDRESS", A)
+    hosts.run(f"echo {setting} >>/etc/cfgstore/member.env; systemctl restart cfgstored", on=A)
+    edit = f"/^{inline(page, 'AGENT_FLAGS')}=/s|$| {flag.replace('ADDRESS', WEB1)}|"
+    hosts.run(f"sed -i '{edit}' /etc/cfgstore/agent.env; systemctl restart cfgstore-agent", on=WEB1)
+    for address in A, WEB1:
+        hosts.run(f"retry sh -c 'curl -sf http://{address}:2381/metrics | grep ^cfgstore_certificate_remaining'")
+    for command in section(page, "The page")[0].splitlines():
+        hosts.run(f"{command} 2>/dev/null | grep -c ^cfgstore_build_info", "1", on=A)
+
+
+def single_host(hosts: Hosts) -> None:
+    """Installs as the README says, restores that store, and then gives it a user of its own."""
+    source = f"cd {hosts.scratch}/source\n"
+    install = section("README.md", "Install it")[0]
+    hosts.run(source + install.replace("service php8.2-fpm restart", "systemctl restart php8.2-fpm"), on=SINGLE)
+    hosts.run("""runuser -u www-data cfgctl put /shop/currency '"EUR"'; cfgctl snapshot save backup.db""", on=SINGLE)
+    wait_for_php(hosts, "EUR", SINGLE)
+    stop, service = section("docs/local-access.md", "A single host")
+    restore = inline("docs/backup.md", "cfgctl snapshot restore backup.db --data-dir DIR")
+    hosts.run(f"{stop}\nmv /var/lib/cfgstore old\n{restore.replace('DIR', '/var/lib/cfgstore')}", on=SINGLE)
+    hosts.run(source + service, on=SINGLE)
+    wait_for_php(hosts, "EUR", SINGLE)
+
+
+# Each step needs the state that the guide leaves. `host_list` comes before agents are replaced.
+STEPS = [guide, host_list, expiry, backup, tls, users, connecting, agent, monitoring, single_host]

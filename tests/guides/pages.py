@@ -1,0 +1,44 @@
+"""Reads the commands of a page of the documentation."""
+
+import re
+import textwrap
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$|(?<=\n\n)((?:    [^\n]*\n)+)|^#+ ([^\n]+)", re.MULTILINE | re.DOTALL)
+
+
+class Failed(Exception):
+    """A failed check."""
+
+
+def blocks(page: str) -> list[tuple[str, str, str]]:
+    """Returns the heading, language and text of each block. An indented block has no language."""
+    found, heading = [], ""
+    for language, fenced, indented, title in BLOCK.findall((ROOT / page).read_text()):
+        heading = title or heading
+        if not title:
+            found.append((heading, language, fenced or textwrap.dedent(indented)))
+    return found
+
+
+def section(page: str, heading: str) -> list[str]:
+    """Returns the blocks below a heading."""
+    found = [text for above, _, text in blocks(page) if above == heading]
+    if not found:
+        raise Failed(f"{page} has no block below {heading!r}")
+    return found
+
+
+def inline(page: str, start: str) -> str:
+    """Returns the first code in running text that begins with `start`."""
+    found = re.search(f"`({re.escape(start)}[^`]*)`", (ROOT / page).read_text())
+    if not found:
+        raise Failed(f"{page} does not have `{start}…`")
+    return found[1]
+
+
+def matches(expected: str, printed: str) -> bool:
+    """Compares an output with a pattern in which … matches anything within a line."""
+    pattern = "\n".join(".*".join(map(re.escape, line.split("…"))) for line in expected.strip().splitlines())
+    return re.fullmatch(pattern, printed.strip()) is not None

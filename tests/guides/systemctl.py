@@ -1,0 +1,154 @@
+#!/usr/bin/python3
+"""A substitute for systemctl and journalctl that runs a service as its unit file describes it.
+
+It refuses a directive that it does not know, so that a unit cannot gain one whose effect goes untested.
+"""
+
+import configparser
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+STATE = Path("/run/units")
+APPLIED = (
+    "User Group EnvironmentFile ExecStart TimeoutStopSec UMask StateDirectory StateDirectoryMode RuntimeDirectory "
+    "RuntimeDirectoryMode NoNewPrivileges CapabilityBoundingSet ProtectSystem ProtectHome ReadWritePaths"
+)
+# A service that fails stays down. The others need seccomp, control groups or privileges that a container may lack.
+IGNORED = (
+    "Type Restart RestartSec ExecStartPost ExecStopPost ExecReload LimitNOFILE OOMScoreAdjust ProtectKernelTunables "
+    "ProtectKernelModules ProtectControlGroups RestrictAddressFamilies RestrictNamespaces RestrictSUIDSGID "
+    "LockPersonality"
+)
+DIRECTORIES = {"StateDirectory": Path("/var/lib"), "RuntimeDirectory": Path("/run")}
+
+
+def read_service(name: str) -> dict[str, str]:
+    parser = configparser.ConfigParser(interpolation=None)
+    parser.optionxform = str
+    if not any(parser.read(f"{place}/systemd/system/{name}.service") for place in ("/etc", "/lib")):
+        sys.exit(f"Unit {name}.service not found.")
+    service = dict(parser["Service"])
+    if unknown := set(service) - set(f"{APPLIED} {IGNORED}".split()):
+        sys.exit(f"{name}.service: the substitute for systemctl does not know {unknown}")
+    return service
+
+
+def read_environment(service: dict[str, str]) -> dict[str, str]:
+    environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"}
+    if "EnvironmentFile" in service:
+        for name, value in re.findall(r"^(\w+)=(.*)$", Path(service["EnvironmentFile"]).read_text(), re.MULTILINE):
+            environment[name] = value.strip('"')
+    return environment
+
+
+def expand(line: str, environment: dict[str, str]) -> list[str]:
+    """$NAME becomes any number of words, and ${NAME} stays within one."""
+    words = []
+    for word in shlex.split(line):
+        if re.fullmatch(r"\$\w+", word):
+            words += shlex.split(environment.get(word[1:], ""))
+        else:
+            words.append(re.sub(r"\$\{(\w+)\}", lambda match: environment.get(match[1], ""), word))
+    return words
+
+
+def create_directories(service: dict[str, str]) -> list[str]:
+    """systemd would also correct the owner of an existing directory. The pages must not depend on that."""
+    paths = []
+    for directive, parent in DIRECTORIES.items():
+        if directive in service:
+            path = parent / service[directive]
+            if not path.exists():
+                path.mkdir()
+                shutil.chown(path, service["User"], service["Group"])
+            path.chmod(int(service.get(f"{directive}Mode", "755"), 8))
+            paths.append(str(path))
+    return paths
+
+
+def confine(service: dict[str, str], writable: list[str]) -> list[str]:
+    """Returns the words that run a command with the service's user and view of the files."""
+    steps = []
+    if service.get("ProtectSystem") == "strict":
+        steps += [f"mount --bind {path} {path}" for path in writable + service.get("ReadWritePaths", "").split()]
+        steps += [f"mount -o remount,bind,ro {path}" for path in ("/etc", "/usr", "/var", "/run")]
+    if service.get("ProtectHome") == "yes":
+        steps += [f"mount -t tmpfs -o ro,mode=000 none {path}" for path in ("/root", "/home")]
+    words = ["unshare", "--mount", "sh", "-ec", "; ".join([*steps, 'exec "$@"']), "-", "setpriv"]
+    if "User" in service:
+        words += ["--reuid", service["User"], "--regid", service["Group"], "--init-groups"]
+    if service.get("NoNewPrivileges") == "yes":
+        words += ["--no-new-privs"]
+    if service.get("CapabilityBoundingSet") == "":
+        words += ["--bounding-set=-all"]
+    return words
+
+
+def main_process(name: str) -> int | None:
+    file = STATE / f"{name}.pid"
+    return int(file.read_text()) if file.exists() and Path("/proc", file.read_text()).exists() else None
+
+
+def start(name: str) -> None:
+    if main_process(name):
+        return
+    service = read_service(name)
+    environment = read_environment(service)
+    command = confine(service, create_directories(service)) + expand(service["ExecStart"], environment)
+    STATE.mkdir(exist_ok=True)
+    with (STATE / f"{name}.log").open("a") as log:
+        process = subprocess.Popen(
+            command,
+            env=environment,
+            cwd="/",
+            umask=int(service.get("UMask", "022"), 8),
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            start_new_session=True,
+        )
+    (STATE / f"{name}.pid").write_text(str(process.pid))
+
+
+def stop(name: str) -> None:
+    service = read_service(name)
+    if pid := main_process(name):
+        os.kill(pid, signal.SIGTERM)
+    deadline = time.monotonic() + int(service.get("TimeoutStopSec", "90"))
+    while main_process(name):
+        if time.monotonic() > deadline:
+            sys.exit(f"{name}.service did not stop in time")
+        time.sleep(0.05)
+    if "RuntimeDirectory" in service:
+        shutil.rmtree(DIRECTORIES["RuntimeDirectory"] / service["RuntimeDirectory"], ignore_errors=True)
+
+
+def main() -> None:
+    words = [word for word in sys.argv[1:] if word != "--quiet"]
+    match [Path(sys.argv[0]).name, *words]:
+        case ["journalctl", "-u", name, "-o", "cat"]:
+            os.execvp("cat", ["cat", str(STATE / f"{name}.log")])
+        case ["systemctl", "start", name] | ["systemctl", "enable", "--now", name]:
+            start(name)
+        case ["systemctl", "stop", name] | ["systemctl", "disable", "--now", name]:
+            stop(name)
+        case ["systemctl", "restart", name]:
+            stop(name)
+            start(name)
+        case ["systemctl", "is-active", name]:
+            sys.exit(0 if main_process(name) else 3)
+        case ["systemctl", "daemon-reload"] | ["systemctl", "reset-failed", _]:
+            pass
+        case command:
+            sys.exit(f"the substitute does not know {command}")
+
+
+if __name__ == "__main__":
+    main()
