@@ -373,8 +373,13 @@ async fn snapshots_that_are_removed_under_a_running_member_are_written_again() {
 async fn no_write_is_acknowledged_into_a_log_without_a_name() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let member = Member::open(small(&data)).await.unwrap();
-    fill_until_purged(&member).await;
+    let mut config = small(&data);
+    // Only the shutdown tries to write a checkpoint. sled creates directories while it opens one.
+    config.checkpoint_log_entries = u64::MAX;
+    let member = Member::open(config).await.unwrap();
+    while files(&data.join("wal"), ".wal").len() < 2 {
+        apply(&member, put("large", vec![7; 30_000])).await;
+    }
     assert_eq!(member.displaced_file(), None);
     fs::rename(&data, dir.path().join("moved")).unwrap();
     let refused = member.propose(Default::default(), put("k", "v")).await;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_store::State;
 use thiserror::Error;
 
-use crate::disk::{SYNC_BYTES, is_out_of_space};
+use crate::disk::{Disk, SYNC_BYTES, is_out_of_space};
 use crate::position::Position;
 use crate::snapshot::{self, Loaded, SnapshotError};
 use crate::wal::log::Owner;
@@ -113,11 +113,18 @@ pub(crate) fn encode(owner: Owner, position: &Position, max_bytes: u64) -> Optio
 
 /// Durably stores the result of [`encode`]. A database that cannot be updated is quarantined and rebuilt.
 /// Blocks.
-pub(crate) fn write(dir: &Path, owner: Owner, content: &[u8]) -> Result<(), CheckpointError> {
+pub(crate) fn write(
+    disk: &dyn Disk,
+    dir: &Path,
+    owner: Owner,
+    content: &[u8],
+) -> Result<(), CheckpointError> {
     if sled_db::directory_bytes(dir) > REBUILD_MIN_BYTES.max(REBUILD_FACTOR * content.len() as u64) {
         sled_db::remove(dir)?;
     }
     match update(dir, owner, content) {
+        // A rebuild would create the data directory again, or write into that of another member.
+        Err(error) if disk.displaced().is_some() => return Err(error),
         Err(CheckpointError::Older) => sled_db::remove(dir)?,
         Err(error) if !error.is_out_of_space() => {
             tracing::warn!(%error, "the checkpoint cannot be updated; rebuilding it");

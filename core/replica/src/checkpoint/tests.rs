@@ -38,7 +38,7 @@ fn content(store: &Store, index: u64) -> Vec<u8> {
 
 /// Writes a checkpoint and checks that it is loaded as the same state.
 fn round_trip(path: &Path, store: &Store, index: u64) {
-    write(path, OWNER, &content(store, index)).unwrap();
+    write(&crate::disk::RealDisk, path, OWNER, &content(store, index)).unwrap();
     let (loaded, log_id, _) = load(path, OWNER).unwrap().unwrap();
     assert_eq!(log_id.index, index);
     assert!(items(&loaded.state()) == items(&store.state()), "index {index}");

@@ -112,7 +112,8 @@ impl Worker {
             return Ok(());
         }
         self.start.progress.checkpoint = None;
-        if let Err(error) = checkpoint::write(&self.start.dir, owner, &content) {
+        if let Err(error) = checkpoint::write(self.shared.snapshots.disk(), &self.start.dir, owner, &content)
+        {
             tracing::error!(%error, "writing the checkpoint failed; it will be rebuilt");
             if error.is_out_of_space() {
                 self.measure();
