@@ -2,7 +2,7 @@
 # Runs tests/*.phpt with PHP's own run-tests.php against a fresh store, and prints "N passed, M failed".
 # usage: run-tests.sh [--valgrind] [TEST.phpt …]
 #   --valgrind          runs under memcheck; skips the tests in PROCESS_TESTS unless they are named
-#   CFGSTORE_BUILD_DIR  directory with cfgstore.so and cfgstored; default: build/ of the repository
+#   CFGSTORE_BUILD_DIR  directory with cfgstore.so, cfgstored and cfgctl; default: build/ of the repository
 #   PHP_CONFIG          php-config of the PHP to test; default: php-config
 set -uo pipefail
 cd "$(dirname "$0")"
@@ -21,8 +21,11 @@ done
 
 directory=$(mktemp -d) && chmod 755 "$directory"
 export CFGSTORE_TEST_DIR=$directory CFGSTORE_DATA_DIR=$directory/store
-scripts=$(cd ../scripts && pwd)
-trap '"$scripts/stop-store.sh" "$directory"/*; rm -rf "$directory"' EXIT
+finish() {
+    for store in "$directory"/*/; do "$build/cfgctl" stop --all --data-dir "$store" >/dev/null; done
+    rm -rf "$directory"
+}
+trap finish EXIT
 
 options=(-n -q --show-diff -j"$(nproc)" --set-timeout 600
     -d "extension=$CFGSTORE_SO" -d "cfgstore.cfgstored=$CFGSTORED" -d "cfgstore.timeout=20")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the extension's tests in the PHP that php-debug.sh builds. There a test fails on a leak, a wrong reference count
-# or a write to an immutable value. Needs cfgstored in build/.
+# or a write to an immutable value. Needs cfgstored and cfgctl in build/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/setup.sh php-debug
@@ -10,5 +10,5 @@ export PHP=$folder/bin/php PHP_CONFIG=$folder/bin/php-config
 mkdir -p "$folder/build"
 CFLAGS=-DZEND_RC_DEBUG=1 CARGO_TARGET_DIR=$folder/target cargo build --locked -p cfgstore-php
 install -m 755 "$folder/target/debug/libcfgstore_php.so" "$folder/build/cfgstore.so"
-install -m 755 build/cfgstored "$folder/build/cfgstored"
+install -m 755 build/cfgstored build/cfgctl "$folder/build/"
 CFGSTORE_BUILD_DIR=$folder/build php-ext/run-tests.sh

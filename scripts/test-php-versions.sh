@@ -69,7 +69,7 @@ for version; do
     # All versions share the target directory, so only ext-php-rs and the extension are compiled again.
     cargo build --locked -p cfgstore-php
     install -D "$target/debug/libcfgstore_php.so" "$prefix/build/cfgstore.so"
-    install "${CFGSTORE_BUILD_DIR:-build}/cfgstored" "$prefix/build/cfgstored"
+    install "${CFGSTORE_BUILD_DIR:-build}"/{cfgstored,cfgctl} "$prefix/build/"
     mapfile -t tests < <(runnable_tests)
     CFGSTORE_BUILD_DIR=$prefix/build php-ext/run-tests.sh "${tests[@]}" || failed+=("$version")
 done

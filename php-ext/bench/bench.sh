@@ -2,7 +2,7 @@
 # Benchmarks the extension against its alternatives, and prints each result with its target. It takes a few minutes. A
 # ratio that misses its target fails the run. Absolute times depend on the machine and its load, so they never do.
 # usage: bench.sh [ROUNDS [PART…]]     parts: reads visible mirror memory monitoring; default: all
-#   CFGSTORE_BUILD_DIR: directory with cfgstore.so and cfgstored (a release build); default: build/
+#   CFGSTORE_BUILD_DIR: directory with cfgstore.so, cfgstored and cfgctl (a release build); default: build/
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 rounds=${1:-9}
@@ -18,7 +18,7 @@ pids=()
 finish() {
     set +e                              # killed processes return an error status; continue the cleanup
     for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null && wait "$pid" 2>/dev/null; done
-    scripts/stop-store.sh "$directory"/store*
+    for store in "$directory"/store*/; do "$build/cfgctl" stop --all --data-dir "$store" >/dev/null; done
     rm -rf "$directory"
 }
 trap finish EXIT
