@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitCode, ExitStatus};
+use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
 use cfgstore_client::{Client, Lock, LockOptions};
-use tokio::process::{Child, Command};
+use cfgstore_process::Child;
 use tokio::time::sleep;
 
 use crate::failure::Failure;
@@ -60,8 +60,7 @@ async fn hold_for_program(
         .env("CFGSTORE_LOCK_TOKEN", lock.token().to_string())
         .env("CFGSTORE_LOCK_KEY", to_text(lock.key()).0.as_ref());
     sys::terminate_with_parent(&mut command);
-    let mut child = command
-        .spawn()
+    let mut child = Child::spawn(&mut command)
         .map_err(|error| Failure::invalid(format!("cannot run {}: {error}", program.display())))?;
     loop {
         tokio::select! {

@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-
-use tokio::process::Command;
+use std::process::Command;
 
 /// Syncs the directory that contains `path`, which makes the file's name durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {

@@ -9,8 +9,8 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{Agent, AgentConfig, Config, Flags, Hook, Hooks, Logging, Server, WithTraceIds};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -64,10 +64,10 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
 }
 
 async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
-    let mut signals = Signals::new()?;
+    let mut signals = TerminationSignals::new()?;
     let server = tokio::select! {
         server = Server::start(config) => server?,
-        name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
+        Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
     let _hooks = Hooks::start(hooks, server.socket(), server.data_dir(), server.registry())?;
     let serving = async {
@@ -81,7 +81,7 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     };
     tokio::select! {
         never = serving => match never {},
-        name = signals.next() => tracing::info!(signal = name, "shutting down"),
+        Termination { name, .. } = signals.next() => tracing::info!(signal = name, "shutting down"),
         reason = server.displaced() => {
             server.shutdown().await;
             return Err(reason.into());
@@ -95,16 +95,16 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
     }
     tokio::select! {
         () = server.shutdown() => Ok(()),
-        name = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
+        Termination { name, .. } = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
     }
 }
 
 /// Runs an agent until a signal arrives.
 async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
-    let mut signals = Signals::new()?;
+    let mut signals = TerminationSignals::new()?;
     let agent = tokio::select! {
         agent = Agent::start(config) => agent?,
-        name = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
+        Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
     let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir(), agent.registry())?;
     let serving = async {
@@ -113,7 +113,7 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
             agent.socket(),
             &[("endpoints", agent.endpoints())],
         );
-        signals.next().await
+        signals.next().await.name
     };
     let name = tokio::select! {
         // An agent that has already been refused must not report that it is ready.
@@ -127,7 +127,7 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
     tracing::info!(signal = name, "shutting down");
     tokio::select! {
         () = agent.shutdown() => Ok(()),
-        name = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
+        Termination { name, .. } = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
     }
 }
 
@@ -205,29 +205,4 @@ fn announce(data_dir: &Path, socket: &Path, addresses: &[(&str, &[String])]) {
     // Use a single write, and ignore a closed pipe.
     let mut stdout = std::io::stdout().lock();
     let _ = stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush());
-}
-
-/// The signals that trigger a graceful shutdown.
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    hangup: Signal,
-}
-
-impl Signals {
-    fn new() -> std::io::Result<Signals> {
-        Ok(Signals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
-            _ = self.hangup.recv() => "SIGHUP",
-        }
-    }
 }

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -199,7 +200,7 @@ pub(crate) fn raise_max_open_files() -> io::Result<u64> {
 }
 
 /// Sets the soft limit on open files for the process that `command` starts.
-pub(crate) fn limit_open_files_of(command: &mut tokio::process::Command, soft: u64) {
+pub(crate) fn limit_open_files_of(command: &mut std::process::Command, soft: u64) {
     let limit = move || {
         let limit = open_files_limit()?;
         limit_open_files(libc::rlimit {

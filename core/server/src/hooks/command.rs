@@ -1,14 +1,15 @@
 //! Runs the command of a hook once.
 
-use std::process::{ExitStatus, Stdio};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use cfgstore_client::{Change, ChangeKind};
 use cfgstore_notify::{ENV_PREFIX, RedactedValue};
+use cfgstore_process::Child;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::process::Command;
 
 use super::Hook;
 use crate::net::open_files;
@@ -56,8 +57,7 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .process_group(0)
-        .kill_on_drop(true);
+        .process_group(0);
     // Hide the secrets of notification rules from the command.
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with(ENV_PREFIX) {
@@ -66,9 +66,8 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
     }
     open_files::restore_limit(&mut command);
     let name = &hook.command[0];
-    let mut child = command
-        .spawn()
-        .map_err(|error| format!("{name} cannot be started: {error}"))?;
+    let mut child =
+        Child::spawn(&mut command).map_err(|error| format!("{name} cannot be started: {error}"))?;
     let mut group = Group(child.id());
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let write = async move {

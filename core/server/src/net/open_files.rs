@@ -1,8 +1,7 @@
 //! Manages the limit on open files and derives the connection limit from it.
 
+use std::process::Command;
 use std::sync::OnceLock;
-
-use tokio::process::Command;
 
 use crate::net::slots::MAX_EXTRA_CONNECTIONS;
 use crate::sys;

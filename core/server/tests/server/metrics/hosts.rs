@@ -2,11 +2,12 @@
 
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use cfgstore_client::{Client, DeleteOptions, LockOptions};
 use cfgstore_server::{ListenAddress, MirrorUse};
-use tokio::process::Command;
 
 use super::{Page, reports};
 use crate::common::{TestServer, eventually};
@@ -16,12 +17,15 @@ use crate::members::{Host, Member, Proxy, client, put};
 const NOBODY: u32 = 65_534;
 
 async fn curl(arguments: &[&str]) -> String {
-    let output = Command::new("curl")
-        .args(["--silent", "--noproxy", "*"])
-        .args(arguments)
-        .output()
-        .await;
-    String::from_utf8(output.unwrap().stdout).unwrap()
+    let mut command = Command::new("curl");
+    command.args(["--silent", "--noproxy", "*"]).args(arguments);
+    String::from_utf8(output_of(command).await.stdout).unwrap()
+}
+
+async fn output_of(mut command: Command) -> Output {
+    tokio::task::spawn_blocking(move || command.output().unwrap())
+        .await
+        .unwrap()
 }
 
 async fn counts_writes_and_locks(local: &Client, member: &Client) {
@@ -170,7 +174,8 @@ async fn a_process_with_a_rule_gets_metrics_only_at_the_addresses_for_them() {
         .uid(NOBODY)
         .gid(NOBODY)
         .args(["--noproxy", "*", "http://localhost/metrics", "--unix-socket"]);
-    let output = confined.arg(host.agent().socket()).output().await.unwrap();
+    confined.arg(host.agent().socket());
+    let output = output_of(confined).await;
     assert!(
         output.stdout.starts_with(b"this host has --local-access rules"),
         "{output:?}"

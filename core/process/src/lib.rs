@@ -1,0 +1,12 @@
+//! Signals and child processes for `cfgstored` and `cfgctl`.
+//!
+//! This crate replaces tokio's features `signal` and `process`, which must stay off in the whole workspace. With
+//! either of them, the first runtime opens a socket pair for the life of the process, and every later runtime
+//! duplicates it by its number. A forked child that closes its inherited descriptors, as a daemon does, could
+//! then not use the libraries, or would lose data from its own descriptor with that number.
+
+mod child;
+mod signal;
+
+pub use child::Child;
+pub use signal::{Termination, TerminationSignals};

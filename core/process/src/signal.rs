@@ -1,0 +1,77 @@
+//! Waits for signals.
+
+use std::ffi::c_int;
+use std::io;
+
+use signal_hook::SigId;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::low_level::{pipe, unregister};
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
+
+/// A listener for one signal. The signal's default action stays disabled after the listener is dropped.
+#[derive(Debug)]
+pub(crate) struct Signal {
+    id: SigId,
+    arrivals: UnixStream,
+}
+
+impl Signal {
+    pub fn new(number: c_int) -> io::Result<Signal> {
+        let (arrivals, writer) = UnixStream::pair()?;
+        let id = pipe::register(number, writer.into_std()?)?;
+        Ok(Signal { id, arrivals })
+    }
+
+    /// Waits until the signal has arrived at least once since the last call. Canceling the call loses no signal.
+    pub async fn arrived(&mut self) {
+        // A read fails only while the runtime shuts down.
+        if self.arrivals.read(&mut [0; 64]).await.is_err() {
+            std::future::pending().await
+        }
+    }
+}
+
+impl Drop for Signal {
+    fn drop(&mut self) {
+        unregister(self.id);
+    }
+}
+
+/// A signal that asks a program to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Termination {
+    /// The signal's number.
+    pub number: c_int,
+    /// The signal's name, such as `SIGTERM`.
+    pub name: &'static str,
+}
+
+/// A listener for SIGHUP, SIGINT and SIGTERM.
+#[derive(Debug)]
+pub struct TerminationSignals {
+    hangup: Signal,
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl TerminationSignals {
+    /// Installs the handlers. These signals then no longer terminate the process. Call it inside a runtime.
+    pub fn new() -> io::Result<TerminationSignals> {
+        Ok(TerminationSignals {
+            hangup: Signal::new(SIGHUP)?,
+            interrupt: Signal::new(SIGINT)?,
+            terminate: Signal::new(SIGTERM)?,
+        })
+    }
+
+    /// Waits for a signal. Canceling the call loses no signal.
+    pub async fn next(&mut self) -> Termination {
+        let (number, name) = tokio::select! {
+            () = self.hangup.arrived() => (SIGHUP, "SIGHUP"),
+            () = self.interrupt.arrived() => (SIGINT, "SIGINT"),
+            () = self.terminate.arrived() => (SIGTERM, "SIGTERM"),
+        };
+        Termination { number, name }
+    }
+}
