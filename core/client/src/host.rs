@@ -35,16 +35,22 @@ pub(crate) fn default_private_data_dir() -> PathBuf {
     }
 }
 
+/// Returns the data directory that the environment names.
+pub(crate) fn data_dir_variable() -> Option<PathBuf> {
+    path_variable(DATA_DIR_VARIABLE)
+}
+
 fn path_variable(name: &str) -> Option<PathBuf> {
     crate::environment::variable(name)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
 }
 
+const DATA_DIR_VARIABLE: &str = "CFGSTORE_DATA_DIR";
 const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
 
 fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool) -> PathBuf {
-    if let Some(dir) = variable("CFGSTORE_DATA_DIR") {
+    if let Some(dir) = variable(DATA_DIR_VARIABLE) {
         return dir;
     }
     if use_system {
@@ -112,6 +118,15 @@ pub(crate) fn agent_dir_for(data_dir: &Path, options: &Options) -> PathBuf {
     data_dir
         .join(parent)
         .join(format!("{:016x}", cfgstore_common::fnv1a(&identity)))
+}
+
+/// Names a set-up in which `user` can run a private agent, also beside one of root.
+pub(crate) fn private_agent_advice(user: u32) -> String {
+    format!(
+        "a directory that root and user {user} share must belong to root and contain one for the user's agents: \
+         run `install -d -m 755 DIR && install -d -m 700 -o {user} DIR/agents-{user}` as root, and set \
+         cfgstore.data_dir or CFGSTORE_DATA_DIR to DIR"
+    )
 }
 
 /// Paths within a data directory.

@@ -8,7 +8,7 @@ use cfgstore_seal::LiveKeyring;
 
 use crate::TlsOptions;
 use crate::address::Address;
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, Password};
 use crate::host::{self, HostPaths};
 
 /// Settings for a client. Start from [`Options::default`].
@@ -80,6 +80,37 @@ impl Options {
     pub fn has_private_agent(&self) -> bool {
         matches!(self.address, Address::Agent(_) | Address::SocketAgent(_))
             && (self.credentials.is_some() || self.tls.cert_file.is_some())
+    }
+
+    /// Makes the paths absolute and reads `$CFGSTORE_DATA_DIR`. A client then stays with its store and its files
+    /// if the program changes its working directory or its environment, as a daemon does.
+    pub(crate) fn anchored(mut self) -> Options {
+        self.data_dir = self.data_dir.or_else(host::data_dir_variable);
+        let socket = match &mut self.address {
+            Address::Unix(socket) | Address::SocketAgent(socket) => Some(socket),
+            Address::Embedded | Address::Members(_) | Address::Agent(_) => None,
+        };
+        let password_file = match self.credentials.as_mut().map(|login| &mut login.password) {
+            Some(Password::File(path)) => Some(path),
+            Some(Password::Text(_)) | None => None,
+        };
+        let paths = [
+            socket,
+            password_file,
+            self.data_dir.as_mut(),
+            self.mirror_dir.as_mut(),
+            self.cfgstored.as_mut(),
+            self.seed.as_mut(),
+            self.tls.ca_file.as_mut(),
+            self.tls.cert_file.as_mut(),
+            self.tls.key_file.as_mut(),
+        ];
+        for path in paths.into_iter().flatten().filter(|path| path.is_relative()) {
+            if let Ok(absolute) = std::path::absolute(&path) {
+                *path = absolute;
+            }
+        }
+        self
     }
 
     /// Returns the paths of the embedded store, or of the agent if the address selects one.

@@ -14,6 +14,7 @@ use std::path::{Component, Path, PathBuf};
 
 use tokio::net::UnixStream;
 
+use crate::host::private_agent_advice;
 use crate::sys;
 
 const WORLD_WRITABLE: u32 = 0o002;
@@ -66,12 +67,16 @@ pub(crate) fn check_private(dir: &Path) -> crate::Result<()> {
         if let Ok(found) = path.metadata()
             && ![0, sys::effective_user_id()].contains(&found.uid())
         {
+            let user = sys::effective_user_id();
+            let shared = match user {
+                0 => format!("; {}", private_agent_advice(found.uid())),
+                _ => String::new(),
+            };
             let message = format!(
                 "a client with a password or certificate needs an agent of its own, but {} belongs to user {}: \
-                 set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory that belongs to user {}",
+                 set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory that belongs to user {user}{shared}",
                 path.display(),
                 found.uid(),
-                sys::effective_user_id()
             );
             return Err(crate::Error::new(crate::ErrorKind::Denied, message));
         }

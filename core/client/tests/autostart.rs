@@ -147,6 +147,20 @@ fn the_server_is_detached_from_the_client() {
         assert!(start.contains("\"blocked\": []"), "{start}");
         assert!(start.contains("\"usr1\": true"), "{start}");
         assert!(start.contains("\"cpu_seconds\": -1"), "{start}");
+        assert!(start.contains("\"policy\": 0"), "{start}");
+        assert!(start.contains("\"threads_are_raised\": true"), "{start}");
+        assert!(start.contains("\"umask\": \"0o27\""), "{start}");
+        assert!(!start.contains("\"oom_score_adj\": 1000"), "{start}");
+        let has_cores = std::thread::available_parallelism().unwrap().get() > 1;
+        assert!(!has_cores || !start.contains("\"cores\": 1,"), "{start}");
+        // Only a privileged process may raise its priority.
+        let may_renice = Command::new("nice")
+            .args(["-n", "-1", "true"])
+            .output()
+            .unwrap()
+            .stderr
+            .is_empty();
+        assert!(!may_renice || start.contains("\"nice\": 0"), "{start}");
         assert!(start.contains("\"CFGSTORE_SECRET_HOOK\""), "{start}");
         assert!(!start.contains("CFGSTORE_TEST_ROLE"), "{start}");
         assert!(
@@ -169,6 +183,16 @@ fn the_server_is_detached_from_the_client() {
         libc::getrlimit(libc::RLIMIT_CPU, &raw mut limit);
         limit.rlim_cur = 1_000;
         libc::setrlimit(libc::RLIMIT_CPU, &limit);
+        libc::getrlimit(libc::RLIMIT_NPROC, &raw mut limit);
+        limit.rlim_cur = limit.rlim_max.min(1 << 20) - 1;
+        libc::setrlimit(libc::RLIMIT_NPROC, &limit);
+        libc::umask(0);
+        libc::nice(1);
+        libc::sched_setscheduler(0, libc::SCHED_BATCH, &std::mem::zeroed());
+        let mut one_core = std::mem::zeroed();
+        libc::CPU_SET(libc::sched_getcpu() as usize, &mut one_core);
+        libc::sched_setaffinity(0, size_of_val(&one_core), &one_core);
+        fs::write("/proc/self/oom_score_adj", "1000").unwrap();
         // No other thread reads the environment.
         std::env::set_var("CFGSTORE_SECRET_HOOK", "s3cret");
     }
@@ -184,10 +208,113 @@ fn the_server_is_detached_from_the_client() {
         ..Options::default()
     };
     start(&options).unwrap();
-    let mut status = 0;
-    // SAFETY: `status` is writable.
-    let child = unsafe { libc::waitpid(-1, &mut status, libc::WNOHANG) };
+    assert_no_children();
+}
+
+fn assert_no_children() {
+    // SAFETY: the status is not asked for.
+    let child = unsafe { libc::waitpid(-1, std::ptr::null_mut(), libc::WNOHANG) };
     assert_eq!(child, -1, "no child or zombie should remain");
+}
+
+/// Makes orphans the children of this process, as they are of the first process of a container.
+fn adopt_orphans() {
+    // SAFETY: the call takes no pointers.
+    assert_eq!(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1) }, 0);
+}
+
+#[test]
+fn a_fork_handler_cannot_tie_the_server_to_its_parent() {
+    extern "C" fn end_with_parent() {
+        // SAFETY: the call takes no pointers.
+        unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
+    }
+    extern "C" fn let_the_child_run_first() {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    if worker::role().is_none() {
+        return worker::run("a_fork_handler_cannot_tie_the_server_to_its_parent", &[]);
+    }
+    // SAFETY: both handlers only make system calls.
+    unsafe { libc::pthread_atfork(None, Some(let_the_child_run_first), Some(end_with_parent)) };
+    let host = Host::new();
+    start(&host.options()).unwrap();
+    assert!(host.is_served());
+}
+
+#[test]
+fn a_failed_start_leaves_no_zombie_to_a_process_that_reaps_nothing() {
+    const NAME: &str = "a_failed_start_leaves_no_zombie_to_a_process_that_reaps_nothing";
+    let Some(arguments) = worker::role() else {
+        return worker::run(NAME, &["first process"]);
+    };
+    if arguments[0] == "first process" {
+        adopt_orphans();
+        worker::run(NAME, &["its child"]);
+    }
+    start(&Host::new().with_behaviour("fails").options()).unwrap_err();
+    assert_no_children();
+}
+
+#[test]
+fn an_adopted_server_that_has_exited_is_reaped_at_the_next_start() {
+    if worker::role().is_none() {
+        return worker::run(
+            "an_adopted_server_that_has_exited_is_reaped_at_the_next_start",
+            &[],
+        );
+    }
+    adopt_orphans();
+    let host = Host::new();
+    start(&host.options()).unwrap();
+    host.stop_all();
+    // SAFETY: `exited` consists of integers and is writable. The call leaves the zombie in place.
+    unsafe {
+        let mut exited = std::mem::zeroed();
+        assert_eq!(
+            libc::waitid(libc::P_ALL, 0, &raw mut exited, libc::WEXITED | libc::WNOWAIT),
+            0
+        );
+    }
+    fs::remove_file(host.path().join("starts")).unwrap();
+    let host = host.with_behaviour("fails");
+    start(&host.options()).unwrap_err();
+    assert_no_children();
+}
+
+#[test]
+fn new_clients_do_not_repeat_a_start_that_keeps_failing() {
+    let host = Host::new().with_behaviour("fails");
+    let began = std::time::Instant::now();
+    for _ in 0..10 {
+        let error = start(&host.options()).unwrap_err();
+        assert!(error.message.contains("the log is damaged"), "{error}");
+    }
+    assert!(host.starts().len() <= 3 + began.elapsed().as_secs() as usize / 4);
+}
+
+#[test]
+fn a_server_cannot_return_to_the_real_user_of_its_client() {
+    let Some(arguments) = worker::role() else {
+        let host = Host::new();
+        std::os::unix::fs::chown(host.path(), Some(65534), Some(65534)).expect("this test needs root");
+        worker::run(
+            "a_server_cannot_return_to_the_real_user_of_its_client",
+            &[host.path().to_str().unwrap()],
+        );
+        let start = &host.starts()[0];
+        assert!(start.contains("\"user\": 65534"), "{start}");
+        return;
+    };
+    // SAFETY: the call takes no pointers.
+    assert_eq!(unsafe { libc::seteuid(65534) }, 0);
+    let options = Options {
+        data_dir: Some(arguments[0].clone().into()),
+        cfgstored: Some(fake_cfgstored()),
+        start_timeout: TIMEOUT,
+        ..Options::default()
+    };
+    start(&options).unwrap();
 }
 
 /// The server's user can read its environment and memory through `/proc`.

@@ -92,6 +92,12 @@ impl Store {
         state.source.is_some() && state.fallback_reason.is_none()
     }
 
+    /// Returns whether the newest snapshot is mapped, so that moving to it need not wait.
+    pub fn is_current(&self) -> bool {
+        let state = self.shared.state.load();
+        state.snapshot.is_some() && state.is_newest()
+    }
+
     /// Begins a read if that needs no system call. Otherwise the caller must use [`Store::read`].
     #[inline]
     pub fn try_read(&self) -> Option<ReadGuard> {

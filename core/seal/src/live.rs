@@ -52,8 +52,12 @@ enum Need<'a> {
 }
 
 impl LiveKeyring {
-    /// Creates a keyring without reading the source yet.
+    /// Creates a keyring without reading the source yet. A relative path refers to the present working directory.
     pub fn new(source: Source) -> LiveKeyring {
+        let source = match source {
+            Source::File(path) => Source::File(std::path::absolute(&path).unwrap_or(path)),
+            other => other,
+        };
         LiveKeyring {
             fixed: None,
             source: Some(source),

@@ -13,7 +13,9 @@
 //!
 //! The server stays in the client's control group. If the client is a systemd service, stopping it also stops
 //! the server until the next client starts it. A separate unit (see `deploy/`) avoids this.
+//! `docs/autostart.md` lists what else the server inherits.
 
+mod backoff;
 mod binary;
 mod spawn;
 
@@ -21,20 +23,19 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::Duration;
 
-use cfgstore_common::IgnorePoison;
 use tokio::time::{Instant, sleep};
 
 pub use binary::find_binary;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::HostPaths;
+use crate::host::{HostPaths, private_agent_advice};
 use crate::options::Options;
 use crate::sys::{self, FileLock};
 use crate::trust;
-use crate::{Address, Credentials, TlsOptions};
+use crate::{Address, Credentials, Password, TlsOptions};
+use backoff::Backoff;
 use spawn::Started;
 
 /// The start of the message with which an agent exits when the members refuse its password.
@@ -43,10 +44,11 @@ pub const LOGIN_REFUSED: &str = "the login of the agent was refused";
 /// The start of the message with which an agent exits when it cannot use its TLS files.
 pub const TLS_FILES: &str = "--cacert, --cert or --key";
 
-const POLL: Duration = Duration::from_millis(10);
+/// The environment variable that tells `cfgstored` that a client has started it. It is not a flag, because an
+/// older `cfgstored` would refuse that.
+pub const STARTED_BY_CLIENT: &str = "CFGSTORE_STARTED_BY_CLIENT";
 
-/// Minimum delay after a failed start, so that a caller's retry loop does not spawn a process per iteration.
-const RESTART_DELAY: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(10);
 
 /// Ensures that a server is listening on the socket in the data directory. Starts `cfgstored` if necessary,
 /// even if [`Options::autostart`] is off, and waits for at most [`Options::start_timeout`].
@@ -78,7 +80,7 @@ pub(crate) struct Autostart {
     binary: Option<PathBuf>,
     seed: Option<PathBuf>,
     timeout: Duration,
-    last_failure: Mutex<Option<(Instant, Error)>>,
+    backoff: Backoff,
 }
 
 impl Autostart {
@@ -108,35 +110,21 @@ impl Autostart {
             binary: options.cfgstored.clone(),
             seed: options.seed.clone(),
             timeout: options.start_timeout,
-            last_failure: Mutex::default(),
+            backoff: backoff_for(options),
         }
     }
 
     /// Returns once a server is listening on the socket.
     pub async fn ensure(&self, deadline: Instant) -> Result<()> {
-        if let Some(error) = self.recent_failure() {
-            return Err(error);
-        }
+        self.backoff.check(Instant::now().into_std())?;
         let deadline = deadline.min(Instant::now() + self.timeout);
         let outcome = self.start_or_wait(deadline).await;
-        if let Err(error) = &outcome
-            && error.kind != ErrorKind::Timeout
-        {
-            *self.failure() = Some((Instant::now(), error.clone()));
+        match &outcome {
+            Ok(()) => self.backoff.succeeded(),
+            Err(error) if error.kind == ErrorKind::Timeout => {}
+            Err(error) => self.backoff.failed(Instant::now().into_std(), error.clone()),
         }
         outcome
-    }
-
-    fn failure(&self) -> std::sync::MutexGuard<'_, Option<(Instant, Error)>> {
-        self.last_failure.lock().ignore_poison()
-    }
-
-    fn recent_failure(&self) -> Option<Error> {
-        let failure = self.failure();
-        failure
-            .as_ref()
-            .filter(|(at, _)| at.elapsed() < RESTART_DELAY)
-            .map(|(_, error)| error.clone())
     }
 
     async fn start_or_wait(&self, deadline: Instant) -> Result<()> {
@@ -246,6 +234,9 @@ impl Autostart {
     fn io_error(&self, what: &str, path: &Path, error: &io::Error) -> Error {
         let kind = kind_of(error);
         let advice = match kind {
+            ErrorKind::Denied if self.is_private => {
+                format!("; {}", private_agent_advice(sys::effective_user_id()))
+            }
             // Write permission for another user's store would bypass all its access rules.
             ErrorKind::Denied => format!(
                 "; a store that several users share must run as a service, so start that (see \
@@ -275,6 +266,25 @@ impl Autostart {
             ),
         )
     }
+}
+
+fn backoff_for(options: &Options) -> Backoff {
+    let login = options
+        .credentials
+        .as_ref()
+        .map(|Credentials { user, password }| match password {
+            Password::Text(secret) => (user, Some(secret.expose()), None),
+            Password::File(path) => (user, None, Some(path)),
+        });
+    // The directory of an agent stands for its members and its TLS settings.
+    let (paths, user) = (options.host_paths(), sys::effective_user_id());
+    let files = (
+        paths.data_dir(),
+        &options.mirror_dir,
+        &options.cfgstored,
+        &options.seed,
+    );
+    Backoff::new((user, files, login))
 }
 
 fn kind_of(error: &io::Error) -> ErrorKind {

@@ -7,12 +7,13 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{LOGIN_REFUSED, TLS_FILES, kind_of};
+use super::{LOGIN_REFUSED, POLL, STARTED_BY_CLIENT, TLS_FILES, kind_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::HostPaths;
 use crate::{Credentials, Password, TlsOptions, sys};
@@ -24,6 +25,8 @@ const LOG_MAX_BYTES: u64 = 1 << 20;
 /// Maximum size of the log excerpt in an error message.
 const LOG_TAIL_BYTES: usize = 2048;
 const LOG_TAIL_LINES: usize = 5;
+/// How long a server that will not become ready may take to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A disk with less than this counts as full when a start fails.
 const FULL_BELOW_BYTES: u64 = 1 << 20;
 
@@ -165,12 +168,10 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
     command
         .env_clear()
         .envs(environment(crate::environment::variables(), owner.is_some()));
-    sys::detach_before_exec(&mut command, owner);
-    let mut starter = command.spawn().map_err(|error| fault("run", error))?;
+    command.env(STARTED_BY_CLIENT, "1");
+    let mut starter = sys::Starter::spawn(&mut command, owner).map_err(|error| fault("run", error))?;
     // Closes this side's copy of the pipe's writing end.
     drop(command);
-    // Reap the intermediate child. This fails harmlessly if the program ignores SIGCHLD.
-    let _ = starter.wait();
 
     let mut stdout =
         pipe::Receiver::from_owned_fd(OwnedFd::from(stdout)).map_err(|error| fault("pipe", error))?;
@@ -192,6 +193,10 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         if line.len() > LINE_MAX_BYTES {
             break;
         }
+    }
+    let exit_deadline = deadline.min(Instant::now() + EXIT_TIMEOUT);
+    while !starter.has_ended() && Instant::now() < exit_deadline {
+        sleep(POLL).await;
     }
     Ok(Started::EarlyExit(EarlyExit {
         binary: binary.display().to_string(),

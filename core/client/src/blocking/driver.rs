@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::{Mode, refuse_inside_a_runtime};
+use crate::address::Address;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fork::Identity;
@@ -15,11 +16,14 @@ use crate::interrupt;
 use crate::keyspace::Keyspace;
 use crate::options::Options;
 use crate::sys::{self, ForkLocal};
+use crate::trust;
 
 #[derive(Debug)]
 pub(super) struct Driver {
     options: Options,
     mode: Mode,
+    /// The user id of the process when it created the client.
+    opened_by: u32,
     session: ForkLocal<Session>,
 }
 
@@ -48,8 +52,9 @@ impl Driver {
     pub fn new(options: Options, mode: Mode) -> Result<Driver> {
         Keyspace::new(options.prefix.clone())?;
         Ok(Driver {
-            options,
+            options: options.anchored(),
             mode,
+            opened_by: sys::effective_user_id(),
             session: ForkLocal::new(),
         })
     }
@@ -68,6 +73,11 @@ impl Driver {
             if self.mode == Mode::BackgroundThread {
                 // An inherited keyring may be locked by a thread that does not exist in this process.
                 options.keyring = options.keyring.map(|keyring| Arc::new(keyring.renewed()));
+                if let Address::Agent(members) = &options.address
+                    && self.has_lost_private_agent()
+                {
+                    options.address = Address::Members(members.clone());
+                }
             }
             let client = Client::with_driver(options, self.mode == Mode::BackgroundThread)?;
             let runner = match self.mode {
@@ -76,6 +86,16 @@ impl Driver {
             };
             Ok(Session { client, runner })
         })
+    }
+
+    /// Returns whether this process has changed its user, as a server's worker does, and can neither use the
+    /// private agent of the former user nor start its own.
+    fn has_lost_private_agent(&self) -> bool {
+        if !self.options.has_private_agent() || sys::effective_user_id() == self.opened_by {
+            return false;
+        }
+        let paths = self.options.host_paths();
+        trust::check_private(paths.data_dir()).is_err() || !sys::may_create_in(paths.data_dir())
     }
 
     pub fn client(&self) -> Result<Client> {
@@ -169,6 +189,20 @@ pub(super) fn new_runtime() -> Result<Runtime> {
         })
 }
 
+/// Starts a thread that never receives a signal, so that the program's handlers run on its own threads.
+///
+/// # Errors
+/// Returns [`ErrorKind::Exhausted`] if the process may not have another thread.
+pub fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
+    let builder = std::thread::Builder::new().name(name.to_owned());
+    sys::with_signals_blocked(|| builder.spawn(body)).map_err(|error| {
+        Error::new(
+            ErrorKind::Exhausted,
+            format!("cannot start the client's thread: {error}"),
+        )
+    })
+}
+
 /// One thread that runs a runtime until it is dropped.
 struct Background {
     handle: Handle,
@@ -182,19 +216,10 @@ impl Background {
         let handle = runtime.handle().clone();
         let stop = Arc::new(Notify::new());
         let stopped = stop.clone();
-        let thread = std::thread::Builder::new()
-            .name("cfgstore".to_owned())
-            .spawn(move || {
-                sys::block_all_signals();
-                runtime.block_on(stopped.notified());
-                // A pending DNS lookup must not delay the shutdown.
-                runtime.shutdown_background();
-            });
-        let thread = thread.map_err(|error| {
-            Error::new(
-                ErrorKind::Exhausted,
-                format!("cannot start the client's thread: {error}"),
-            )
+        let thread = spawn_thread("cfgstore", move || {
+            runtime.block_on(stopped.notified());
+            // A pending DNS lookup must not delay the shutdown.
+            runtime.shutdown_background();
         })?;
         Ok(Background {
             handle,

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use driver::spawn_thread;
 pub use lock::Lock;
 pub use watch::Watch;
 

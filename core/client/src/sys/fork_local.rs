@@ -25,7 +25,7 @@ unsafe impl<T: Send + Sync> Sync for ForkLocal<T> {}
 unsafe impl<T: Send + Sync> Send for ForkLocal<T> {}
 
 impl<T> ForkLocal<T> {
-    pub fn new() -> ForkLocal<T> {
+    pub const fn new() -> ForkLocal<T> {
         ForkLocal {
             cell: AtomicPtr::new(ptr::null_mut()),
         }

@@ -1,18 +1,19 @@
 //! Safe wrappers for system calls that `std` lacks. All unsafe code of this crate is in this module.
 
 mod accounts;
+mod daemon;
 mod fork_local;
+mod inherited;
 mod library;
 mod poll;
 mod process;
 
 pub(crate) use accounts::{group_name, has_access_list, user_name};
+pub(crate) use daemon::Starter;
 pub(crate) use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
 pub(crate) use poll::{Epoll, Event, Timer, is_readable};
-pub(crate) use process::{
-    User, block_all_signals, detach_before_exec, on_fork_in_child, other_owner, with_fs_user,
-};
+pub(crate) use process::{User, on_fork_in_child, other_owner, with_fs_user, with_signals_blocked};
 
 use std::fs::File;
 use std::io;
@@ -89,6 +90,18 @@ pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
     // SAFETY: `path` ends with a NUL and `found` is writable.
     check(unsafe { libc::statvfs(path.as_ptr(), &mut found) })?;
     Ok(found.f_bavail.saturating_mul(found.f_frsize))
+}
+
+/// Returns whether this process may create entries in `dir`, or create `dir` itself if that is missing.
+pub(crate) fn may_create_in(dir: &Path) -> bool {
+    let existing = dir.ancestors().find(|dir| dir.exists());
+    let path = existing.map(|dir| std::ffi::CString::new(dir.as_os_str().as_encoded_bytes()));
+    let Some(Ok(path)) = path else {
+        return false;
+    };
+    let rights = libc::W_OK | libc::X_OK;
+    // SAFETY: `path` ends with a NUL.
+    unsafe { libc::faccessat(libc::AT_FDCWD, path.as_ptr(), rights, libc::AT_EACCESS) == 0 }
 }
 
 fn check(result: libc::c_int) -> io::Result<libc::c_int> {

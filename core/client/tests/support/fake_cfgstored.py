@@ -32,6 +32,11 @@ with open(in_directory("starts"), "a") as starts:
         # Python itself sets LC_CTYPE.
         "environment": sorted(name for name in os.environ if name != "LC_CTYPE"),
         "cpu_seconds": resource.getrlimit(resource.RLIMIT_CPU)[0],
+        "nice": os.nice(0),
+        "policy": os.sched_getscheduler(0),
+        "cores": len(os.sched_getaffinity(0)),
+        "threads_are_raised": len(set(resource.getrlimit(resource.RLIMIT_NPROC))) == 1,
+        "umask": oct(os.umask(0o027)),
         "oom_score_adj": int(open("/proc/self/oom_score_adj").read()),
         "pid": os.getpid(),
     }

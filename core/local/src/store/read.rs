@@ -1,11 +1,13 @@
 //! Reading keys.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{
     Error, ErrorKind, KeyValue, MAX_KEY_BYTES, RESERVED_PREFIX, Range, RangeResult, Result,
 };
-use cfgstore_mirror::Entry;
+use cfgstore_mirror::{Entry, Snapshot};
 
 use super::{ReadGuard, Store};
 
@@ -79,6 +81,15 @@ impl Store {
             revision: snapshot.revision(),
             cluster_id: snapshot.cluster_id(),
         })
+    }
+
+    /// Returns whether a read would now find all keys that begin with `prefix` in the mirror, and so need not
+    /// wait.
+    pub fn has_in_mirror(&self, prefix: &[u8]) -> bool {
+        let start = [self.prefix(), prefix].concat();
+        let covers = |snapshot: &Arc<Snapshot>| is_mirrored(&start) && snapshot.covers_prefix(&start);
+        self.try_read()
+            .is_some_and(|guard| guard.0.snapshot.as_ref().is_some_and(covers))
     }
 
     #[inline]

@@ -11,7 +11,7 @@ use cfgstore_mirror::Snapshot;
 
 use super::ReadOptions;
 use crate::source::CHECK_EVERY_MS;
-use crate::sys::coarse_now_ms;
+use crate::sys::{coarse_now_ms, effective_user_id};
 use crate::{MinRevision, Source, View};
 
 /// How long a read waits for the mirror to show a required revision before it uses the server.
@@ -59,6 +59,8 @@ pub(super) struct State {
     pub keyring: Option<Arc<Keyring>>,
     /// Set only in the copy that a pin holds.
     pub pinned_at: Option<Position>,
+    /// The user id for which `source` has chosen its mirror.
+    source_user: u32,
     generation_word: u64,
     check_at_ms: u64,
     required: Option<Required>,
@@ -116,13 +118,8 @@ impl Shared {
     pub fn new(client: Client, reads: ReadOptions, keep_alive: Box<dyn Send + Sync>) -> Result<Shared> {
         let mut state = State::default();
         if !reads.linearizable && !matches!(client.options().address, Address::Members(_)) {
-            let options = Options {
-                keyring: None,
-                ..client.options().clone()
-            };
-            let mut source = Source::with_options(options, client.mode())?;
-            source.skips_older_copies = true;
-            state.source = Some(Arc::new(source));
+            state.source = Some(Arc::new(new_source(&client)?));
+            state.source_user = effective_user_id();
         }
         Ok(Shared {
             prefix: client.options().prefix.clone(),
@@ -192,7 +189,10 @@ impl Shared {
         };
 
         let began = Instant::now();
-        let mut new = State::default();
+        let mut new = State {
+            source_user: old.source_user,
+            ..State::default()
+        };
         let mut freshness = Ok(());
         match follow(&mut source, required, timeout) {
             Ok(view) => {
@@ -216,6 +216,11 @@ impl Shared {
                 }
                 new.fallback_reason = Some(error.message);
                 new.check_at_ms = coarse_now_ms() + CHECK_EVERY_MS;
+                // A process that has changed its user has another mirror, if it has a rule or a private agent.
+                if effective_user_id() != old.source_user {
+                    source = new_source(&self.client)?;
+                    new.source_user = effective_user_id();
+                }
             }
         }
         source.disconnect();
@@ -294,6 +299,16 @@ impl Shared {
         });
         Ok(found)
     }
+}
+
+fn new_source(client: &Client) -> Result<Source> {
+    let options = Options {
+        keyring: None,
+        ..client.options().clone()
+    };
+    let mut source = Source::with_options(options, client.mode())?;
+    source.skips_older_copies = true;
+    Ok(source)
 }
 
 /// Moves `source` to the newest snapshot. Fails if that is unreadable or does not include `required` in time.

@@ -1,0 +1,108 @@
+//! Delays the next start after a failed one, so that a caller's retry loop does not spawn a process per iteration.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use cfgstore_common::IgnorePoison;
+
+use crate::error::Error;
+use crate::sys::ForkLocal;
+
+const FIRST_DELAY: Duration = Duration::from_secs(1);
+const LONGEST_DELAY: Duration = Duration::from_secs(8);
+/// A new client may follow a repair, so it tries at once unless this many starts in a row have failed.
+const FAILURES_FOR_ALL_CLIENTS: u32 = 3;
+const FORGET_AFTER: Duration = Duration::from_secs(60);
+
+/// The failures of this process, by the hash of the settings. They outlive a client, because a program may create
+/// one for each attempt.
+static FAILURES: ForkLocal<Mutex<HashMap<u64, Failure>>> = ForkLocal::new();
+
+struct Failure {
+    at: Instant,
+    in_a_row: u32,
+    error: Error,
+}
+
+/// One client's view of the failed starts with its settings.
+#[derive(Debug)]
+pub(super) struct Backoff {
+    key: u64,
+    has_failed: AtomicBool,
+}
+
+impl Backoff {
+    /// `settings` must include everything that can make a start fail.
+    pub fn new(settings: impl Hash) -> Backoff {
+        let mut hasher = DefaultHasher::new();
+        settings.hash(&mut hasher);
+        Backoff {
+            key: hasher.finish(),
+            has_failed: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the error of the last start, if it is too early for the next one.
+    pub fn check(&self, now: Instant) -> Result<(), Error> {
+        match failures().get(&self.key) {
+            Some(last)
+                if (self.has_failed.load(Ordering::Relaxed) || last.in_a_row >= FAILURES_FOR_ALL_CLIENTS)
+                    && now - last.at < delay(last.in_a_row) =>
+            {
+                Err(last.error.clone())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn failed(&self, now: Instant, error: Error) {
+        self.has_failed.store(true, Ordering::Relaxed);
+        let mut failures = failures();
+        failures.retain(|_, failure| now - failure.at < FORGET_AFTER);
+        let in_a_row = failures.get(&self.key).map_or(0, |last| last.in_a_row) + 1;
+        let at = now;
+        failures.insert(self.key, Failure { at, in_a_row, error });
+    }
+
+    pub fn succeeded(&self) {
+        failures().remove(&self.key);
+    }
+}
+
+fn failures() -> MutexGuard<'static, HashMap<u64, Failure>> {
+    let Ok(failures) = FAILURES.get_or_try_init(|| Ok::<_, Infallible>(Mutex::default()));
+    failures.lock().ignore_poison()
+}
+
+fn delay(in_a_row: u32) -> Duration {
+    LONGEST_DELAY.min(FIRST_DELAY * 2_u32.saturating_pow(in_a_row - 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_doubles_and_then_applies_to_new_clients() {
+        let (backoff, mut now) = (Backoff::new("settings"), Instant::now());
+        for (delay_secs, delays_new_client) in [(1, false), (2, false), (4, true), (8, true), (8, true)] {
+            backoff.failed(now, Error::invalid("no start"));
+            now += Duration::from_secs(delay_secs);
+            let too_early = now - Duration::from_millis(1);
+            assert_eq!(backoff.check(too_early).unwrap_err().message, "no start");
+            assert_eq!(
+                Backoff::new("settings").check(too_early).is_err(),
+                delays_new_client
+            );
+            Backoff::new("other settings").check(too_early).unwrap();
+            backoff.check(now).unwrap();
+        }
+        backoff.succeeded();
+        backoff.failed(now, Error::invalid("no start"));
+        backoff.check(now + FIRST_DELAY).unwrap();
+    }
+}

@@ -1,0 +1,105 @@
+//! Starts a process that is detached from this one, and inherits as little of its state as possible.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
+use std::ptr;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use super::inherited::{self, Closing};
+use super::process::block_all_signals;
+use super::{User, check};
+
+/// The process groups of daemons that this process has adopted, because it is the first process of a container
+/// or a subreaper. Free slots are 0. Daemons that do not fit are not reaped.
+static ADOPTED: [AtomicI32; 16] = [const { AtomicI32::new(0) }; 16];
+
+/// The process between this one and a daemon. It reaps a daemon that fails to start, which the first process of
+/// a container may never do. Dropping it ends it, and the daemon is then reparented.
+pub(crate) struct Starter(Child);
+
+impl Starter {
+    /// Starts `command` as a daemon in a new session. See [`inherited::reset`] for its state.
+    pub fn spawn(command: &mut Command, user: Option<User>) -> io::Result<Starter> {
+        reap_adopted();
+        let client = std::process::id().cast_signed();
+        // SAFETY: `detach` makes nothing but async-signal-safe calls and allocates nothing.
+        unsafe { command.pre_exec(move || detach(client, user)) };
+        command.spawn().map(Starter)
+    }
+
+    /// Returns whether the daemon has exited and is reaped.
+    pub fn has_ended(&mut self) -> bool {
+        // The call fails if the program ignores SIGCHLD or has reaped the starter itself.
+        !matches!(self.0.try_wait(), Ok(None))
+    }
+}
+
+impl Drop for Starter {
+    fn drop(&mut self) {
+        if self.has_ended() {
+            return;
+        }
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+        let group = self.0.id().cast_signed();
+        if has_child_after_reaping(group) {
+            let _ = ADOPTED.iter().any(|slot| {
+                slot.compare_exchange(0, group, Ordering::Relaxed, Ordering::Relaxed)
+                    .is_ok()
+            });
+        }
+    }
+}
+
+fn reap_adopted() {
+    for slot in &ADOPTED {
+        let group = slot.load(Ordering::Relaxed);
+        if group != 0 && !has_child_after_reaping(group) {
+            let _ = slot.compare_exchange(group, 0, Ordering::Relaxed, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Reaps the children in a process group that have exited, and returns whether one still runs.
+fn has_child_after_reaping(group: libc::pid_t) -> bool {
+    loop {
+        // SAFETY: the status is not asked for.
+        match unsafe { libc::waitpid(-group, ptr::null_mut(), libc::WNOHANG) } {
+            0 => return true,
+            ..0 => return false,
+            _ => {}
+        }
+    }
+}
+
+/// Runs in the forked child, and returns only in the daemon.
+fn detach(client: libc::pid_t, user: Option<User>) -> io::Result<()> {
+    // The program's handlers must not run in its copies.
+    block_all_signals();
+    // SAFETY: the calls take no pointers, and `clone` without flags copies the process as `fork` does.
+    let daemon = unsafe {
+        check(libc::setsid())?;
+        // The starter could not wait for the daemon if the program's action discarded its status.
+        libc::signal(libc::SIGCHLD, libc::SIG_DFL);
+        // `fork` would run the program's fork handlers again. One that sets a parent-death signal, as
+        // FrankenPHP's does, would make the daemon end with the starter.
+        let none: libc::c_long = 0;
+        let flags = libc::c_long::from(libc::SIGCHLD);
+        check(libc::syscall(libc::SYS_clone, flags, none, none, none, none) as libc::pid_t)?
+    };
+    if daemon == 0 {
+        return inherited::reset(user);
+    }
+    // `Command::spawn` and the reader of the daemon's output wait until all copies of their pipes are closed.
+    inherited::close_descriptors(0, Closing::Now);
+    // SAFETY: the calls are async-signal-safe, and the status is not asked for.
+    unsafe {
+        // The starter holds a copy of the program's memory, so it must not outlive the program.
+        libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong);
+        if libc::getppid() == client {
+            libc::waitpid(daemon, ptr::null_mut(), 0);
+        }
+        libc::_exit(0)
+    }
+}
