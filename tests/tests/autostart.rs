@@ -273,3 +273,26 @@ fn a_full_disk_is_reported() {
     assert!(text.contains(&advice), "{text}");
     wait_until("no store to be left", || host.servers().is_empty());
 }
+
+#[test]
+fn a_client_does_not_start_the_stopped_member_of_a_cluster() {
+    let host = Host::new();
+    let peer_url = format!("http://127.0.0.1:{}", cfgstore_tests::free_port());
+    let settings = [
+        "--listen-peer-urls",
+        &peer_url,
+        "--listen-client-urls",
+        "http://127.0.0.1:0",
+    ];
+    let member = host.cfgstored(&settings);
+    host.cfgctl(&["put", "k", "1"]);
+    member.kill();
+
+    let refusal = host.php_code(
+        "try { (new Cfgstore\\Client())->put('k', 2); } catch (Throwable $e) { echo $e->getMessage(); }",
+    );
+    assert!(refusal.contains("belongs to a member of a cluster"), "{refusal}");
+    assert!(host.servers().is_empty());
+    let _member = host.cfgstored(&settings);
+    assert_eq!(host.php_code("echo (new Cfgstore\\Client())->get('k');"), "1");
+}

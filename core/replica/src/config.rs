@@ -39,6 +39,8 @@ pub struct MemberConfig {
     /// Removes all other members from the membership and keeps the data. Use it when the majority is
     /// permanently lost.
     pub force_new_cluster: bool,
+    /// Refuses a data directory whose membership has peer URLs, because the settings of that cluster are unknown.
+    pub refuse_cluster: bool,
     /// Maximum number of learners.
     pub max_learners: usize,
     /// Refuse changes of the membership that would put the majority at risk (etcd's
@@ -113,6 +115,7 @@ impl MemberConfig {
             peer_tls: None,
             bootstrap: Bootstrap::Alone,
             force_new_cluster: false,
+            refuse_cluster: false,
             max_learners: 1,
             strict_reconfig_check: true,
             segment_size_bytes: 16 << 20,

@@ -163,6 +163,13 @@ pub enum OpenError {
     /// The target directory of a restore is not empty.
     #[error("{} is not empty; restore to an empty or new directory", .0.display())]
     NotEmpty(PathBuf),
+    /// The directory belongs to a cluster, which [`MemberConfig::refuse_cluster`](crate::MemberConfig) forbids.
+    #[error(
+        "{} belongs to a member of a cluster, which a client does not start, because it lacks the member's settings: \
+         start the member's service, or give the client the addresses of the other members as its endpoints",
+        .0.display()
+    )]
+    ClusterMember(PathBuf),
     /// A peer address cannot be bound.
     #[error(
         "cannot listen for other members on {address}: {source}. Choose another address, or stop the \

@@ -112,6 +112,7 @@ async fn start(
     let (refused, refusals) = mpsc::unbounded_channel();
     let (keep_from, kept_from) = watch::channel(0);
     let (raft, peers) = parts.start_raft(state_machine, refused, kept_from).await?;
+    parts.check_cluster(&raft).await?;
     parts.initialize_membership(&raft, is_new).await?;
     let services = parts.services(raft, peers);
     let listening = listeners.addresses();
@@ -264,6 +265,22 @@ impl Parts {
         };
         let raft = Raft::new(owner.member_id, config, network, self.log.clone(), state_machine).await;
         Ok((raft.map_err(OpenError::raft)?, peers))
+    }
+
+    /// Applies [`MemberConfig::refuse_cluster`]. Only Raft knows a membership that is still in the log.
+    async fn check_cluster(&self, raft: &Raft) -> Result<(), OpenError> {
+        if !self.config.refuse_cluster {
+            return Ok(());
+        }
+        let has_peer_urls = raft.with_raft_state(|state| {
+            let mut nodes = state.membership_state.effective().membership().nodes();
+            nodes.any(|(_, node)| !node.peer_urls.is_empty())
+        });
+        if !has_peer_urls.await.map_err(OpenError::raft)? {
+            return Ok(());
+        }
+        let _ = raft.shutdown().await;
+        Err(OpenError::ClusterMember(self.config.data_dir.clone()))
     }
 
     /// Writes the first membership to an empty log, unless this member joins an existing cluster.

@@ -103,6 +103,8 @@ pub struct Config {
     /// Turns an existing member into a single-member cluster, to recover from the permanent loss of a
     /// majority.
     pub force_new_cluster: bool,
+    /// Refuse the data directory of a cluster's member. A server that a client has started sets this.
+    pub refuse_cluster: bool,
     /// Refuse changes of the membership that would put the majority at risk. Default true.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners. Default 1.
@@ -204,6 +206,7 @@ impl Config {
             peer_urls: Vec::new(),
             bootstrap: Bootstrap::Alone,
             force_new_cluster: false,
+            refuse_cluster: false,
             strict_reconfig_check: true,
             max_learners: 1,
             auth: AuthSettings::default(),
@@ -358,6 +361,7 @@ impl Config {
         member.peer_urls = self.peer_urls.clone();
         member.bootstrap = self.bootstrap.clone();
         member.force_new_cluster = self.force_new_cluster;
+        member.refuse_cluster = self.refuse_cluster;
         member.strict_reconfig_check = self.strict_reconfig_check;
         member.max_learners = self.max_learners;
         // The configured limit applies to the request. The command in the log is larger: each operation has

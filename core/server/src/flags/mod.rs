@@ -319,6 +319,9 @@ impl Flags {
         }
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.force_new_cluster = self.force_new_cluster;
+        // A wrapper script may have added the settings of the cluster.
+        config.refuse_cluster = config.peer_urls.is_empty()
+            && std::env::var_os(cfgstore_client::autostart::STARTED_BY_CLIENT).is_some();
         config.strict_reconfig_check = self.strict_reconfig_check;
         config.max_learners = self.max_learners;
         config.advertise_client_urls = self.advertise_client_urls;
