@@ -18,6 +18,11 @@ bool cfg_is_preloading(void)
 	return (CG(compiler_options) & ZEND_COMPILE_PRELOAD) != 0;
 }
 
+bool cfg_has_request_method(void)
+{
+	return SG(request_info).request_method != NULL;
+}
+
 /* Some SAPIs keep the exit status of the previous request. */
 void cfg_reset_exit_status(void)
 {

@@ -101,6 +101,7 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
 
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
     ignore_panic(|| globals().stats.begin());
+    ignore_panic(|| globals().settings.begin_request());
     ignore_panic(|| globals().settings.security.hide_passwords());
     ignore_panic(|| globals().registry.retired.free_expired());
     SUCCESS

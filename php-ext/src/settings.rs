@@ -60,6 +60,8 @@ pub struct Settings {
     pub timeout: Cell<Duration>,
     pub immutable_values: Cell<bool>,
     pub revision_per_request: Cell<bool>,
+    /// Whether each request decides `revision_per_request`, because php-cgi also runs scripts.
+    consistency_follows_request: Cell<bool>,
     /// Zero means that the mirror never counts as stale.
     pub stale_after: Cell<Duration>,
     pub throw_on_stale: Cell<bool>,
@@ -87,6 +89,14 @@ impl Settings {
         }
     }
 
+    /// Runs before each request.
+    #[inline]
+    pub fn begin_request(&self) {
+        if self.consistency_follows_request.get() {
+            self.revision_per_request.set(is_web_request());
+        }
+    }
+
     fn set(&self, name: &[u8], value: &[u8]) -> Parsed {
         match name {
             b"cfgstore.endpoints" => set_text(&self.endpoints, value)?,
@@ -108,13 +118,17 @@ impl Settings {
                 b"refcounted" => false,
                 _ => return Err(r#""auto", "immutable" or "refcounted""#),
             }),
-            b"cfgstore.consistency" => self.revision_per_request.set(match value {
-                // A web request needs one consistent configuration. A long-running script needs the newest.
-                b"auto" => is_web_server(),
-                b"request" => true,
-                b"latest" => false,
-                _ => return Err(r#""auto", "request" or "latest""#),
-            }),
+            b"cfgstore.consistency" => {
+                self.revision_per_request.set(match value {
+                    // A web request needs one consistent configuration. A long-running script needs the newest.
+                    b"auto" => is_web_request(),
+                    b"request" => true,
+                    b"latest" => false,
+                    _ => return Err(r#""auto", "request" or "latest""#),
+                });
+                self.consistency_follows_request
+                    .set(value == b"auto" && engine::sapi_name() == "cgi-fcgi");
+            }
             b"cfgstore.stale_after" => self.stale_after.set(parse_seconds(value)?),
             b"cfgstore.on_stale" => self.throw_on_stale.set(match value {
                 b"serve" => false,
@@ -127,11 +141,12 @@ impl Settings {
     }
 }
 
-fn is_web_server() -> bool {
-    matches!(
-        engine::sapi_name(),
-        "fpm-fcgi" | "cgi-fcgi" | "litespeed" | "cli-server" | "apache2handler"
-    )
+fn is_web_request() -> bool {
+    match engine::sapi_name() {
+        "fpm-fcgi" | "litespeed" | "cli-server" | "apache2handler" => true,
+        "cgi-fcgi" => sys::cfg_has_request_method(),
+        _ => false,
+    }
 }
 
 fn variables_end_with_request() -> bool {

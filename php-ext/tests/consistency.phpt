@@ -35,9 +35,13 @@ if ($client->status()->consistency === 'request') {
 }
 echo 'clients agree: ', json_encode($client->get('a') === $other->get('/consistency/a') && $client->revision() === $other->revision()), "\n";
 PHP;
-foreach (['cgi' => [true, []], 'script' => [false, []], 'script with consistency=request' => [false, ['cfgstore.consistency' => 'request']], 'cgi with consistency=latest' => [true, ['cfgstore.consistency' => 'latest']]] as $name => [$cgi, $settings]) {
+foreach (['cgi' => [true, []], 'script' => [false, []], 'script with consistency=request' => [false, ['cfgstore.consistency' => 'request']], 'cgi with consistency=latest' => [true, ['cfgstore.consistency' => 'latest']], 'cgi script' => [true, []]] as $name => [$cgi, $settings]) {
     $client->transaction()->put('a', 1)->put('b', 1)->commit();
-    $process = php_start($code, $settings, $cgi, $cgi ? ['-q'] : []);
+    $http = $cgi && $name !== 'cgi script';
+    $process = php_start($code, $settings, $cgi, $cgi ? ['-q'] : [], $http);
+    while ($http && trim(fgets($process->output)) !== '') {
+        // Skip the headers of the response.
+    }
     echo "$name\n";
     $n = 1;
     while (($line = fgets($process->output)) !== false) {
@@ -79,6 +83,15 @@ script with consistency=request
   later: [7,7]
   clients agree: true
 cgi with consistency=latest
+  first: [1,1]
+  later: [2,2]
+  pinned: [3,3]
+  pinned: [3,3]
+  refreshed: [5,5]
+  and still pinned: [5,5]
+  unpinned: [7,7]
+  clients agree: true
+cgi script
   first: [1,1]
   later: [2,2]
   pinned: [3,3]

@@ -47,8 +47,11 @@ function php(string $code, array $settings = [], bool $cgi = false, array $optio
     return $output;
 }
 
-/** Starts code in another PHP process: ->output is its stdout and stderr, ->input its stdin. */
-function php_start(string $code, array $settings = [], bool $cgi = false, array $options = []): object
+/**
+ * Starts code in another PHP process: ->output is its stdout and stderr, ->input its stdin. With $http, php-cgi
+ * serves a request.
+ */
+function php_start(string $code, array $settings = [], bool $cgi = false, array $options = [], bool $http = false): object
 {
     $file = tempnam(getenv('CFGSTORE_TEST_DIR'), 'code');
     file_put_contents($file, "<?php error_reporting(E_ALL);\n$code");
@@ -57,6 +60,7 @@ function php_start(string $code, array $settings = [], bool $cgi = false, array 
     $command = php_command($file, $settings + ['html_errors' => 0, 'display_errors' => 1], $cgi, $options);
     $environment = array_diff_key(getenv(), array_flip(['REDIRECT_STATUS', 'SCRIPT_FILENAME', 'PATH_TRANSLATED', 'REQUEST_METHOD',
         'QUERY_STRING', 'SERVER_SOFTWARE', 'SERVER_NAME', 'GATEWAY_INTERFACE', 'CONTENT_TYPE', 'CONTENT_LENGTH']));
+    $environment += $http ? ['REQUEST_METHOD' => 'GET', 'SCRIPT_FILENAME' => $file, 'REDIRECT_STATUS' => '200'] : [];
     $handle = proc_open($command, [['pipe', 'r'], ['pipe', 'w'], ['redirect', 1]], $pipes, null, $environment);
     return (object) ['handle' => $handle, 'input' => $pipes[0], 'output' => $pipes[1]];
 }

@@ -40,6 +40,7 @@ unsafe extern "C" {
     pub static mut cfg_encoding_exception: *mut ClassEntry;
     pub safe fn cfg_has_exception() -> bool;
     pub safe fn cfg_has_encoding_exception() -> bool;
+    pub safe fn cfg_has_request_method() -> bool;
     pub safe fn cfg_request_has_failed() -> bool;
     pub safe fn cfg_reset_exit_status();
     pub safe fn cfg_peak_memory() -> usize;
