@@ -28,7 +28,7 @@ needed=(
     "/usr/lib/php/20220829/curl.so:php8.2-curl" "etcd:etcd-server" "c++:g++" "pgrep:procps" "mount:mount" "setpriv:util-linux"
     "valgrind:valgrind" "mvn:maven" "javac:default-jdk-headless"
     "/usr/lib/python3/dist-packages/yaml:python3-yaml" "systemd-analyze:systemd" "ip:iproute2" "openssl:openssl"
-    "/usr/share/php/Amp/autoload.php:php-amphp-amp"
+    "/usr/share/php/Amp/autoload.php:php-amphp-amp" "/usr/lib/python3/dist-packages/gevent:python3-gevent"
     "/usr/lib/apache2/modules/libphp8.2.so:libapache2-mod-php8.2"
 )
 [[ ${1:-} == @(test|lint) ]] && needed+=(

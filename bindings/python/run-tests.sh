@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the module's tests. $CFGSTORE_PYTHON_MODULE is the built module and $CFGSTORED the built server; if unset, they
-# are built in the dev profile. The last line is "N passed, N failed".
+# are built in the dev profile. $PYTHON is the interpreter. The last line is "N passed, N failed".
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -33,4 +33,4 @@ result = unittest.TextTestRunner(verbosity=2, stream=sys.stdout).run(unittest.de
 failed = len(result.failures) + len(result.errors) + len(result.unexpectedSuccesses)
 print(f"{max(result.testsRun - failed, 0)} passed, {failed} failed")
 sys.exit(failed > 0 or result.testsRun == 0)'
-timeout 300 python3 -X faulthandler -c "$runner"
+timeout 300 "${PYTHON:-python3}" -X faulthandler -c "$runner"

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use cfgstore_client::LockOptions;
 use pyo3::exceptions::PyTypeError;
+use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
 
 use crate::errors::invalid;
+use crate::exit::protect_thread;
 
 /// A key, prefix or name: str, as UTF-8 with surrogate escapes undone, or bytes.
 #[derive(Default)]
@@ -18,6 +20,7 @@ impl<'py> FromPyObject<'_, 'py> for Key {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Key> {
+        protect_thread();
         if let Ok(text) = object.cast::<PyString>() {
             if let Ok(plain) = text.to_cow() {
                 return Ok(Key(plain.into_owned().into_bytes()));
@@ -41,13 +44,27 @@ impl<'py> FromPyObject<'_, 'py> for Key {
     }
 }
 
+unsafe extern "C" {
+    /// Python 3.9 has this function, but PyO3 offers it only from 3.10 on, which added it to the stable ABI.
+    fn PyUnicode_AsUTF8AndSize(text: *mut ffi::PyObject, length: *mut ffi::Py_ssize_t) -> *const u8;
+}
+
 /// Converts like [`Key`], but does not copy an ordinary str.
 #[inline]
 pub(crate) fn borrow_key<'a>(key: &'a Bound<'_, PyAny>) -> PyResult<Cow<'a, [u8]>> {
-    if let Ok(text) = key.cast_exact::<PyString>()
-        && let Ok(Cow::Borrowed(text)) = text.to_cow()
-    {
-        return Ok(Cow::Borrowed(text.as_bytes()));
+    if key.is_exact_instance_of::<PyString>() {
+        let mut length = 0;
+        // SAFETY: `key` is a str, which keeps its UTF-8 form unchanged for as long as it lives.
+        unsafe {
+            let text = PyUnicode_AsUTF8AndSize(key.as_ptr(), &raw mut length);
+            if !text.is_null() {
+                return Ok(Cow::Borrowed(std::slice::from_raw_parts(
+                    text,
+                    length.cast_unsigned(),
+                )));
+            }
+            ffi::PyErr_Clear();
+        }
     }
     Ok(Cow::Owned(key.extract::<Key>()?.0))
 }
@@ -62,6 +79,7 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Seconds> {
+        protect_thread();
         let seconds: f64 = object.extract()?;
         if seconds.is_nan() || seconds < 0.0 {
             let message = format_args!("{seconds} is not a valid time in seconds; it must be 0 or more");

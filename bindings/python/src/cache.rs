@@ -8,6 +8,7 @@ use cfgstore_common::IgnorePoison;
 use pyo3::prelude::*;
 
 use crate::errors::raised;
+use crate::exit::protect_thread;
 use crate::template::Template;
 use crate::value;
 
@@ -57,6 +58,8 @@ impl Cache {
                 _ => cached = Some(slot.template.clone()),
             }
         }
+        // A new container can trigger the garbage collector.
+        protect_thread();
         let template = match cached {
             Some(template) if !frozen => return template.copy(py, false),
             Some(template) => template,

@@ -21,7 +21,7 @@ use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, with_s
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
-use crate::wait::{waiting, waiting_untraced};
+use crate::wait::{waiting, waiting_untraced, without_gil};
 use crate::watch::Watch;
 
 /// A client of one store, created by cfgstore.open(). Threads may share it, and a with statement closes it.
@@ -54,10 +54,10 @@ impl Client {
     }
 
     /// See [`waiting`].
-    fn call<T: Send>(
+    fn call<T: Send + 'static>(
         &self,
         py: Python<'_>,
-        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
     ) -> PyResult<T> {
         let store = self.store(py)?;
         // The clone may be the last one by now, so it is also dropped without the GIL.
@@ -67,19 +67,45 @@ impl Client {
     fn acquire(
         &self,
         py: Python<'_>,
-        call: impl FnOnce(&blocking::Client) -> cfgstore_client::Result<blocking::Lock> + Send,
+        call: impl FnOnce(&blocking::Client) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
     ) -> PyResult<Lock> {
-        self.call(py, |store| Ok(Lock::new(store, store.synced(call)?)))
+        self.call(py, move |store| Ok(Lock::new(store, store.synced(call)?)))
     }
 
     /// Like [`Client::call`], for a read, which is traced only if it goes to the server.
-    fn reading<T: Send>(
+    fn reading<T: Send + 'static>(
         &self,
         py: Python<'_>,
-        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        self.reading_if(py, Store::is_current, call)
+    }
+
+    /// Like [`Client::reading`], for a read of `key`, or of the keys that begin with it.
+    fn reading_keys<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        key: &[u8],
+        call: impl FnOnce(&Store, &[u8]) -> cfgstore_client::Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        let owned = key.to_vec();
+        self.reading_if(
+            py,
+            |store| store.has_in_mirror(key),
+            move |store| call(store, &owned),
+        )
+    }
+
+    fn reading_if<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        is_immediate: impl FnOnce(&Store) -> bool,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
     ) -> PyResult<T> {
         let store = self.store(py)?;
-        let wait = if store.reads_mirror() {
+        let wait = if is_immediate(&store) {
+            without_gil
+        } else if store.reads_mirror() {
             waiting_untraced
         } else {
             waiting
@@ -113,7 +139,7 @@ impl Client {
                 .map(|entry| convert(entry.value, guard.snapshot_id()))
                 .transpose(),
             None => {
-                let copied = self.reading(py, |store| store.get(&guard, key))?;
+                let copied = self.reading_keys(py, key, move |store, key| store.get(&guard, key))?;
                 copied.map(|kv| convert(&kv.value, None)).transpose()
             }
         }
@@ -138,7 +164,7 @@ impl Client {
         signature = (key, default=Fallback::Raise, *, frozen=false),
         text_signature = "($self, key, default=..., *, frozen=False)"
     )]
-    fn get<'py>(
+    pub fn get<'py>(
         &self,
         key: &Bound<'py, PyAny>,
         default: Fallback,
@@ -153,7 +179,7 @@ impl Client {
 
     /// Like get(), but returns the value as bytes without decoding it.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
-    fn get_bytes<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+    pub fn get_bytes<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
         let (py, key) = (key.py(), borrow_key(key)?);
         let found = self.read(py, &key, |value, _| Ok(PyBytes::new(py, value).into_any()))?;
         found.map_or_else(|| missing(py, &key, default), Ok)
@@ -161,14 +187,14 @@ impl Client {
 
     /// Returns an Entry with the key's value and revisions. Raises NotFound if the key does not exist.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        match self.reading(py, |store| store.get(&store.read()?, &key.0))? {
+        match self.reading_keys(py, &key.0, |store, key| store.get(&store.read()?, key))? {
             Some(kv) => Ok(Entry { kv }),
             None => Err(not_found(py, &key.0)?),
         }
     }
 
     /// Returns whether the key exists.
-    fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+    pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
         Ok(self.read(key.py(), &borrow_key(key)?, |_, _| Ok(()))?.is_some())
     }
 
@@ -184,7 +210,7 @@ impl Client {
     /// one revision. Raises Sealed if a value cannot be opened.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
-        let found = self.reading(py, |store| store.range(&prefix.0, 0, 0))?;
+        let found = self.reading_keys(py, &prefix.0, |store, prefix| store.range(prefix, 0, 0))?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
             if let Some(error) = &kv.unopened {
@@ -212,7 +238,7 @@ impl Client {
             if_revision,
             ..PutOptions::default()
         };
-        self.call(py, |store| store.put(&key.0, encoded, &options))
+        self.call(py, move |store| store.put(&key.0, encoded, &options))
     }
 
     /// Writes bytes as they are; otherwise like put().
@@ -228,9 +254,8 @@ impl Client {
             if_revision,
             ..PutOptions::default()
         };
-        self.call(py, |store| {
-            store.put(&key.0, bytes::Bytes::copy_from_slice(&value), &options)
-        })
+        let value = bytes::Bytes::copy_from_slice(&value);
+        self.call(py, move |store| store.put(&key.0, value, &options))
     }
 
     /// Deletes a key, and returns whether it existed. if_revision is as in put().
@@ -240,7 +265,9 @@ impl Client {
             if_revision,
             ..DeleteOptions::default()
         };
-        Ok(self.call(py, |store| store.delete(&key.0, &options))?.deleted)
+        Ok(self
+            .call(py, move |store| store.delete(&key.0, &options))?
+            .deleted)
     }
 
     /// Returns an empty Transaction.
@@ -265,7 +292,7 @@ impl Client {
         timeout: Option<Seconds>,
     ) -> PyResult<Watch> {
         let options = WatchOptions::prefix(&prefix.0);
-        let watch = self.call(py, |store| store.watch(options, from_revision))?;
+        let watch = self.call(py, move |store| store.watch(options, from_revision))?;
         Ok(Watch::new(watch, timeout.map(|timeout| timeout.0)))
     }
 
@@ -279,7 +306,7 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, |client| client.lock(name.0, &lock_options(ttl, wait)))
+        self.acquire(py, move |client| client.lock(name.0, &lock_options(ttl, wait)))
     }
 
     /// Like lock(), for a reader-writer lock. Readers share it, after the writers that arrived earlier.
@@ -288,7 +315,9 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn read_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, |client| client.read_lock(&name.0, &lock_options(ttl, wait)))
+        self.acquire(py, move |client| {
+            client.read_lock(&name.0, &lock_options(ttl, wait))
+        })
     }
 
     /// Like read_lock(), but waits for all earlier readers and writers, and excludes later ones.
@@ -297,7 +326,9 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn write_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, |client| client.write_lock(&name.0, &lock_options(ttl, wait)))
+        self.acquire(py, move |client| {
+            client.write_lock(&name.0, &lock_options(ttl, wait))
+        })
     }
 
     /// Like lock(), for one of the permits of a semaphore. All callers should pass the same number.
@@ -313,7 +344,7 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<Lock> {
-        self.acquire(py, |client| {
+        self.acquire(py, move |client| {
             client.semaphore(&name.0, permits, &lock_options(ttl, wait))
         })
     }
@@ -324,7 +355,7 @@ impl Client {
         text_signature = "($self, name, id='', *, ttl=10.0)"
     )]
     fn leader_latch(&self, py: Python<'_>, name: Key, id: Key, ttl: Seconds) -> PyResult<LeaderLatch> {
-        let started = self.call(py, |store| {
+        let started = self.call(py, move |store| {
             let started = store.client().leader_latch(&name.0, &id.0, ttl.0)?;
             Ok(with_store(store, started))
         })?;
@@ -333,7 +364,7 @@ impl Client {
 
     /// Returns the id of an election's leader, or None if it has no candidate.
     fn leader<'py>(&self, py: Python<'py>, name: Key) -> PyResult<Option<Bound<'py, PyString>>> {
-        let id = self.call(py, |store| store.client().leader(&name.0))?;
+        let id = self.call(py, move |store| store.client().leader(&name.0))?;
         id.map(|id| value::key(py, &id)).transpose()
     }
 
@@ -351,7 +382,7 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<DoubleBarrier> {
-        let entered = self.call(py, |store| {
+        let entered = self.call(py, move |store| {
             let entered =
                 store.synced(|client| client.double_barrier(&name.0, parties, &lock_options(ttl, wait)))?;
             Ok(with_store(store, entered))
@@ -362,7 +393,7 @@ impl Client {
     /// Appends a job to a queue and returns its id. The value is encoded as in put().
     fn put_job(&self, py: Python<'_>, queue: Key, value: &Bound<'_, PyAny>) -> PyResult<String> {
         let encoded = value::encode(value)?;
-        self.call(py, |store| store.client().put_job(&queue.0, encoded))
+        self.call(py, move |store| store.client().put_job(&queue.0, encoded))
     }
 
     /// Takes the oldest available Job of a queue, or returns None after wait seconds. ttl is as in lock().
@@ -371,7 +402,7 @@ impl Client {
         text_signature = "($self, queue, *, ttl=10.0, wait=0.0)"
     )]
     fn take_job(&self, py: Python<'_>, queue: Key, ttl: Seconds, wait: Seconds) -> PyResult<Option<Job>> {
-        let taken = self.call(py, |store| {
+        let taken = self.call(py, move |store| {
             let taken = store.synced(|client| client.take_job(&queue.0, &lock_options(ttl, wait)))?;
             Ok(taken.map(|taken| with_store(store, taken)))
         })?;
@@ -380,7 +411,7 @@ impl Client {
 
     /// Returns the number of jobs that are not completed, including those that workers hold.
     fn count_jobs(&self, py: Python<'_>, queue: Key) -> PyResult<i64> {
-        self.call(py, |store| store.client().count_jobs(&queue.0))
+        self.call(py, move |store| store.client().count_jobs(&queue.0))
     }
 
     /// Returns the revision that reads see.
@@ -422,12 +453,16 @@ impl Client {
     /// Returns the state of this host's mirror. This starts nothing and contacts only the host's agent, for at
     /// most half a second.
     fn mirror_status(&self, py: Python<'_>) -> PyResult<MirrorStatus> {
-        self.reading(py, |store| Ok(MirrorStatus::new(store.mirror_status())))
+        self.reading_if(
+            py,
+            |_| false,
+            |store| Ok(MirrorStatus::new(store.mirror_status())),
+        )
     }
 
     /// Requests the server's Status.
     fn status(&self, py: Python<'_>) -> PyResult<Status> {
-        Ok(Status::new(self.call(py, |store| store.client().status())?))
+        Ok(Status::new(self.call(py, move |store| store.client().status())?))
     }
 
     /// Closes the client. Closing it again does nothing. Its watches, locks and pinned clients remain usable,

@@ -8,6 +8,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple, PyType};
 
+use crate::exit::protect_thread;
 use crate::value;
 
 const BASE_DOC: &str = "The base class of all cfgstore exceptions.\n\n\
@@ -137,6 +138,7 @@ pub(crate) fn is_ours(py: Python<'_>, error: &PyErr) -> bool {
 
 /// Converts an error to its exception.
 pub(crate) fn raised(py: Python<'_>, error: &Error) -> PyErr {
+    protect_thread();
     build(py, error).unwrap_or_else(|failed| failed)
 }
 

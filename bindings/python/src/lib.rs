@@ -8,6 +8,9 @@ mod cache;
 mod client;
 mod detach;
 mod errors;
+mod exit;
+mod fastcall;
+mod gevent;
 mod lock;
 mod recipes;
 mod status;
@@ -134,10 +137,11 @@ fn open(
         linearizable,
         max_staleness: max_staleness.map(|limit| limit.0),
     };
-    let store = py.detach(|| {
-        let opened = embedded::Store::open(address, options)?;
+    let address = address.to_owned();
+    let store = wait::waiting_untraced(py, move || {
+        let opened = embedded::Store::open(&address, options)?;
         Store::new(opened.client().clone(), reads, opened)
-    });
+    })?;
     Ok(Client::new(store.into_python(py)?, Arc::default()))
 }
 
@@ -170,7 +174,10 @@ fn _end_members(py: Python<'_>) {
 ///
 /// Threads may share all objects. After os.fork(), the child may continue to use them: a client reconnects,
 /// and a watch resumes at its position. A lock stays with the parent and raises LockLost in the child. A
-/// member inside the parent ("embedded:") is reachable while the parent lives.
+/// member inside the parent ("embedded:") is reachable while the parent lives. The child may close all
+/// descriptors that it inherits, before its first call.
+///
+/// Once gevent has patched the select module, every call that waits lets other greenlets run.
 #[pymodule]
 fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
@@ -180,6 +187,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     errors::add_to(module)?;
     value::initialize(py)?;
     module.add_class::<Client>()?;
+    fastcall::install(py)?;
     module.add_class::<Entry>()?;
     module.add_class::<status::Status>()?;
     module.add_class::<status::MirrorStatus>()?;

@@ -42,10 +42,10 @@ impl Lock {
     }
 
     /// Makes a call on the lock's store, unless the lock was released. See [`waiting`].
-    pub fn call<T: Send>(
+    pub fn call<T: Send + 'static>(
         &self,
         py: Python<'_>,
-        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send,
+        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
     ) -> PyResult<T> {
         let store = {
             let held = self.held.lock().ignore_poison();
@@ -94,7 +94,7 @@ impl Lock {
     pub fn release(&self, py: Python<'_>) -> PyResult<()> {
         let taken = self.held.lock().ignore_poison().take();
         match taken {
-            Some(mut taken) => waiting(py, || taken.lock.release())?.into_python(py),
+            Some(mut taken) => waiting(py, move || taken.lock.release())?.into_python(py),
             None => Ok(()),
         }
     }

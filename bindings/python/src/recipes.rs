@@ -46,8 +46,9 @@ impl LeaderLatch {
     fn await_leadership(&self, py: Python<'_>, wait: Seconds) -> PyResult<Option<Py<Lock>>> {
         let Held { recipe, lock } = &self.0;
         lock.get().check(py)?;
-        let leads = lock.get().call(py, |store| {
-            store.synced(|client| client.await_leadership(recipe, wait.0))
+        let recipe = recipe.clone();
+        let leads = lock.get().call(py, move |store| {
+            store.synced(|client| client.await_leadership(&recipe, wait.0))
         })?;
         lock.get().check(py)?;
         Ok(leads.then(|| lock.clone_ref(py)))
@@ -90,8 +91,9 @@ impl DoubleBarrier {
     #[pyo3(signature = (wait=Seconds(BARRIER_WAIT)), text_signature = "($self, wait=60.0)")]
     fn leave(&self, py: Python<'_>, wait: Seconds) -> PyResult<()> {
         let Held { recipe, lock } = &self.0;
-        lock.get().call(py, |store| {
-            store.synced(|client| client.leave_barrier(recipe, wait.0))
+        let recipe = recipe.clone();
+        lock.get().call(py, move |store| {
+            store.synced(|client| client.leave_barrier(&recipe, wait.0))
         })?;
         lock.get().discard();
         Ok(())
@@ -132,7 +134,9 @@ impl Job {
     /// job. After any other error, it can be called again.
     fn complete(&self, py: Python<'_>) -> PyResult<()> {
         let Held { recipe, lock } = &self.0;
-        lock.get().call(py, |store| store.client().complete_job(recipe))?;
+        let recipe = recipe.clone();
+        lock.get()
+            .call(py, move |store| store.client().complete_job(&recipe))?;
         lock.get().discard();
         Ok(())
     }

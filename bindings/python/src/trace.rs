@@ -4,7 +4,9 @@ use cfgstore_client::trace::TraceContext;
 use pyo3::exceptions::{PyAttributeError, PyImportError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::PyDict;
+use pyo3::types::{PyDict, PyString};
+
+use crate::wait::imported;
 
 /// Takes a tracer's module, and writes the headers of its active span into a dictionary.
 type Inject = for<'py> fn(&Bound<'py, PyAny>, &Bound<'py, PyDict>) -> PyResult<()>;
@@ -26,13 +28,12 @@ pub(crate) fn headers_variable(py: Python<'_>) -> PyResult<&Bound<'_, PyAny>> {
 
 /// Returns the context for a request that the current thread or task is about to send.
 pub(crate) fn context(py: Python<'_>) -> PyResult<Option<TraceContext>> {
-    static MODULES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
     let given = headers_variable(py)?.call_method1("get", (py.None(),))?;
     if !given.is_none() {
         return parse(&given);
     }
     for (name, inject) in TRACERS {
-        let Some(module) = MODULES.import(py, "sys", "modules")?.get_item(name)? else {
+        let Some(module) = imported(&PyString::new(py, name))? else {
             continue;
         };
         let headers = PyDict::new(py);

@@ -83,7 +83,8 @@ impl Transaction {
     /// nothing.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
-        let outcome = waiting(py, || self.store.txn(txn))?;
+        let store = Store::clone(&self.store);
+        let outcome = waiting(py, move || store.txn(txn))?;
         Ok(outcome.into_python(py)?.revision)
     }
 }

@@ -14,6 +14,7 @@ use crate::argument::Seconds;
 use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid, raised};
 use crate::value;
+use crate::wait::wait_readable;
 
 /// Maximum duration of one poll(2) call, whose timeout is a 32-bit number.
 const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
@@ -92,15 +93,6 @@ impl Watch {
             wait_readable(py, self.step(py, OpenWatch::fd)?, left)?;
         }
     }
-}
-
-/// Waits in Python's own poll, so that other threads run and Ctrl-C interrupts the wait.
-fn wait_readable(py: Python<'_>, fd: i32, at_most: Duration) -> PyResult<()> {
-    let poll = py.import("select")?.call_method0("poll")?;
-    // 1 is POLLIN. Rounded up, or the last millisecond would be spent spinning.
-    poll.call_method1("register", (fd, 1))?;
-    poll.call_method1("poll", (at_most.as_nanos().div_ceil(1_000_000) as u64,))?;
-    Ok(())
 }
 
 #[pymethods]

@@ -105,20 +105,28 @@ def stop_process(pid, number=signal.SIGTERM):
 
 def in_child(work):
     """Runs work() in a forked child; returns its exception as text, or "" on success."""
-    read, write = os.pipe()
-    pid = os.fork()
-    if pid == 0:
-        os.close(read)
-        signal.alarm(int(TIMEOUT))
-        try:
-            work()
-            report = ""
-        except BaseException as error:  # noqa: B902: whatever it was, the parent reports it
-            report = repr(error)
-        os.write(write, report.encode())
-        os._exit(0)
-    os.close(write)
-    with os.fdopen(read, "rb") as pipe:
-        report = pipe.read().decode()
-    _, status = os.waitpid(pid, 0)
+    # The child may close its descriptors, so it reports through a path.
+    with tempfile.NamedTemporaryFile("r", encoding="utf-8") as reports:
+        # The child may also change its user.
+        os.chmod(reports.name, 0o622)
+        pid = os.fork()
+        if pid == 0:
+            try:
+                signal.alarm(3 * int(TIMEOUT))
+                work()
+            except BaseException as error:  # noqa: B902: whatever it was, the parent reports it
+                os.write(os.open(reports.name, os.O_WRONLY), repr(error).encode())
+                os._exit(0)
+            else:
+                os._exit(0)
+            finally:
+                os._exit(1)
+        _, status = os.waitpid(pid, 0)
+        report = reports.read()
     return report if status == 0 else f"{report} (ended with status {status})"
+
+
+def run_program(python, program, *arguments):
+    """Runs a program in another interpreter; returns its exit status and its standard error."""
+    done = subprocess.run([python, "-c", program, *arguments], capture_output=True, text=True, timeout=3 * TIMEOUT)
+    return done.returncode, done.stderr

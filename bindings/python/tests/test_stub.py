@@ -3,9 +3,11 @@
 import ast
 import inspect
 import os
+import subprocess
 import unittest
 
 import cfgstore
+from support import new_directory
 
 STUB = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cfgstore.pyi")
 # Attributes that every class has.
@@ -86,3 +88,32 @@ class Stub(unittest.TestCase):
         for name, node in self.stub.items():
             if not isinstance(node, ast.AnnAssign):
                 self.assertTrue(inspect.getdoc(getattr(cfgstore, name)), name)
+
+
+class StableAbi(unittest.TestCase):
+    def test_the_module_needs_nothing_that_python_3_10_added(self):
+        listed = subprocess.run(["nm", "-D", "-u", cfgstore.__file__], capture_output=True, text=True, check=True)
+        needed = set(listed.stdout.split())
+        self.assertIn("PyType_FromSpec", needed)
+        added = {"Py_NewRef", "Py_XNewRef", "_Py_IncRef", "_Py_DecRef", "Py_Is", "Py_IsNone", "PyModule_AddObjectRef"}
+        added |= {"PyIter_Send", "PyAIter_Check", "PyGC_Enable", "PyGC_Disable", "PyErr_SetInterruptEx"}
+        self.assertEqual(needed & added, set())
+
+    def test_every_form_of_a_read_has_the_same_meaning(self):
+        with cfgstore.open("embedded:" + new_directory(self)) as config:
+            config.put("k", [1])
+            computed = {"".join(["fro", "zen"]): True}
+            frozen = [config.get("k", frozen=True), config.get("k", 0, frozen=True), config.get("k", **computed)]
+            self.assertEqual(frozen + [config.get(frozen=True, key="k")], [(1,)] * 4)
+            self.assertEqual([config.get("k", frozen=False), config.get(key="k")], [[1]] * 2)
+            defaults = [config.get("x", 7), config.get("x", default=7), config.get_bytes("x", default=7)]
+            self.assertEqual(defaults + [config.get_bytes("x", 7), config.has(key="k")], [7, 7, 7, 7, True])
+            for wrong in [
+                config.get,
+                lambda: config.get("k", 1, True),
+                lambda: config.get("k", frozen=1),
+                lambda: config.has("k", 1),
+                lambda: config.get_bytes("k", frozen=True),
+                lambda: cfgstore.Client.get("not a client", "k"),
+            ]:
+                self.assertRaises(TypeError, wrong)

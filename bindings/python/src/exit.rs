@@ -1,0 +1,45 @@
+//! Keeps daemon threads from aborting the process at its exit.
+//!
+//! Before version 3.14, a finalizing interpreter ends every other thread that asks for the GIL with `pthread_exit`.
+//! glibc then unwinds the thread's stack, which aborts the process if it reaches a Rust frame. That can happen
+//! wherever this module runs Python code: in a decoder, a tracer, a patched `select`, or a finalizer that an
+//! allocation triggers. Such a thread is therefore stopped for good before anything is unwound, as Python 3.14
+//! does by itself.
+
+use std::cell::UnsafeCell;
+use std::ffi::c_void;
+use std::time::Duration;
+
+/// Space for the C library's record of a cleanup handler, which has at most four words.
+type Record = UnsafeCell<[usize; 4]>;
+
+unsafe extern "C" {
+    /// The function behind `pthread_cleanup_push` in glibc's original ABI and in musl.
+    fn _pthread_cleanup_push(record: *mut c_void, handler: extern "C" fn(*mut c_void), argument: *mut c_void);
+}
+
+thread_local! {
+    /// glibc runs a handler as soon as the unwinder is above its record. A record outside the stack counts as below
+    /// every frame, so its handler runs first. Thread-local values are dropped after all handlers.
+    static HANDLER: Box<Record> = {
+        let record = Box::<Record>::default();
+        // SAFETY: the record is large enough, and keeps its address until the thread has ended.
+        unsafe { _pthread_cleanup_push(record.get().cast(), hang_if_finalizing, std::ptr::null_mut()) };
+        record
+    };
+}
+
+/// Protects this thread for the rest of its life. Call it before anything that may run Python code.
+#[inline]
+pub(crate) fn protect_thread() {
+    let _ = HANDLER.try_with(|_| ());
+}
+
+extern "C" fn hang_if_finalizing(_: *mut c_void) {
+    // SAFETY: the call needs neither the GIL nor an interpreter. It returns 0 from the start of the finalization.
+    if unsafe { pyo3::ffi::Py_IsInitialized() } == 0 {
+        loop {
+            std::thread::sleep(Duration::from_secs(3600));
+        }
+    }
+}

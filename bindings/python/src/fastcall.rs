@@ -1,0 +1,179 @@
+//! Cheap calls of the methods that read one key.
+//!
+//! In the stable ABI of Python 3.9, PyO3 receives arguments in a new tuple and a new dict, and copies the name of
+//! each keyword. That costs as much as the read. Python 3.9 already has the calling convention that avoids it, and
+//! 3.10 added it unchanged to the stable ABI. The usual forms of a call use it here. All others, including the
+//! wrong ones, go to the method that PyO3 generated.
+
+use std::ffi::{CStr, CString, c_int};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use pyo3::panic::PanicException;
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyBool, PyDict, PyTuple};
+use pyo3::{ffi, intern};
+
+use crate::argument::Fallback;
+use crate::client::Client;
+use crate::exit::protect_thread;
+
+const METH_FASTCALL: c_int = 0x80;
+
+type Object = *mut ffi::PyObject;
+type Entry = unsafe extern "C" fn(Object, *const Object, ffi::Py_ssize_t, Object) -> Object;
+
+const GET: usize = 0;
+const GET_BYTES: usize = 1;
+const HAS: usize = 2;
+const METHODS: [(&CStr, Entry); 3] = [
+    (c"get", enter::<GET>),
+    (c"get_bytes", enter::<GET_BYTES>),
+    (c"has", enter::<HAS>),
+];
+
+/// The methods that PyO3 generated, in the order of `METHODS`.
+static GENERATED: [PyOnceLock<Py<PyAny>>; 3] = [const { PyOnceLock::new() }; 3];
+
+/// Replaces the methods of `Client`, and keeps their signatures and documentation.
+pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
+    let class = py.get_type::<Client>();
+    for ((c_name, entry), slot) in METHODS.into_iter().zip(&GENERATED) {
+        let name = c_name.to_string_lossy();
+        let generated = class.getattr(&*name)?;
+        let (signature, doc) = (
+            generated.getattr("__text_signature__")?,
+            generated.getattr("__doc__")?,
+        );
+        if slot.set(py, generated.unbind()).is_err() {
+            // The module was imported before.
+            continue;
+        }
+        let definition = Box::new(ffi::PyMethodDef {
+            ml_name: c_name.as_ptr(),
+            ml_meth: ffi::PyMethodDefPointer {
+                // SAFETY: the interpreter calls it by the convention that the flags name.
+                PyCFunction: unsafe { std::mem::transmute::<Entry, ffi::PyCFunction>(entry) },
+            },
+            ml_flags: METH_FASTCALL | ffi::METH_KEYWORDS,
+            ml_doc: CString::new(format!("{name}{signature}\n--\n\n{doc}"))?.into_raw(),
+        });
+        // SAFETY: the definition and its strings are never freed, and the call returns a new reference or null.
+        let method = unsafe {
+            Bound::from_owned_ptr_or_err(
+                py,
+                ffi::PyDescr_NewMethod(class.as_type_ptr(), Box::into_raw(definition)),
+            )
+        };
+        class.setattr(&*name, method?)?;
+    }
+    Ok(())
+}
+
+/// The arguments of one call. The values of the keywords follow the positional ones.
+struct Arguments<'a, 'py> {
+    py: Python<'py>,
+    values: *const Object,
+    positional: usize,
+    keywords: Option<Borrowed<'a, 'py, PyTuple>>,
+}
+
+impl<'a, 'py> Arguments<'a, 'py> {
+    fn keyword_count(&self) -> usize {
+        self.keywords.map_or(0, |names| names.len())
+    }
+
+    fn at(&self, index: usize) -> Borrowed<'a, 'py, PyAny> {
+        assert!(index < self.positional || index < self.positional + self.keyword_count());
+        // SAFETY: the index is in range, and the caller of the method keeps the values alive.
+        unsafe { Borrowed::from_ptr(self.py, *self.values.add(index)) }
+    }
+
+    fn default(&self) -> Fallback {
+        match self.positional {
+            2 => Fallback::Value(self.at(1).to_owned().unbind()),
+            _ => Fallback::Raise,
+        }
+    }
+
+    /// Returns the value of `frozen`, if it is a bool and no other keyword is given.
+    fn frozen(&self) -> Option<bool> {
+        let Some(names) = self.keywords else {
+            return Some(false);
+        };
+        let is_frozen = names.len() == 1 && names.get_borrowed_item(0).ok()?.is(intern!(self.py, "frozen"));
+        is_frozen.then(|| Some(self.at(self.positional).cast::<PyBool>().ok()?.is_true()))?
+    }
+}
+
+#[inline(always)]
+fn dispatch<'py>(
+    method: usize,
+    client: &Bound<'py, Client>,
+    given: &Arguments<'_, 'py>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let is_plain = given.keywords.is_none();
+    match (method, given.positional, given.frozen()) {
+        (GET, 1 | 2, Some(frozen)) => client.get().get(&given.at(0), given.default(), frozen),
+        (GET_BYTES, 1 | 2, _) if is_plain => client.get().get_bytes(&given.at(0), given.default()),
+        (HAS, 1, _) if is_plain => Ok(PyBool::new(given.py, client.get().has(&given.at(0))?)
+            .to_owned()
+            .into_any()),
+        _ => call_generated(method, client, given),
+    }
+}
+
+#[cold]
+fn call_generated<'py>(
+    method: usize,
+    client: &Bound<'py, Client>,
+    given: &Arguments<'_, 'py>,
+) -> PyResult<Bound<'py, PyAny>> {
+    protect_thread();
+    let py = given.py;
+    let mut positional = vec![client.as_any().as_borrowed()];
+    positional.extend((0..given.positional).map(|index| given.at(index)));
+    let keywords = PyDict::new(py);
+    for (index, name) in given.keywords.iter().flat_map(|names| names.iter()).enumerate() {
+        keywords.set_item(name, given.at(given.positional + index))?;
+    }
+    let generated = GENERATED[method].get(py).expect("`install` saves it first");
+    generated
+        .bind(py)
+        .call(PyTuple::new(py, positional)?, Some(&keywords))
+}
+
+unsafe extern "C" fn enter<const METHOD: usize>(
+    client: Object,
+    values: *const Object,
+    positional: ffi::Py_ssize_t,
+    keywords: Object,
+) -> Object {
+    let call = |py: Python<'_>| {
+        // SAFETY: a method descriptor checks the class of its receiver, and passes a tuple of names or null.
+        let (client, keywords) = unsafe {
+            (
+                Borrowed::from_ptr(py, client).cast_unchecked::<Client>(),
+                Borrowed::from_ptr_or_opt(py, keywords).map(|names| names.cast_unchecked()),
+            )
+        };
+        let given = Arguments {
+            py,
+            values,
+            positional: positional.cast_unsigned(),
+            keywords,
+        };
+        let result =
+            catch_unwind(AssertUnwindSafe(|| dispatch(METHOD, &client, &given))).unwrap_or_else(|_| {
+                Err(PanicException::new_err(
+                    "internal error in cfgstore, please report it",
+                ))
+            });
+        result.map(Bound::into_ptr).unwrap_or_else(|error| {
+            error.restore(py);
+            std::ptr::null_mut()
+        })
+    };
+    // SAFETY: the interpreter has called this function, so this thread has the GIL, even during finalization.
+    unsafe { Python::attach_unchecked(call) }
+}

@@ -1,0 +1,106 @@
+//! Waits that let other greenlets run.
+//!
+//! Under gevent, a call runs on a thread of its own, while its greenlet waits for a pipe in the patched `select`
+//! module. gevent's thread pool would not do: once all its threads wait for a lock, the holder cannot release it.
+//! The call must own its data, because a switch moves the greenlet's stack away.
+
+use std::cell::RefCell;
+use std::io::{self, PipeReader, PipeWriter, Write};
+use std::os::fd::AsRawFd;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use cfgstore_client::blocking::{interruptible, spawn_thread};
+use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_common::IgnorePoison;
+use pyo3::intern;
+use pyo3::prelude::*;
+
+use crate::wait::{imported, wait_readable};
+
+/// Interval at which a waiting greenlet checks whether it has been copied into a forked child.
+const CHECK_FORK_EVERY: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// Alive while a greenlet waits for the call that this thread runs.
+    static WAITER: RefCell<Weak<()>> = const { RefCell::new(Weak::new()) };
+}
+
+struct Call<T> {
+    outcome: Mutex<Option<std::thread::Result<Result<T>>>>,
+    /// Readable once there is an outcome. The thread keeps both ends open, so its write cannot fail.
+    done: (PipeReader, PipeWriter),
+}
+
+/// Returns whether gevent has patched `select`, and the current greenlet may yield.
+pub(crate) fn is_active(py: Python<'_>) -> PyResult<bool> {
+    let Some(monkey) = imported(intern!(py, "gevent.monkey"))? else {
+        return Ok(false);
+    };
+    // Another thread may still be importing the module.
+    let Some(is_patched) = monkey.getattr_opt(intern!(py, "is_module_patched"))? else {
+        return Ok(false);
+    };
+    if !is_patched.call1((intern!(py, "select"),))?.is_truthy()? {
+        return Ok(false);
+    }
+    let Some(hub) = imported(intern!(py, "gevent.hub"))? else {
+        return Ok(false);
+    };
+    // Signal handlers and finalizers can run in the hub, which has nothing to yield to.
+    let current = hub.call_method0(intern!(py, "getcurrent"))?;
+    Ok(!current.is_instance(&hub.getattr(intern!(py, "Hub"))?)?)
+}
+
+/// Runs `call` while other greenlets run. An exception in this greenlet, such as `gevent.Timeout`, cancels it.
+pub(crate) fn yielding<T: Send + 'static>(
+    py: Python<'_>,
+    call: impl FnOnce() -> Result<T> + Send + 'static,
+) -> PyResult<Result<T>> {
+    let waiter = Arc::new(());
+    let shared = match start(call, Arc::downgrade(&waiter)) {
+        Ok(shared) => shared,
+        Err(error) => return Ok(Err(error)),
+    };
+    let process = std::process::id();
+    loop {
+        let waited = wait_readable(py, shared.done.0.as_raw_fd(), CHECK_FORK_EVERY);
+        if std::process::id() != process {
+            // The outcome and the descriptors belong to the parent, which continues the call.
+            std::mem::forget(shared);
+            let message = "the call was canceled: it belongs to the process that this one was forked from";
+            return waited.map(|()| {
+                Err(Error {
+                    maybe_committed: true,
+                    ..Error::new(ErrorKind::Canceled, message)
+                })
+            });
+        }
+        waited?;
+        if let Some(outcome) = shared.outcome.lock().ignore_poison().take() {
+            return Ok(outcome.unwrap_or_else(|panic| resume_unwind(panic)));
+        }
+    }
+}
+
+fn start<T: Send + 'static>(
+    call: impl FnOnce() -> Result<T> + Send + 'static,
+    waiter: Weak<()>,
+) -> Result<Arc<Call<T>>> {
+    let done = io::pipe().map_err(|error| {
+        let message = format!("cannot set up a call: {error}; check the limit on open files");
+        Error::new(ErrorKind::Exhausted, message)
+    })?;
+    let outcome = Mutex::new(None);
+    let shared = Arc::new(Call { outcome, done });
+    let theirs = shared.clone();
+    spawn_thread("cfgstore-call", move || {
+        WAITER.set(waiter);
+        let is_awaited = || WAITER.with_borrow(|waiter| waiter.strong_count() > 0);
+        let outcome = catch_unwind(AssertUnwindSafe(|| interruptible(is_awaited, call)));
+        *theirs.outcome.lock().ignore_poison() = Some(outcome);
+        let _ = (&theirs.done.1).write(&[0]);
+    })?;
+    Ok(shared)
+}

@@ -1,0 +1,151 @@
+"""Programs that close their descriptors, change their directory or their user, or exit while threads run."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+import unittest
+
+import cfgstore
+from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory, run_program, stop_process
+
+NOBODY = 65534
+
+
+class Daemons(StoreTest):
+    def test_a_client_stays_with_its_store_in_another_working_directory(self):
+        first, second = new_directory(self), new_directory(self)
+        with cfgstore.open(data_dir=first + "/data") as config:
+            config.put("k", 1)
+            self.addCleanup(stop_process, config.status().agent_pid)
+
+        def daemon():
+            os.chdir(first)
+            os.environ["CFGSTORE_DATA_DIR"] = "data"
+            clients = [cfgstore.open(data_dir="data", autostart=False), cfgstore.open(autostart=False)]
+            os.chdir(second)
+            os.environ["CFGSTORE_DATA_DIR"] = second
+            for client in clients:
+                assert client.get("k") == 1
+                client.put("other", 2)
+
+        self.assertEqual(in_child(daemon), "")
+
+
+class Workers(unittest.TestCase):
+    """Root opens a client with a password, and a forked worker uses it as another user."""
+
+    def setUp(self):
+        self.server = ServerProcess(self)
+        self.directory = new_directory(self)
+        os.chmod(self.directory, 0o755)
+        # The worker may be unable to reach the built server.
+        self.binary = self.directory + "/cfgstored"
+        subprocess.run(["install", os.environ["CFGSTORE_CFGSTORED"], self.binary], check=True)
+        self.addCleanup(self.stop_agents)
+
+    def stop_agents(self):
+        for directory, _, files in os.walk(self.directory):
+            if "cfgstore.sock" in files:
+                with open(directory + "/lock", encoding="ascii") as lock:
+                    stop_process(int(lock.read()), signal.SIGKILL)
+
+    def open(self, directory):
+        options = {"user": "shop", "password": "secret", "cfgstored": self.binary, "call_timeout": TIMEOUT}
+        client = cfgstore.open("agent:" + self.server.url, data_dir=directory, **options)
+        self.addCleanup(client.close)
+        return client
+
+    def in_worker(self, check):
+        config = self.open(self.directory)
+        config.put("k", "root")
+        self.assertEqual(config.get("k"), "root")
+
+        def worker():
+            os.setgroups([])
+            os.setgid(NOBODY)
+            os.setuid(NOBODY)
+            assert config.get("k") == "root"
+            with config.lock("l"):
+                config.put("k", "worker")
+            deadline = time.monotonic() + TIMEOUT
+            while config.get("k") == "worker" and not check(config.mirror_status()) and time.monotonic() < deadline:
+                time.sleep(0.05)
+            assert config.get("k") == "worker" and check(config.mirror_status()), config.mirror_status()
+
+        self.assertEqual(in_child(worker), "")
+
+    def test_a_worker_without_a_directory_uses_the_members(self):
+        self.in_worker(lambda mirror: not mirror.synced and f"DIR/agents-{NOBODY}" in mirror.last_error)
+
+    def test_a_worker_with_the_advised_directory_gets_its_own_mirror(self):
+        os.mkdir(f"{self.directory}/agents-{NOBODY}", 0o700)
+        os.chown(f"{self.directory}/agents-{NOBODY}", NOBODY, NOBODY)
+        self.in_worker(lambda mirror: mirror.synced and os.stat(f"/proc/{mirror.agent_pid}").st_uid == NOBODY)
+
+    def test_root_gets_the_same_advice_in_a_directory_of_the_worker(self):
+        os.mkdir(self.directory + "/theirs")
+        os.chown(self.directory + "/theirs", NOBODY, NOBODY)
+        with self.assertRaisesRegex(cfgstore.Denied, f"-o {NOBODY} DIR/agents-{NOBODY}"):
+            self.open(self.directory + "/theirs").put("k", 1)
+
+
+class Exit(unittest.TestCase):
+    # A thread stops inside a call of the module. It asks for the GIL again while the interpreter finalizes.
+    PROGRAM = """
+import json, os, select, sys, threading, time
+inside, (resumed, resume) = threading.Event(), os.pipe()
+
+def pause(*_, **__):
+    if threading.current_thread().daemon:
+        inside.set()
+        os.read(resumed, 1)
+    return "1"
+
+class Pausing:
+    get = __float__ = pause
+
+class Last:
+    def __del__(self, write=os.write, sleep=time.sleep, resume=resume):
+        write(resume, b".")
+        # A thread that hangs cannot report it, so this only gives an abort the time to happen.
+        sleep(0.3)
+
+json.JSONDecoder.decode = json.JSONEncoder.encode = pause
+import cfgstore
+config = cfgstore.open(sys.argv[1])
+config.put("k", 1)
+holder = config.lock(sys.argv[2])
+
+def traced():
+    cfgstore.trace_headers.set(Pausing())
+    config.sync()
+
+def watching():
+    select.poll = pause
+    config.watch().next()
+
+def waiting():
+    inside.set()
+    config.lock(sys.argv[2], wait=600)
+
+calls = {
+    "all": config.all,
+    "get": lambda: config.get("k"),
+    "put": lambda: config.put("k", 2),
+    "argument": lambda: config.lock("other", wait=Pausing()),
+    "tracer": traced,
+    "watch": watching,
+    "lock": waiting,
+}
+threading.Thread(target=calls[sys.argv[2]], daemon=True).start()
+inside.wait()
+sys.modules["last"] = Last()
+"""
+
+    def test_a_daemon_thread_inside_a_call_does_not_abort_the_exit(self):
+        server = ServerProcess(self)
+        for call in ["all", "get", "put", "argument", "tracer", "watch", "lock"]:
+            with self.subTest(call=call):
+                self.assertEqual(run_program(sys.executable, self.PROGRAM, server.socket, call), (0, ""))
