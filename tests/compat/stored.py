@@ -7,6 +7,7 @@ A later release may add fields to the content. The keys and passwords in the fix
 import concurrent.futures
 import hashlib
 import json
+import re
 import sys
 
 from harness import HERE, Failure, b64, new_url, new_workspace, report, wait_for
@@ -121,6 +122,10 @@ def open_fixture(workspace, root, about):
         content["cluster"] = listed["header"]["cluster_id"]
         content["members"] = {m["name"]: [m["ID"], m["peerURLs"]] for m in listed["members"]}
         go_on(members[0], content["a"]["revision"])
+        for member in members:
+            # Every notification of the fixture is recorded as done, and its receiver does not run.
+            if re.search(rb"^cfgstore_notifications_failed_total\S* [1-9]", member.http("/metrics")[1], re.M):
+                raise Failure(f"member {member.data_dir.name} repeated a notification that was recorded as done")
         for member in members:
             member.kill()
         return content

@@ -26,6 +26,11 @@ const MAY_HAVE_MISSED: Duration = Duration::from_secs(2);
 
 /// Serves a rule until the task is aborted, the rule is removed or the leader's term ends.
 pub(super) async fn run(ctx: Arc<Context>, mandate: Mandate, rule: Rule) {
+    // A new leader may not have applied the progress that its predecessors recorded. After a failure here, the
+    // next check of the rules starts the task again.
+    if ctx.member.read_barrier().await.is_err() {
+        return;
+    }
     let done_through = ctx
         .member
         .state()
