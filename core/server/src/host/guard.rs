@@ -5,26 +5,24 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-use std::sync::Arc;
+use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_replica::Member;
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 use tokio::time::MissedTickBehavior;
 
 use super::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::stop::Stop;
 use crate::sys;
 
+/// This bounds the time in which two servers can both have a holder of the same lock. inotify would be faster, but
+/// closing it stalls the exit of a killed server, whose connections then still accept writes.
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Watches the lock, and the log of `member`, and stops the server when one of them is displaced.
 pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, stop: &Stop) {
-    // The events only shorten the time in which two servers run, so the limit on inotify instances is no obstacle.
-    let events = watch_names(paths.data_dir()).ok();
     let mut log_file = LogFile::of_stderr(&paths);
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -36,8 +34,8 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
             break file;
         }
         tokio::select! {
-            Some(()) = next_event(events.as_ref()) => {}
-            _ = checks.tick() => log_file.iter_mut().for_each(|file| file.follow(&lock)),
+            () = tokio::time::sleep(LOCK_CHECK_INTERVAL) => {}
+            _ = checks.tick(), if log_file.is_some() => log_file.iter_mut().for_each(|file| file.follow(&lock)),
         }
     };
     member.iter().for_each(|member| member.displace(displaced));
@@ -46,18 +44,6 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
          change its data directory",
         displaced.display()
     ));
-}
-
-fn watch_names(dir: &Path) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
-    let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
-    let wanted = WatchFlags::DELETE | WatchFlags::MOVE | WatchFlags::MOVE_SELF;
-    inotify::add_watch(&events, dir, wanted)?;
-    sys::registered(Arc::new(events), Interest::READABLE)
-}
-
-async fn next_event(events: Option<&AsyncFd<Arc<OwnedFd>>>) -> Option<()> {
-    let read = |events: &Arc<OwnedFd>| Ok(rustix::io::read(events, &mut [0; 4096])?);
-    events?.async_io(Interest::READABLE, read).await.ok().map(drop)
 }
 
 /// The file to which a client that starts the server redirects stderr.
