@@ -63,8 +63,6 @@ pub struct Source {
     mirror_path: PathBuf,
     reader: Option<Reader>,
     snapshot: Option<Arc<Snapshot>>,
-    /// Whether to keep `snapshot` when a restarted agent publishes an older seed or copy from disk.
-    pub(crate) skips_older_copies: bool,
     /// Whether to wait for a running agent to replace a missing mirror, because reads have no other source.
     waits_for_mirror: bool,
     /// The mirror that the agent kept reporting during such a wait. It is not awaited again.
@@ -171,7 +169,6 @@ impl Source {
             mirror_path: PathBuf::new(),
             reader: None,
             snapshot: None,
-            skips_older_copies: false,
             waits_for_mirror: false,
             invisible_mirror: None,
             view: 0,

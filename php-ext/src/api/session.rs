@@ -29,11 +29,19 @@ impl Session {
         interrupts::allowing(|| within(context, || request(&client)))
     }
 
-    /// Sends a request that returns a revision, and ensures that later reads see that revision.
+    /// Sends a request that returns a revision, and ensures that later reads see that revision. After a
+    /// conflict, they see the write that won.
     pub fn write(&self, request: impl FnOnce(&Client) -> ClientResult<i64>) -> Result<i64> {
-        let (revision, cluster_id) = self.call(|client| Ok((request(client)?, client.cluster_id())))?;
-        self.scope.store.require(revision, cluster_id);
-        Ok(revision)
+        let mut current = None;
+        let written = self.call(|client| {
+            let written = request(client);
+            current = client.revision_after(written.as_ref().copied())?;
+            written
+        });
+        if let Some(current) = current {
+            self.scope.store.require(current.revision, current.cluster_id);
+        }
+        written
     }
 
     /// Ensures that later reads see everything that other clients have written so far.

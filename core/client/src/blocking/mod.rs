@@ -98,6 +98,23 @@ impl Client {
         self.driver.run(async |client| client.store_revision().await)
     }
 
+    /// Returns the revision that reads must include after a write with this result: the write's own, or after
+    /// a conflict the current one, so that a retry reads the value that won. Fails only if it is canceled.
+    pub fn revision_after(&self, written: std::result::Result<i64, &Error>) -> Result<Option<StoreRevision>> {
+        match written {
+            Ok(revision) => Ok(Some(StoreRevision {
+                cluster_id: self.cluster_id(),
+                revision,
+            })),
+            Err(error) if error.kind == ErrorKind::Conflict => match self.store_revision() {
+                Err(error) if error.kind == ErrorKind::Canceled => Err(error),
+                // If this fails, the retry merely conflicts again.
+                current => Ok(current.ok()),
+            },
+            Err(_) => Ok(None),
+        }
+    }
+
     /// See [`crate::Client::get`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>> {
         self.driver.run(async |client| client.get(key).await)

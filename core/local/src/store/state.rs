@@ -306,9 +306,7 @@ fn new_source(client: &Client) -> Result<Source> {
         keyring: None,
         ..client.options().clone()
     };
-    let mut source = Source::with_options(options, client.mode())?;
-    source.skips_older_copies = true;
-    Ok(source)
+    Source::with_options(options, client.mode())
 }
 
 /// Moves `source` to the newest snapshot. Fails if that is unreadable or does not include `required` in time.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::blocking::{self, Lock};
 use cfgstore_client::{
-    ChangeBatch, DeleteOptions, Deleted, ErrorKind, LockOptions, PutOptions, Result, Txn, TxnOutcome,
+    ChangeBatch, DeleteOptions, Deleted, LockOptions, PutOptions, Result, StoreRevision, Txn, TxnOutcome,
     WatchOptions,
 };
 
@@ -30,18 +30,10 @@ impl Store {
     }
 
     fn after_write<T>(&self, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
-        match &result {
-            Ok(outcome) => {
-                self.shared.require(Position {
-                    cluster_id: self.client().cluster_id(),
-                    revision: revision(outcome),
-                });
-                self.move_pin();
-            }
-            // The caller will read and retry, so it should see the write that won. If catching up fails, the
-            // retry merely conflicts again.
-            Err(error) if error.kind == ErrorKind::Conflict => drop(self.catch_up()),
-            Err(_) => {}
+        let shown = self.client().revision_after(result.as_ref().map(revision))?;
+        if let Some(StoreRevision { cluster_id, revision }) = shown {
+            self.shared.require(Position { cluster_id, revision });
+            self.move_pin();
         }
         result
     }
@@ -65,7 +57,7 @@ impl Store {
     /// revision, and later unpinned reads include that revision, so that no change is missed by both.
     ///
     /// A revision that this client has reached belongs to the store that it last saw. If that store has been
-    /// replaced, the watch fails with [`ErrorKind::Compacted`].
+    /// replaced, the watch fails with [`Compacted`](cfgstore_client::ErrorKind::Compacted).
     pub fn watch(&self, options: WatchOptions, from_revision: Option<i64>) -> Result<Watch> {
         let seen = if from_revision.is_some() {
             let pinned_at = self.pin.state.load().pinned_at.filter(|_| self.is_pinned());
