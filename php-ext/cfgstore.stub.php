@@ -620,7 +620,7 @@ namespace Cfgstore {
 
         /**
          * Pins reads to the current revision, and returns it. The pin lasts until unpin() or the end of the request.
-         * refresh(), acquiring a lock and the request's own writes move the pinned revision forward.
+         * refresh(), acquiring a lock, a conflict and the request's own writes move the pinned revision forward.
          *
          * @throws Exception\ExceptionInterface  See revision().
          */
@@ -939,8 +939,10 @@ namespace Cfgstore {
         private function __construct() {}
 
         /**
-         * Returns whether the lock is still held, as far as this process knows. Returns false if the agent has exited,
-         * or has been silent for so long that the lock may have expired.
+         * Returns whether the lock is still held. Returns false, for good, before its lease can have expired.
+         *
+         * If the agent was restarted, this call hands the lock to the new one, so make it at least once per `ttl`.
+         * It then waits for the agent, as it does after a long pause between calls, for at most the client's timeout.
          */
         public function isHeld(): bool {}
 

@@ -105,8 +105,9 @@ pub unsafe extern "C" fn cfgstore_lock_token(lock: *const cfgstore_lock_t) -> i6
     unfailing(0, || optional(lock).map_or(0, |lock| lock.token))
 }
 
-/// Returns CFGSTORE_OK if the lock is still held, as far as the client knows without a request. Otherwise it
-/// returns CFGSTORE_LOCK_LOST with the reason, and the caller must stop the protected work. Does not wait.
+/// Returns CFGSTORE_OK if the lock is still held. Before its lease can have expired, it returns
+/// CFGSTORE_LOCK_LOST with the reason, and the caller must stop the protected work. Does not wait, except
+/// for at most a second after this process was paused for about the lock's time to live.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_is_held(
     lock: *const cfgstore_lock_t,

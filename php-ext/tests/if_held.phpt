@@ -30,7 +30,7 @@ check('both are held', $short->isHeld() && $long->isHeld());
 posix_kill(agent_pid(getenv('CFGSTORE_TEST_DIR') . '/if_held'), SIGSTOP);
 await('the short lock to expire', fn () => !$short->isHeld());
 check('the lock with the long TTL is still held', $long->isHeld());
-echo preg_replace('/[0-9.]+ s|token [0-9]+/', 'N', failure(fn () => $short->release())), "\n";
+echo failure(fn () => $short->release()), "\n";
 posix_kill(agent_pid(getenv('CFGSTORE_TEST_DIR') . '/if_held'), SIGCONT);
 await('the agent', fn () => $client->lock('short', ttl: 3.0, wait: 20.0)->isHeld());
 ?>
@@ -44,4 +44,4 @@ InvalidArgumentException: the transaction is already committed; begin a new one
 ok - rejected transactions wrote nothing
 ok - both are held
 ok - the lock with the long TTL is still held
-LockLostException: the lock with N is no longer held for certain: the agent that keeps it has been silent for N; stop the work that it protects, and acquire it again
+LockLostException: lock "/if_held/short" is no longer held: the agent that keeps it has been silent for so long that its lease may have expired; stop the protected work and acquire the lock again

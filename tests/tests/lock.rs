@@ -220,12 +220,12 @@ fn tokens_increase_across_restarts_and_membership_changes() {
 }
 
 #[test]
-fn a_holder_learns_that_its_lock_is_lost_when_the_agent_exits_or_hangs() {
+fn a_holder_learns_that_its_lock_is_lost_when_the_agent_crashes_or_hangs() {
     let remote = Remote::start();
     let code = "$lock = (new Cfgstore\\Client(timeout: 20))->lock('job', ttl: 4.0, wait: 20.0); echo \"held\\n\"; \
          while ($lock->isHeld()) { usleep(1000); } echo \"lost\\n\"; \
          try { $lock->release(); echo \"released\\n\"; } catch (Cfgstore\\Exception\\LockLostException) { echo \"an exception\\n\"; }";
-    for signal in [libc::SIGKILL, libc::SIGTERM, libc::SIGSTOP] {
+    for signal in [libc::SIGKILL, libc::SIGSTOP] {
         let holder = cfgstore_tests::Process::spawn(remote.php().args(["-r", code]));
         assert_eq!(holder.line().as_deref(), Some("held"));
         let agents = remote.host.servers();

@@ -74,7 +74,8 @@ impl Lock {
         self.token
     }
 
-    /// Returns whether the lock is still held, as far as the client knows without a request.
+    /// Returns whether the lock is still held. It returns False before the lease can have expired. It does not
+    /// wait, except for at most a second after this process was paused for about the lock's ttl.
     fn is_held(&self) -> bool {
         let mut held = self.held.lock().ignore_poison();
         held.as_mut().is_some_and(|taken| taken.lock.is_held())

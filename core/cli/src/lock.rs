@@ -8,16 +8,12 @@ use std::time::Duration;
 
 use cfgstore_client::{Client, Lock, LockOptions};
 use cfgstore_process::Child;
-use tokio::time::sleep;
 
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::sys;
 use crate::value::to_text;
-
-/// Interval for checking that the lock is still held.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time between SIGTERM and SIGKILL after the lock is lost.
 const GRACE: Duration = Duration::from_secs(5);
@@ -70,27 +66,25 @@ async fn hold_for_program(
             }
             // The terminal already sends SIGINT to the whole foreground process group.
             number = signals.next() => if number != libc::SIGINT { send(&child, number) },
-            () = sleep(CHECK_INTERVAL) => if let Err(error) = lock.check() {
+            error = lock.lost() => {
                 terminate(&mut child).await;
                 return Err(Failure::of_lock(error));
-            },
+            }
         }
     }
 }
 
 async fn hold_for_input(lock: &mut Lock, signals: &mut Signals) -> Result<ExitCode, Failure> {
-    let (ended, mut has_ended) = tokio::sync::oneshot::channel();
+    let (ended, has_ended) = tokio::sync::oneshot::channel();
     // A read of stdin cannot be canceled, so it runs on a detached thread.
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut std::io::stdin().lock().take(u64::MAX), &mut std::io::sink());
         let _ = ended.send(());
     });
-    loop {
-        tokio::select! {
-            _ = &mut has_ended => return Ok(ExitCode::SUCCESS),
-            _ = signals.next() => return Ok(ExitCode::SUCCESS),
-            () = sleep(CHECK_INTERVAL) => lock.check().map_err(Failure::of_lock)?,
-        }
+    tokio::select! {
+        _ = has_ended => Ok(ExitCode::SUCCESS),
+        _ = signals.next() => Ok(ExitCode::SUCCESS),
+        error = lock.lost() => Err(Failure::of_lock(error)),
     }
 }
 

@@ -34,6 +34,7 @@ on_each_server! {
     a_closed_stdout_is_not_a_failure
     a_program_runs_under_a_lock
     a_program_is_stopped_when_its_lock_is_lost
+    a_program_is_stopped_when_the_server_of_its_lock_stalls
     a_lock_without_a_program_is_held_until_the_input_ends
 }
 
@@ -306,6 +307,18 @@ fn a_program_is_stopped_when_its_lock_is_lost(server: &Server) {
     holder.kill().unwrap();
     holder.wait().unwrap();
     wait_until("the program has exited", || Path::new(&flag).exists());
+}
+
+fn a_program_is_stopped_when_the_server_of_its_lock_stalls(server: &Server) {
+    let script = "sleep 60 >&- & trap 'echo ended; kill $!; exit 0' TERM; echo ready; wait; echo finished";
+    let (mut holder, mut output) =
+        server.start_reading(&["lock", "l", "--ttl", "5", "--", "sh", "-c", script]);
+    assert_eq!(line(&mut output), "ready");
+    signal("-STOP", &server.child);
+    let last = line(&mut output);
+    signal("-CONT", &server.child);
+    assert_eq!(last, "ended");
+    assert_eq!(holder.wait().unwrap().code(), Some(7));
 }
 
 fn a_lock_without_a_program_is_held_until_the_input_ends(server: &Server) {

@@ -69,6 +69,8 @@ impl Call<'_> {
         } else {
             advice(kind)
         };
+        // An agent passes on the message of its own client, which has the advice already.
+        let next = if failure.text.contains(next) { "" } else { next };
         let message = format!(
             "{} failed at {}: {}{next}",
             self.describe(),
@@ -268,6 +270,19 @@ mod tests {
         assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
         assert!(error.message.contains("got no response"), "{error}");
         assert!(error.message.contains(REASON), "{error}");
+    }
+
+    #[tokio::test]
+    async fn advice_that_an_agent_has_passed_on_is_not_repeated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_listener, client) = client(&dir);
+        let mut message = "etcdserver: permission denied".to_owned();
+        for _hop in 0..2 {
+            let attempt = async |_| Err(RpcStatus::permission_denied(&message));
+            let response: Result<()> = client.call(Call::read("lock", b""), attempt).await;
+            message = response.unwrap_err().message;
+            assert_eq!(message.matches("ask an administrator").count(), 1, "{message}");
+        }
     }
 
     #[tokio::test]

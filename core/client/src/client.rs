@@ -362,10 +362,16 @@ impl Client {
         Lock::acquire(self, name.as_ref(), options).await
     }
 
-    /// Like [`Client::lock`], but uses `name` without any prefix. Returns `None` if another client still
-    /// holds the lock after the wait. [`ErrorKind::Timeout`] means that the server did not respond.
+    /// Like [`Client::lock`], but uses `name` without any prefix, and this client renews the lease even over a
+    /// unix socket. Returns `None` if another client still holds the lock after the wait.
+    /// [`ErrorKind::Timeout`] means that the server did not respond.
     pub async fn lock_as_is(&self, name: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
         Lock::acquire_as_is(self, name, options).await
+    }
+
+    /// Takes over a lock of [`Client::lock_as_is`] after [`Lock::leave`]. Returns `None` if it has ended.
+    pub async fn resume_lock(&self, name: &[u8], token: i64, lease: i64) -> Result<Option<Lock>> {
+        Lock::resume(self, name, token, lease).await
     }
 
     /// Grants a lease that expires after `ttl` unless renewed, and returns its id. Servers enforce a minimum

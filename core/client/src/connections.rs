@@ -201,6 +201,15 @@ impl Connections {
     /// Opens an unshared connection to the first endpoint that is reachable before the deadline. The server
     /// has just accepted its token.
     pub async fn dedicated(&self, deadline: Instant) -> Result<Connection> {
+        self.connect(deadline, self.autostart.as_ref()).await
+    }
+
+    /// Like [`Connections::dedicated`], but never starts a server.
+    pub async fn dedicated_to_running(&self, deadline: Instant) -> Result<Connection> {
+        self.connect(deadline, None).await
+    }
+
+    async fn connect(&self, deadline: Instant, autostart: Option<&Autostart>) -> Result<Connection> {
         let began = Instant::now();
         let mut backoff = BACKOFF_FIRST;
         loop {
@@ -208,7 +217,7 @@ impl Connections {
                 Ok(connection) => return Ok(connection),
                 Err(last) => last,
             };
-            if let Some(autostart) = &self.autostart {
+            if let Some(autostart) = autostart {
                 autostart.ensure(deadline).await?;
                 last = match self.try_each(deadline).await? {
                     Ok(connection) => return Ok(connection),

@@ -1,11 +1,13 @@
 //! Distributed locks with increasing fencing tokens.
 
 mod agent;
+mod keeper;
 mod lease;
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
@@ -37,7 +39,7 @@ impl Default for LockOptions {
 ///
 /// Over a unix socket, the host's agent keeps the lock alive and releases it as soon as this process exits.
 /// Otherwise a task of this client renews a lease, and the lock of a killed process expires after its time to
-/// live.
+/// live. In both cases, the lock counts as lost before its lease can have expired.
 pub struct Lock {
     name: String,
     key: Bytes,
@@ -71,7 +73,16 @@ impl Lock {
         if name.is_empty() {
             return Err(Error::invalid("the lock has no name; name at least one byte"));
         }
-        Lock::take(client, printable(&name), name, options).await
+        // An agent would release the lock when this process exits, which `Lock::leave` must prevent.
+        let label = printable(&name);
+        let taken = LeaseHold::acquire(client, &label, name, options).await?;
+        Ok(taken.map(|taken| Lock::new(label, taken)))
+    }
+
+    pub(crate) async fn resume(client: &Client, name: &[u8], token: i64, lease: i64) -> Result<Option<Lock>> {
+        let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
+        let hold = LeaseHold::resume(client, &key, token, lease).await?;
+        Ok(hold.map(|hold| Lock::new(printable(name), (Hold::Lease(hold), key, token))))
     }
 
     /// Returns `None` if another client still holds the lock after the wait.
@@ -162,38 +173,70 @@ impl Lock {
         }
     }
 
-    /// Waits until the lease is lost and returns the reason. Never completes if the host's agent manages the
-    /// lease. This method is cancel-safe.
-    pub async fn lease_lost(&self) -> String {
+    /// Returns the time before which the lease cannot expire. It is meaningless once the lock is lost.
+    pub fn valid_until(&self) -> Instant {
         match &self.hold {
-            Some(Hold::Lease(hold)) => hold.wait_until_lost().await,
-            Some(Hold::Agent(_)) | None => std::future::pending().await,
+            Some(Hold::Lease(hold)) => hold.valid_until(),
+            Some(Hold::Agent(hold)) => hold.valid_until(),
+            None => Instant::now(),
         }
     }
 
-    /// Waits until the lock is lost. This method is cancel-safe.
-    pub(crate) async fn lost(&mut self) -> Error {
-        let reason = match &mut self.hold {
-            Some(Hold::Agent(hold)) => hold.wait_until_lost().await,
-            _ => self.lease_lost().await,
-        };
-        lost(&self.name, self.lost.insert(reason))
+    /// Stops renewing a lock of [`Client::lock_as_is`] without releasing it, and returns its lease. The lock
+    /// then lasts until the lease expires, unless [`Client::resume_lock`] takes it over.
+    pub fn leave(mut self) -> i64 {
+        let lease = self.lease();
+        if let Some(Hold::Lease(hold)) = self.hold.take() {
+            hold.leave();
+        }
+        lease
     }
 
-    /// Returns whether the lock is still held according to local state. Does not wait for the server.
+    /// Waits until the lock is lost and returns the reason. Never completes after the release. This method is
+    /// cancel-safe.
+    pub async fn lease_lost(&self) -> String {
+        match &self.hold {
+            Some(Hold::Lease(hold)) => hold.wait_until_lost().await,
+            Some(Hold::Agent(hold)) => hold.wait_until_lost().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Like [`Lock::lease_lost`], but returns an error of kind [`ErrorKind::LockLost`].
+    pub async fn lost(&mut self) -> Error {
+        let reason = self.lease_lost().await;
+        lost(&self.name, self.lost.get_or_insert(reason))
+    }
+
+    /// Returns whether [`Lock::check`] succeeds.
     pub fn is_held(&mut self) -> bool {
         self.check().is_ok()
     }
 
-    /// Fails with [`ErrorKind::LockLost`] if the lock is no longer held.
+    /// Fails with [`ErrorKind::LockLost`] unless local state shows that the lock is held. Does not wait for the
+    /// server. A failure is final, so prefer [`Lock::confirm`] in a process that may have been paused.
     pub fn check(&mut self) -> Result<()> {
         if self.lost.is_none() {
-            self.lost = match &mut self.hold {
+            self.lost = match &self.hold {
                 Some(Hold::Agent(hold)) => hold.lost(),
                 Some(Hold::Lease(hold)) => hold.lost(),
                 None => Some("it was released".to_owned()),
             };
         }
+        self.known_loss()
+    }
+
+    /// Like [`Lock::check`], but if this process did not run for so long that its knowledge has expired, it
+    /// first waits for the agent, which has kept the lock meanwhile.
+    pub async fn confirm(&mut self) -> Result<()> {
+        let (Some(Hold::Agent(hold)), None) = (&self.hold, &self.lost) else {
+            return self.check();
+        };
+        self.lost = hold.confirm().await.err();
+        self.known_loss()
+    }
+
+    fn known_loss(&self) -> Result<()> {
         match &self.lost {
             None => Ok(()),
             Some(reason) => Err(lost(&self.name, reason)),
@@ -203,20 +246,16 @@ impl Lock {
     /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
     /// already lost. A second call does nothing.
     pub async fn release(&mut self) -> Result<()> {
-        let Some(mut hold) = self.hold.take() else {
+        if self.hold.is_none() {
             return Ok(());
-        };
-        let lost_before = self.lost.take().or_else(|| match &mut hold {
-            Hold::Agent(hold) => hold.lost(),
-            Hold::Lease(hold) => hold.lost(),
-        });
-        let released = match hold {
-            Hold::Agent(hold) => hold.release(&self.name).await,
-            Hold::Lease(hold) => hold.release().await,
-        };
-        match lost_before {
-            Some(reason) => Err(lost(&self.name, &reason)),
-            None => released,
+        }
+        let held = self.confirm().await;
+        self.lost = None;
+        match self.hold.take() {
+            Some(Hold::Agent(hold)) if held.is_ok() => hold.release(&self.name).await,
+            Some(Hold::Lease(hold)) => held.and(hold.release().await),
+            // A silent agent would not respond. It will see the closed connection when it recovers.
+            _ => held,
         }
     }
 }

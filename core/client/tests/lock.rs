@@ -245,6 +245,7 @@ fn acquired(token: i64) -> Response {
         key: "/_cfgstore/lock/l/1".into(),
         token,
         lease: 1,
+        valid_ms: 3_600_000,
     })
 }
 
@@ -329,6 +330,33 @@ fn a_lock_is_lost_when_the_agent_reports_it_or_exits() {
         drop(agent);
         wait_until("the closed connection is noticed", || !orphaned.is_held());
         assert_eq!(orphaned.release().unwrap_err().kind, ErrorKind::LockLost);
+    }
+}
+
+/// The scripted agent answers no check, and renews no lease in place of an agent that reports no validity.
+#[test]
+fn a_lock_is_lost_when_its_agent_stays_silent() {
+    for (mode, valid_ms) in MODES.into_iter().flat_map(|mode| [(mode, 1_000), (mode, 0)]) {
+        let dir = tempfile::tempdir().unwrap();
+        let agent = Scripted::start(&socket_in(&dir));
+        agent.on_lock(Response::Acquired(Acquired {
+            valid_ms,
+            ..Acquired::default()
+        }));
+        let options = LockOptions {
+            ttl: Duration::from_secs(1),
+            wait: Duration::ZERO,
+        };
+        // On a busy machine, the second may be over before the call returns.
+        let error = on_agent(&agent, mode).lock("l", &options).and_then(|mut lock| {
+            let expired = Instant::now() + options.ttl;
+            wait_until("the lease may have expired", || Instant::now() >= expired);
+            assert!(!lock.is_held());
+            lock.release()
+        });
+        let error = error.unwrap_err();
+        assert_eq!(error.kind, ErrorKind::LockLost);
+        assert!(error.message.contains("silent"), "{error}");
     }
 }
 

@@ -402,11 +402,12 @@ fn agent_hold() {
         key: Bytes::from_static(b"k"),
         token: 2,
         lease: 3,
+        valid_ms: 4,
     };
     let response = agent::HoldResponse {
         response: Some(hold_response::Response::Acquired(acquired)),
     };
-    golden(response, &[0x0a, 7, 0x0a, 1, b'k', 0x10, 2, 0x18, 3]);
+    golden(response, &[0x0a, 9, 0x0a, 1, b'k', 0x10, 2, 0x18, 3, 0x20, 4]);
 }
 
 #[test]

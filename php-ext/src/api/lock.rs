@@ -5,7 +5,6 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LockOptions, blocking};
-use cfgstore_local::SILENT_MS;
 use ext_php_rs::{php_class, php_impl};
 
 use super::session::Session;
@@ -15,12 +14,9 @@ use crate::engine::protect;
 use crate::failure::{Failure, Result, invalid};
 use crate::interrupts;
 use crate::module::globals;
-use crate::read::Store;
 
 /// Longer durations are reduced to this one, which is unlimited in practice.
 const MAX_SECONDS: f64 = 1e9;
-/// Servers raise a shorter time to live to this one.
-const MIN_TTL_SECONDS: f64 = 2.0;
 
 #[php_class]
 #[php(name = "Cfgstore\\Lock")]
@@ -36,10 +32,6 @@ pub struct LockState {
     lock: RefCell<Option<blocking::Lock>>,
     key: Vec<u8>,
     token: i64,
-    store: Rc<Store>,
-    /// The agent renews the lease after each third of its time to live. After a silence of this length it
-    /// may have lost the lock without reporting it. `None` if the mirror does not show its heartbeat.
-    max_silence_ms: Option<u64>,
 }
 
 /// The locks that the current request has acquired.
@@ -77,7 +69,7 @@ pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Ob
     let options = options(ttl, wait)?;
     let lock = session.call(|client| client.lock(session.scope.prefixed(name), &options))?;
     session.catch_up()?;
-    LockState::new(session, lock, &options).to_object()
+    LockState::new(lock).to_object()
 }
 
 pub fn options(ttl: f64, wait: f64) -> Result<LockOptions> {
@@ -96,23 +88,13 @@ pub fn duration(name: &str, seconds: f64) -> Result<Duration> {
     )))
 }
 
-fn agent_silence_ms(store: &Store) -> u64 {
-    let mut source = store.source();
-    source.peek();
-    source.heartbeat().silent_ms
-}
-
 impl LockState {
     /// Binds a lock to the current request.
-    pub fn new(session: &Session, lock: blocking::Lock, options: &LockOptions) -> Rc<LockState> {
-        let store = session.scope.store.clone();
-        let ttl_ms = options.ttl.as_secs_f64().ceil().max(MIN_TTL_SECONDS) * 1000.0;
+    pub fn new(lock: blocking::Lock) -> Rc<LockState> {
         let state = Rc::new(LockState {
             key: lock.key().to_vec(),
             token: lock.token(),
             lock: RefCell::new(Some(lock)),
-            max_silence_ms: (agent_silence_ms(&store) < SILENT_MS).then_some((ttl_ms * 2.0 / 3.0) as u64),
-            store,
         });
         globals().locks.add(&state);
         state
@@ -126,24 +108,8 @@ impl LockState {
         Ok(object)
     }
 
-    fn check_agent(&self) -> Result {
-        let silent_ms = agent_silence_ms(&self.store);
-        if silent_ms == u64::MAX || self.max_silence_ms.is_none_or(|max| silent_ms < max) {
-            return Ok(());
-        }
-        let message = format!(
-            "the lock with token {} is no longer held for certain: the agent that keeps it has been silent \
-             for {:.1} s; stop the work that it protects, and acquire it again",
-            self.token,
-            silent_ms as f64 / 1000.0
-        );
-        Err(Failure::new(ErrorKind::LockLost, message))
-    }
-
     fn is_held(&self) -> Result<bool> {
-        let held =
-            interrupts::deferring(|| Ok(self.lock.borrow_mut().as_mut().is_some_and(|lock| lock.is_held())))?;
-        Ok(held && self.check_agent().is_ok())
+        interrupts::deferring(|| Ok(self.lock.borrow_mut().as_mut().is_some_and(|lock| lock.is_held())))
     }
 
     /// Fails with the reason if the lock is no longer held.
@@ -154,8 +120,7 @@ impl LockState {
                 .as_mut()
                 .map_or(Ok(()), blocking::Lock::check)
         })?;
-        self.check_not_released()?;
-        self.check_agent()
+        self.check_not_released()
     }
 
     pub fn check_not_released(&self) -> Result {
@@ -176,8 +141,6 @@ impl LockState {
         let Some(mut lock) = self.lock.take() else {
             return Ok(());
         };
-        // A silent agent would not respond. It will see the closed connection when it recovers.
-        self.check_agent()?;
         interrupts::allowing(|| lock.release())
     }
 }

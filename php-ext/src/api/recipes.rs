@@ -43,8 +43,8 @@ struct Held<T> {
 }
 
 impl<T> Held<T> {
-    fn new(session: Session, (lock, recipe): (blocking::Lock, T), options: &LockOptions) -> Held<T> {
-        let lock = LockState::new(&session, lock, options);
+    fn new(session: Session, (lock, recipe): (blocking::Lock, T)) -> Held<T> {
+        let lock = LockState::new(lock);
         Held {
             recipe,
             lock,
@@ -86,7 +86,7 @@ pub fn acquire(
     let name = session.full_name(name)?;
     let lock = session.call(|client| call(client, &name, &options))?;
     session.catch_up()?;
-    LockState::new(&session, lock, &options).to_object()
+    LockState::new(lock).to_object()
 }
 
 impl LeaderLatch {
@@ -94,7 +94,7 @@ impl LeaderLatch {
         let (name, options) = (session.full_name(name)?, lock::options(ttl, 0.0)?);
         let started = session.call(|client| client.leader_latch(&name, id, options.ttl))?;
         Object::new(LeaderLatch {
-            held: Some(Held::new(session, started, &options)),
+            held: Some(Held::new(session, started)),
         })
     }
 }
@@ -133,7 +133,7 @@ impl DoubleBarrier {
         let name = session.full_name(name)?;
         let entered = session.call(|client| client.double_barrier(&name, parties, &options))?;
         session.catch_up()?;
-        let held = Held::new(session, entered, &options);
+        let held = Held::new(session, entered);
         let lock = held.lock.to_object()?;
         let object = Object::new(DoubleBarrier { held: Some(held) })?;
         protect(|| init_properties(&object.0, [lock.to_php()]))?;
@@ -160,7 +160,7 @@ impl Job {
             return Ok(None);
         };
         session.catch_up()?;
-        let held = Held::new(session, taken, &options);
+        let held = Held::new(session, taken);
         let (id, attempts, lock) = (held.recipe.id(), held.recipe.attempts(), held.lock.to_object()?);
         let object = Object::new(Job { held: Some(held) })?;
         protect(|| init_properties(&object.0, [id.to_php(), attempts.to_php(), lock.to_php()]))?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Mode;
 use super::driver::Driver;
@@ -54,20 +54,21 @@ impl Lock {
         &self.key
     }
 
-    /// Returns whether the lock is still held according to local state. Does not wait for the server.
+    /// Returns whether [`Lock::check`] succeeds.
     pub fn is_held(&mut self) -> bool {
         self.check().is_ok()
     }
 
-    /// Fails with [`LockLost`](crate::ErrorKind::LockLost) if the lock is no longer held.
+    /// Fails with [`LockLost`](crate::ErrorKind::LockLost) if the lock is no longer held, or if its lease
+    /// may have expired. See [`crate::Lock::confirm`] for when this waits.
     pub fn check(&mut self) -> Result<()> {
         let driver = self.driver.clone();
         let inner = self.own()?;
-        match driver.mode() {
-            // Run the runtime to notice a message from the agent or a closed connection.
-            Mode::NoThread => driver.block_on(async { inner.check() }),
-            Mode::BackgroundThread => inner.check(),
+        // Without a thread, the runtime must run to notice a message from the agent or a closed connection.
+        if driver.mode() == Mode::BackgroundThread && Instant::now() < inner.valid_until() {
+            return inner.check();
         }
+        driver.block_on(inner.confirm())
     }
 
     /// Releases the lock and waits for confirmation. Fails with [`LockLost`](crate::ErrorKind::LockLost) if the

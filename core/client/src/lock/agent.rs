@@ -1,42 +1,37 @@
 //! A lock that the host's agent keeps alive while a connection stays open.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
 use cfgstore_proto::cfgstore::v1::hold_request::Request;
 use cfgstore_proto::cfgstore::v1::hold_response::Response;
-use futures_util::FutureExt as _;
-use tokio::sync::mpsc;
-use tokio::time::timeout_at;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::keeper::{End, Keeper, Knowledge, NO_SUCCESSOR, Stream};
 use super::{Hold, LockOptions, Taken, millis};
-use crate::call::{Call, on};
+use crate::call::Call;
 use crate::client::Client;
-use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::refusal::Failure;
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a client with a thread waits for the agent after its own process was paused.
+const PATIENCE_AFTER_PAUSE: Duration = Duration::from_secs(1);
+
+const SILENT: &str = "the agent that keeps it has been silent for so long that its lease may have expired";
+
 pub(super) struct AgentHold {
     pub lease: i64,
-    _guard: ShutdownGuard,
-    requests: mpsc::Sender<pb::HoldRequest>,
-    responses: Streaming<pb::HoldResponse>,
-}
-
-/// Shuts the connection down on drop, which releases the lock or cancels the wait for it. The runtime that
-/// would close the connection may never run again.
-struct ShutdownGuard(Connection);
-
-impl Drop for ShutdownGuard {
-    fn drop(&mut self) {
-        self.0.socket().shut_down();
-    }
+    client: Client,
+    /// How long a client without a thread waits for the agent.
+    patience: Duration,
+    knowledge: Arc<watch::Sender<Knowledge>>,
+    keeper: AbortHandle,
 }
 
 impl AgentHold {
@@ -47,21 +42,17 @@ impl AgentHold {
         key: Bytes,
         options: &LockOptions,
     ) -> Result<Option<Taken>> {
-        let mut connection = client.dedicated_connection(client.deadline()).await?;
-        if client.options().has_private_agent() {
-            // The lock would end with this token. The agent has the same user, and can log in again.
-            connection = connection.without_token();
-        }
+        let connection = client.dedicated_connection(client.deadline()).await?;
         // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
         let deadline = client.deadline_after(options.wait);
-        let acquire = pb::Acquire {
-            name: key,
+        let acquire = Request::Acquire(pb::Acquire {
+            name: key.clone(),
             ttl_ms: millis(options.ttl),
             wait_ms: millis(options.wait),
-        };
-        let result = timeout_at(deadline, open(connection.clone(), acquire)).await;
+        });
+        let result = timeout_at(deadline, Stream::open(client, connection.clone(), acquire)).await;
         let call = Call::read("lock", b"");
-        let (mut hold, response) = match result {
+        let (stream, response) = match result {
             Ok(Ok(opened)) => opened,
             Ok(Err(status)) => {
                 return Err(with_lock_name(
@@ -79,12 +70,15 @@ impl AgentHold {
         };
         match response {
             Some(Response::Acquired(held)) => {
-                hold.lease = held.lease;
+                let hold = AgentHold::keep(client, stream, key, &held, options.ttl);
+                hold.confirm()
+                    .await
+                    .map_err(|reason| super::lost(name, &reason))?;
                 Ok(Some((Hold::Agent(Box::new(hold)), held.key, held.token)))
             }
             Some(Response::TimedOut(_)) => Ok(None),
             Some(Response::Lost(lost)) => Err(super::lost(name, &lost.reason)),
-            Some(Response::Released(_)) | None => {
+            _ => {
                 let message = format!(
                     "lock {name}: the agent at {} sent no valid response",
                     connection.endpoint()
@@ -94,78 +88,133 @@ impl AgentHold {
         }
     }
 
-    /// Returns the reason if the messages received so far show that the lock was lost.
-    pub fn lost(&mut self) -> Option<String> {
-        self.wait_until_lost().now_or_never()
-    }
-
-    /// Dropping the future is safe: a partial message stays buffered in the stream.
-    pub async fn wait_until_lost(&mut self) -> String {
-        loop {
-            match self.responses.message().await {
-                Ok(Some(pb::HoldResponse {
-                    response: Some(Response::Lost(lost)),
-                })) => return lost.reason,
-                Ok(Some(_)) => {}
-                Ok(None) => return "the agent closed the lock's stream".to_owned(),
-                Err(status) => return Failure::of(&status).text,
-            }
+    fn keep(client: &Client, stream: Stream, name: Bytes, held: &pb::Acquired, ttl: Duration) -> AgentHold {
+        // A lease lasts at least one second.
+        let ttl = ttl.max(Duration::from_secs(1));
+        let can_check = held.valid_ms > 0;
+        let valid_ms = if can_check { held.valid_ms } else { millis(ttl) };
+        let knowledge = Arc::new(watch::Sender::new(stream.knowledge(valid_ms)));
+        let keeper = Keeper {
+            client: client.clone(),
+            lock: pb::Resume {
+                name,
+                token: held.token,
+                lease: held.lease,
+            },
+            can_check,
+            knowledge: knowledge.clone(),
+        };
+        AgentHold {
+            lease: held.lease,
+            client: client.clone(),
+            patience: ttl.min(client.options().call_timeout),
+            knowledge,
+            keeper: tokio::spawn(Box::pin(keeper.run(stream))).abort_handle(),
         }
     }
 
-    pub async fn release(mut self, name: &str) -> Result<()> {
-        let request = pb::HoldRequest {
-            request: Some(Request::Release(pb::Release {})),
+    pub fn valid_until(&self) -> Instant {
+        self.knowledge.borrow().valid_until
+    }
+
+    /// Returns the reason unless the messages received so far show that the lock is held.
+    pub fn lost(&self) -> Option<String> {
+        let known = self.knowledge.borrow();
+        match (&known.end, &known.link) {
+            (Some(End::Lost(reason)), _) => Some(reason.clone()),
+            (Some(End::Released), _) => Some("it was released".to_owned()),
+            (None, _) if Instant::now() < known.valid_until => None,
+            (None, Some(_)) => Some(SILENT.to_owned()),
+            (None, None) => Some(NO_SUCCESSOR.to_owned()),
+        }
+    }
+
+    /// Like [`AgentHold::lost`], but first lets the keeper catch up if it could not run in time.
+    pub async fn confirm(&self) -> std::result::Result<(), String> {
+        let is_driven = self.client.always_driven();
+        let patience = if is_driven {
+            PATIENCE_AFTER_PAUSE
+        } else {
+            self.patience
         };
-        let released = async {
-            // If the stream is closed, the loop below detects it.
-            let _ = self.requests.send(request).await;
-            while let Some(response) = self.responses.message().await? {
-                match response.response {
-                    Some(Response::Released(_)) => return Ok(true),
-                    Some(Response::Lost(_)) => return Ok(false),
-                    _ => {}
-                }
+        let is_settled = |known: &Knowledge| {
+            let is_valid = Instant::now() < known.valid_until;
+            if is_driven {
+                // If the keeper asked in time, then it is the agent that is late.
+                let asked_in_time = known.waiting_since.is_some_and(|since| since < known.valid_until);
+                known.end.is_some() || is_valid || asked_in_time
+            } else {
+                // Nothing renews the lease after this call unless an agent has taken it over.
+                known.end.is_some() || (is_valid && known.link.is_some())
             }
-            Ok::<bool, Status>(false)
         };
-        let released = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
-        match released {
-            Ok(Ok(true)) => Ok(()),
-            Ok(Ok(false)) => Err(super::lost(name, "the agent closed the lock's stream")),
-            Ok(Err(status)) => Err(super::lost(name, &Failure::of(&status).text)),
-            Err(_) => Err(Error::new(
-                ErrorKind::Timeout,
-                format!(
+        if !is_settled(&self.knowledge.borrow()) {
+            let start_agent = async {
+                self.wait_for(|known| !is_driven && known.link.is_none()).await;
+                // The keeper reports the outcome.
+                let _ = Box::pin(self.client.shared_connection(Instant::now() + patience)).await;
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                _ = timeout(patience, self.wait_for(is_settled)) => {}
+                () = start_agent => {}
+            }
+        }
+        self.lost().map_or(Ok(()), Err)
+    }
+
+    /// This method is cancel-safe.
+    pub async fn wait_until_lost(&self) -> String {
+        loop {
+            if let Err(reason) = self.confirm().await {
+                return reason;
+            }
+            let valid_until = self.valid_until();
+            let changed = self.wait_for(|known| known.end.is_some() || known.valid_until != valid_until);
+            // Both outcomes lead to another confirmation.
+            let _ = timeout_at(valid_until, changed).await;
+        }
+    }
+
+    async fn wait_for(&self, condition: impl Fn(&Knowledge) -> bool) {
+        // The sender lives as long as `self`.
+        let _ = self.knowledge.subscribe().wait_for(condition).await;
+    }
+
+    pub async fn release(self, name: &str) -> Result<()> {
+        let link = self.knowledge.borrow().link.clone();
+        if let Some(link) = link {
+            link.send(Request::Release(pb::Release {}));
+            let answered = self.wait_for(|known| known.end.is_some() || known.link.is_none());
+            if timeout(RELEASE_TIMEOUT, answered).await.is_err() {
+                let message = format!(
                     "lock {name}: the agent did not confirm its release; closing the connection releases it"
-                ),
-            )),
+                );
+                return Err(Error::new(ErrorKind::Timeout, message));
+            }
+        }
+        let end = self.knowledge.borrow().end.clone();
+        match end {
+            Some(End::Released) => Ok(()),
+            Some(End::Lost(reason)) => Err(super::lost(name, &reason)),
+            None => {
+                // The agent has stopped and left the lease to this client.
+                self.keeper.abort();
+                let revoked = Box::pin(self.client.lease_revoke(self.lease)).await;
+                revoked.map_err(|error| with_lock_name(name, error))
+            }
         }
     }
 }
 
-async fn open(
-    connection: Connection,
-    acquire: pb::Acquire,
-) -> std::result::Result<(AgentHold, Option<Response>), Status> {
-    let guard = ShutdownGuard(connection.clone());
-    let (requests, outgoing) = mpsc::channel(2);
-    // The channel is empty, so this cannot fail.
-    let _ = requests.try_send(pb::HoldRequest {
-        request: Some(Request::Acquire(acquire)),
-    });
-    let mut service = on!(AgentClient, connection.clone());
-    let mut responses = service.hold(ReceiverStream::new(outgoing)).await?.into_inner();
-    let first = responses.message().await?;
-    Ok((
-        AgentHold {
-            lease: 0,
-            _guard: guard,
-            requests,
-            responses,
-        },
-        first.and_then(|first| first.response),
-    ))
+impl Drop for AgentHold {
+    fn drop(&mut self) {
+        self.keeper.abort();
+        if let Some(link) = &self.knowledge.borrow().link {
+            link.shut_down();
+        }
+    }
 }
 
 fn with_lock_name(name: &str, mut error: Error) -> Error {

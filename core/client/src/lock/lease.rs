@@ -80,7 +80,7 @@ impl LeaseHold {
             return Ok(None);
         };
         // The create revision is the token. Reading it also proves that the key still exists.
-        match hold.create_revision(&key).await? {
+        match create_revision(client, &key).await? {
             Some(token) if hold.lost().is_none() => Ok(Some((Hold::Lease(hold), key, token))),
             _ => Err(super::lost(name, "its lease ended during the wait")),
         }
@@ -90,18 +90,33 @@ impl LeaseHold {
     pub async fn begin(client: &Client, ttl: Duration) -> Result<LeaseHold> {
         let granted = Instant::now();
         let lease = client.lease_grant(ttl).await?;
+        Ok(LeaseHold::renewing(client, lease, granted, ttl))
+    }
+
+    /// Takes over the lease of a lock, unless its key is no longer the one that was created at `token`.
+    pub async fn resume(client: &Client, key: &Bytes, token: i64, lease: i64) -> Result<Option<LeaseHold>> {
+        if create_revision(client, key).await? != Some(token) {
+            return Ok(None);
+        }
+        let renewed = Instant::now();
+        let ttl = client.lease_renew(lease).await?;
+        Ok(ttl.map(|ttl| LeaseHold::renewing(client, lease, renewed, ttl)))
+    }
+
+    /// Starts renewing a lease that is valid for `ttl` after `since`.
+    fn renewing(client: &Client, lease: i64, since: Instant, ttl: Duration) -> LeaseHold {
         let state = Arc::new(watch::Sender::new(LeaseState {
-            alive_until: granted + ttl,
+            alive_until: since + ttl,
             last_error: None,
             ended: None,
         }));
         let renewal_task = tokio::spawn(keep_alive(client.clone(), lease, ttl, state.clone())).abort_handle();
-        Ok(LeaseHold {
+        LeaseHold {
             client: client.clone(),
             lease,
             state,
             renewal_task,
-        })
+        }
     }
 
     /// Returns the lock's key once it is acquired, or `None` if `wait_deadline` passes first. With a wait
@@ -170,24 +185,23 @@ impl LeaseHold {
         }
     }
 
-    async fn create_revision(&self, key: &Bytes) -> Result<Option<i64>> {
-        let request = pb::RangeRequest {
-            key: key.clone(),
-            keys_only: true,
-            ..Default::default()
-        };
-        let call = Call::read("lock", b"");
-        let found = self.client.call(call, attempt!(KvClient, range, request)).await?;
-        Ok(found.kvs.first().map(|kv| kv.create_revision))
-    }
-
     /// Returns the reason if the lock was lost.
-    pub fn lost(&mut self) -> Option<String> {
+    pub fn lost(&self) -> Option<String> {
         self.state.borrow().lost()
     }
 
     pub fn lease(&self) -> i64 {
         self.lease
+    }
+
+    pub fn valid_until(&self) -> Instant {
+        self.state.borrow().alive_until
+    }
+
+    /// Stops renewing the lease without revoking it.
+    pub fn leave(self) {
+        self.state
+            .send_modify(|state| state.ended = Some("it was left to another client".to_owned()));
     }
 
     pub async fn wait_until_lost(&self) -> String {
@@ -241,6 +255,17 @@ pub(super) fn check_renewable(client: &Client, name: &str) -> Result<()> {
              use the agent of this host (a unix socket or the embedded store)"
         ),
     ))
+}
+
+async fn create_revision(client: &Client, key: &Bytes) -> Result<Option<i64>> {
+    let request = pb::RangeRequest {
+        key: key.clone(),
+        keys_only: true,
+        ..Default::default()
+    };
+    let call = Call::read("lock", b"");
+    let found = client.call(call, attempt!(KvClient, range, request)).await?;
+    Ok(found.kvs.first().map(|kv| kv.create_revision))
 }
 
 /// Returns the lease of the lock's oldest known queue entry. `None` does not guarantee that the lock is free.

@@ -133,7 +133,7 @@ pub(super) async fn admitted<T>(
     let Some(outcome) = outcome else {
         return lock.release().await.map(|()| None).map_err(undone);
     };
-    lock.check()?;
+    lock.confirm().await?;
     Ok(Some((lock, outcome)))
 }
 

@@ -195,7 +195,10 @@ impl Agent for Service {
         }
         let script = self.0.clone();
         tokio::spawn(async move {
-            while let Ok(Some(_release)) = requests.message().await {
+            while let Ok(Some(request)) = requests.message().await {
+                if !matches!(request.request, Some(HoldRequest::Release(_))) {
+                    continue;
+                }
                 script.lock().unwrap().seen.push(Seen::Release);
                 let released = HoldResponse::Released(agent::Released {});
                 let _ = responses

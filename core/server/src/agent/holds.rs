@@ -8,6 +8,7 @@ use std::time::Duration;
 use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, Lock, LockOptions, Range, WatchOptions};
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::future::Either;
+use tokio::time::Instant;
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
@@ -16,7 +17,7 @@ use super::remote_source::{Shared, SyncState};
 use super::rights::Standing;
 use crate::errors;
 use crate::grpc::Streaming;
-use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
+use crate::host::hold::{self, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
@@ -88,24 +89,19 @@ struct RemoteHolder {
 }
 
 impl Holder for RemoteHolder {
-    async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
-        let options = LockOptions {
-            ttl: Duration::from_millis(acquire.ttl_ms.max(1)),
-            wait: Duration::from_millis(acquire.wait_ms),
-        };
+    async fn hold(&mut self, claim: Claim, stream: &mut HoldStream) -> HoldEnd {
         let Holds { client, stop, .. } = &self.holds;
         // Cancelling the lock future withdraws its queue entry.
         let taken = tokio::select! {
             biased;
             status = self.holds.callers.expiry(self.admission) => return HoldEnd::Failed(status),
-            taken = client.lock_as_is(acquire.name, &options) => taken,
+            taken = take(client, claim) => taken,
             end = stream.released_or_closed() => return end,
             () = stop.stopped() => return HoldEnd::Failed(errors::stopped()),
         };
         let lock = match taken {
-            Ok(Some(lock)) => self.lock.insert(lock),
-            Ok(None) => return HoldEnd::TimedOut,
-            Err(error) => return refused(&error),
+            Ok(lock) => self.lock.insert(lock),
+            Err(end) => return end,
         };
         tokio::select! {
             // Check the lease first, so that a lock whose lease may have expired is never reported as
@@ -114,6 +110,11 @@ impl Holder for RemoteHolder {
             reason = lock.lease_lost() => HoldEnd::Lost(reason),
             end = self.holds.keep(lock, stream) => end,
         }
+    }
+
+    async fn leave(self) -> Option<Instant> {
+        let (lease, asked_at) = (self.lock?.leave(), Instant::now());
+        Some(asked_at + self.holds.client.lease_renew(lease).await.ok()??)
     }
 
     async fn release(self) -> Result<(), Status> {
@@ -136,6 +137,23 @@ impl Holder for RemoteHolder {
         })
         .await
     }
+}
+
+async fn take(client: &Client, claim: Claim) -> Result<Lock, HoldEnd> {
+    let (taken, otherwise) = match claim {
+        Claim::Acquire(acquire) => {
+            let options = LockOptions {
+                ttl: Duration::from_millis(acquire.ttl_ms.max(1)),
+                wait: Duration::from_millis(acquire.wait_ms),
+            };
+            (client.lock_as_is(acquire.name, &options).await, HoldEnd::TimedOut)
+        }
+        Claim::Resume(resume) => (
+            client.resume_lock(&resume.name, resume.token, resume.lease).await,
+            HoldEnd::ended_while_detached(),
+        ),
+    };
+    taken.map_err(|error| refused(&error))?.ok_or(otherwise)
 }
 
 impl Holds {
@@ -177,12 +195,11 @@ impl Holds {
             key,
             token: lock.token(),
             lease: lock.lease(),
+            ..Default::default()
         };
-        stream.acquired(acquired).await;
         tokio::select! {
             () = deleted => HoldEnd::deleted(),
-            end = stream.released_or_closed() => end,
-            () = self.stop.stopped() => HoldEnd::Failed(errors::stopped()),
+            end = stream.keep(acquired, || lock.valid_until(), &self.stop) => end,
         }
     }
 }
@@ -192,7 +209,8 @@ impl Holds {
 fn refused(error: &Error) -> HoldEnd {
     let text = error.message.clone();
     match error.kind {
-        ErrorKind::LockLost => HoldEnd::Lost(text),
+        // The client adds the lock's name and the advice.
+        ErrorKind::LockLost => HoldEnd::Lost("its lease ended during the wait".to_owned()),
         ErrorKind::InvalidArgument => HoldEnd::Failed(Status::invalid_argument(text)),
         ErrorKind::TooLarge => HoldEnd::Failed(errors::too_large()),
         ErrorKind::Denied => HoldEnd::Failed(Status::permission_denied(text)),

@@ -256,7 +256,7 @@ impl Agent {
         }
     }
 
-    /// Shuts down gracefully. Stops accepting connections, releases all locks, ends streams with
+    /// Shuts down gracefully. Stops accepting connections, leaves held locks to their holders, ends streams with
     /// `Unavailable`, and waits up to [`AgentConfig::shutdown_grace`] for calls in flight. Then closes the
     /// mirror (readers keep their data) and removes the socket.
     pub async fn shutdown(mut self) {

@@ -1,25 +1,43 @@
 //! The protocol of the `cfgstore.v1.Agent/Hold` stream, which holds a lock as long as its client is
 //! connected.
+//!
+//! A server that stops does not end the lock, because its holder is still at work. It leaves the lease alone,
+//! and the holder resumes the lock at the next server.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::Duration;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use pb::hold_request::Request as HoldRequest;
 use pb::hold_response::Response as HoldResponse;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use super::metrics::HostMetrics;
 use crate::errors;
 use crate::grpc::Streaming;
+use crate::stop::Stop;
 use crate::trace;
 
+/// How long a stopping server waits for holders that are ending at the same time. Their locks are released.
+const LINGER: Duration = Duration::from_millis(50);
+/// Maximum time for the last renewal of a lease that a stopping server leaves to its holder.
+const LAST_RENEWAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// Number of responses that end a stream: `detached` and a status.
+const FINAL_RESPONSES: usize = 2;
+
 pub(crate) type HoldResponses = Streaming<pb::HoldResponse>;
+
+/// The first request of a stream.
+pub(crate) enum Claim {
+    Acquire(pb::Acquire),
+    Resume(pb::Resume),
+}
 
 /// The reason why a client stopped holding or waiting for a lock.
 pub(crate) enum HoldEnd {
@@ -30,6 +48,8 @@ pub(crate) enum HoldEnd {
     TimedOut,
     Lost(String),
     Failed(Status),
+    /// The server stops while the client holds the lock. The lease is valid until this time.
+    Detached(Instant),
 }
 
 impl HoldEnd {
@@ -37,16 +57,24 @@ impl HoldEnd {
     pub fn deleted() -> HoldEnd {
         HoldEnd::Lost("the lock's key was deleted, or its lease revoked".to_owned())
     }
+
+    /// The lock that a client wants to resume no longer exists.
+    pub fn ended_while_detached() -> HoldEnd {
+        HoldEnd::Lost("its agent stopped, and its lease ended before the next one took over".to_owned())
+    }
 }
 
 /// Acquires and releases a lock, either at the local member or at remote members.
 pub(crate) trait Holder: Send + 'static {
     /// Waits for the lock and holds it. Returns the reason why it stopped.
-    fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream)
-    -> impl Future<Output = HoldEnd> + Send;
+    fn hold(&mut self, claim: Claim, stream: &mut HoldStream) -> impl Future<Output = HoldEnd> + Send;
 
     /// Frees everything that [`Holder::hold`] acquired. Fails if the release could not be confirmed.
     fn release(self) -> impl Future<Output = Result<(), Status>> + Send;
+
+    /// Renews the lease for the last time, and returns until when it is valid. The lease is not revoked, even
+    /// if the future is dropped after its first poll.
+    fn leave(self) -> impl Future<Output = Option<Instant>> + Send;
 }
 
 /// One stream that holds, or waits for, one lock.
@@ -55,6 +83,9 @@ pub(crate) struct HoldStream {
     responses: mpsc::Sender<Result<pb::HoldResponse, Status>>,
     metrics: Arc<HostMetrics>,
     opened: Instant,
+    /// When the latest answered request arrived. The validity of the lock is counted from this time.
+    asked_at: Instant,
+    is_resumed: bool,
     is_held: bool,
 }
 
@@ -64,13 +95,15 @@ pub(crate) fn serve(
     holder: impl Holder,
     metrics: Arc<HostMetrics>,
 ) -> Response<HoldResponses> {
-    // At most three responses are sent, so the holder never waits for the channel.
-    let (responses, stream) = mpsc::channel(4);
+    // There is always space for the final responses, so the holder never waits for the channel.
+    let (responses, stream) = mpsc::channel(FINAL_RESPONSES + 2);
     let hold = HoldStream {
         requests,
         responses,
         metrics,
         opened: Instant::now(),
+        asked_at: Instant::now(),
+        is_resumed: false,
         is_held: false,
     };
     tokio::spawn(trace::inherit(hold.run(holder)));
@@ -80,10 +113,20 @@ pub(crate) fn serve(
 impl HoldStream {
     async fn run(mut self, mut holder: impl Holder) {
         let end = match self.first().await {
-            Ok(acquire) => holder.hold(acquire, &mut self).await,
+            Ok(claim) => holder.hold(claim, &mut self).await,
             Err(end) => end,
         };
         self.count(&end);
+        if let HoldEnd::Detached(valid_until) = end {
+            let renewed = timeout(LAST_RENEWAL_TIMEOUT, holder.leave()).await;
+            let valid_until = renewed.ok().flatten().unwrap_or(valid_until);
+            return self.end(HoldEnd::Detached(valid_until)).await;
+        }
+        if self.is_resumed && !self.is_held && matches!(end, HoldEnd::Failed(_) | HoldEnd::Disconnected) {
+            // The client still relies on its lease, and will try again.
+            let _ = timeout(LAST_RENEWAL_TIMEOUT, holder.leave()).await;
+            return self.end(end).await;
+        }
         if matches!(end, HoldEnd::Lost(_)) {
             // Another client may get the lock at any moment, so notify this client first.
             self.end(end).await;
@@ -116,6 +159,12 @@ impl HoldStream {
             HoldEnd::TimedOut => Ok(HoldResponse::TimedOut(pb::TimedOut {})),
             HoldEnd::Lost(reason) => Ok(HoldResponse::Lost(pb::Lost { reason })),
             HoldEnd::Failed(status) => Err(status),
+            HoldEnd::Detached(valid_until) => {
+                let validity = self.validity(valid_until);
+                self.respond(Ok(HoldResponse::Detached(validity))).await;
+                // A client that cannot resume takes this as the loss of its lock.
+                Err(errors::stopped())
+            }
         };
         self.respond(response).await;
     }
@@ -128,50 +177,101 @@ impl HoldStream {
         let _ = self.responses.send(response).await;
     }
 
-    /// Notifies the client that it holds the lock.
-    pub async fn acquired(&mut self, acquired: pb::Acquired) {
-        self.is_held = true;
-        self.metrics.locks_held.fetch_add(1, Relaxed);
-        self.metrics.locks_acquired.fetch_add(1, Relaxed);
-        self.metrics.lock_wait.record(self.opened.elapsed());
-        self.respond(Ok(HoldResponse::Acquired(acquired))).await;
-    }
-
-    async fn first(&mut self) -> Result<pb::Acquire, HoldEnd> {
-        match self.requests.next().await {
-            Some(Ok(pb::HoldRequest {
-                request: Some(HoldRequest::Acquire(acquire)),
-            })) if acquire.name.is_empty() => Err(HoldEnd::Failed(errors::empty_key())),
-            Some(Ok(pb::HoldRequest {
-                request: Some(HoldRequest::Acquire(acquire)),
-            })) => Ok(acquire),
-            Some(Ok(_)) => Err(HoldEnd::Failed(Status::invalid_argument(
-                "cfgstore: the first request of Hold must be acquire",
-            ))),
-            Some(Err(_)) | None => Err(HoldEnd::Disconnected),
+    fn validity(&self, valid_until: Instant) -> pb::Validity {
+        let valid_ms = valid_until.saturating_duration_since(self.asked_at).as_millis();
+        pb::Validity {
+            valid_ms: valid_ms.try_into().unwrap_or(u64::MAX),
         }
     }
 
-    /// Waits until the client releases the lock or disconnects.
+    /// Notifies the client that it holds the lock, and answers its checks until it releases the lock or
+    /// disconnects, or the server stops. `valid_until` returns the time before which the lease cannot expire.
+    pub async fn keep(
+        &mut self,
+        mut acquired: pb::Acquired,
+        valid_until: impl Fn() -> Instant + Sync,
+        stop: &Stop,
+    ) -> HoldEnd {
+        self.is_held = true;
+        self.metrics.locks_held.fetch_add(1, Relaxed);
+        if !self.is_resumed {
+            self.metrics.locks_acquired.fetch_add(1, Relaxed);
+            self.metrics.lock_wait.record(self.opened.elapsed());
+        }
+        acquired.valid_ms = self.validity(valid_until()).valid_ms.max(1);
+        self.respond(Ok(HoldResponse::Acquired(acquired))).await;
+        let stopped = stop.stopped().then(|()| tokio::time::sleep(LINGER));
+        tokio::select! {
+            biased;
+            end = self.answer_checks(&valid_until) => end,
+            () = stopped => HoldEnd::Detached(valid_until()),
+        }
+    }
+
+    async fn answer_checks(&mut self, valid_until: &(impl Fn() -> Instant + Sync)) -> HoldEnd {
+        loop {
+            if let Err(end) = self.next_check().await {
+                return end;
+            }
+            if self.responses.capacity() <= FINAL_RESPONSES {
+                let reason = "cfgstore: too many checks of a lock; read each response before the next check";
+                return HoldEnd::Failed(Status::resource_exhausted(reason));
+            }
+            // The response must be queued together with this change, so nothing is awaited between them.
+            self.asked_at = Instant::now();
+            let response = Some(HoldResponse::Valid(self.validity(valid_until())));
+            // The client may have disconnected.
+            let _ = self.responses.try_send(Ok(pb::HoldResponse { response }));
+        }
+    }
+
+    async fn first(&mut self) -> Result<Claim, HoldEnd> {
+        let Some(Ok(first)) = self.requests.next().await else {
+            return Err(HoldEnd::Disconnected);
+        };
+        let (name, claim) = match first.request {
+            Some(HoldRequest::Acquire(acquire)) => (acquire.name.clone(), Claim::Acquire(acquire)),
+            Some(HoldRequest::Resume(resume)) => (resume.name.clone(), Claim::Resume(resume)),
+            _ => {
+                let reason = "cfgstore: the first request of Hold must be acquire or resume";
+                return Err(HoldEnd::Failed(Status::invalid_argument(reason)));
+            }
+        };
+        if name.is_empty() {
+            return Err(HoldEnd::Failed(errors::empty_key()));
+        }
+        self.is_resumed = matches!(claim, Claim::Resume(_));
+        Ok(claim)
+    }
+
+    /// Waits until a client that does not hold the lock yet gives up or disconnects.
     pub async fn released_or_closed(&mut self) -> HoldEnd {
+        loop {
+            if let Err(end) = self.next_check().await {
+                return end;
+            }
+        }
+    }
+
+    /// Waits for a check. Fails if the client releases the lock or disconnects instead.
+    async fn next_check(&mut self) -> Result<(), HoldEnd> {
         loop {
             let request = tokio::select! {
                 request = self.requests.next() => request,
-                () = self.responses.closed() => return HoldEnd::Disconnected,
+                () = self.responses.closed() => None,
             };
-            match request {
-                Some(Ok(pb::HoldRequest {
-                    request: Some(HoldRequest::Release(_)),
-                })) => return HoldEnd::Released,
-                Some(Ok(pb::HoldRequest {
-                    request: Some(HoldRequest::Acquire(_)),
-                })) => {
+            let Some(Ok(request)) = request else {
+                return Err(HoldEnd::Disconnected);
+            };
+            match request.request {
+                Some(HoldRequest::Check(_)) => return Ok(()),
+                Some(HoldRequest::Release(_)) => return Err(HoldEnd::Released),
+                Some(HoldRequest::Acquire(_) | HoldRequest::Resume(_)) => {
                     let reason = "cfgstore: this stream has its lock already; open another for another lock";
-                    return HoldEnd::Failed(Status::failed_precondition(reason));
+                    return Err(HoldEnd::Failed(Status::failed_precondition(reason)));
                 }
                 // Ignore unknown requests from newer clients.
-                Some(Ok(pb::HoldRequest { request: None })) => {}
-                Some(Err(_)) | None => return HoldEnd::Disconnected,
+                None => {}
             }
         }
     }
@@ -189,12 +289,16 @@ mod tests {
     struct FakeHolder(HoldEnd, oneshot::Receiver<()>);
 
     impl Holder for FakeHolder {
-        async fn hold(&mut self, _: pb::Acquire, _: &mut HoldStream) -> HoldEnd {
+        async fn hold(&mut self, _: Claim, _: &mut HoldStream) -> HoldEnd {
             std::mem::replace(&mut self.0, HoldEnd::Disconnected)
         }
 
         async fn release(self) -> Result<(), Status> {
             self.1.await.map_err(|_| errors::stopped())
+        }
+
+        async fn leave(self) -> Option<Instant> {
+            None
         }
     }
 

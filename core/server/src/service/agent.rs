@@ -1,23 +1,24 @@
 //! The `cfgstore.v1.Agent` service of a member: its status, and locks that are bound to a stream.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_replica::ReadError;
 use cfgstore_store::Outcome;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use crate::auth::Call;
+use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Request, Streaming};
-use crate::host::hold::{self, HoldEnd, HoldResponses, HoldStream, Holder};
+use crate::host::hold::{self, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
 use crate::service::kv::mismatch;
-use crate::service::lock_queue::{self, QueueEntry};
+use crate::service::lock_queue;
 use crate::service::session;
 
 pub(super) struct AgentService {
@@ -83,8 +84,12 @@ struct MemberHolder {
 }
 
 impl Holder for MemberHolder {
-    async fn hold(&mut self, acquire: pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
-        let guard = match lock_queue::guard(&self.ctx, self.call.clone(), &acquire.name, 0).await {
+    async fn hold(&mut self, claim: Claim, stream: &mut HoldStream) -> HoldEnd {
+        let (name, lease) = match &claim {
+            Claim::Acquire(acquire) => (&acquire.name, 0),
+            Claim::Resume(resume) => (&resume.name, resume.lease),
+        };
+        let guard = match lock_queue::guard(&self.ctx, self.call.clone(), name, lease).await {
             Ok(guard) => guard,
             Err(status) => {
                 self.call.audit(&self.ctx.audit, Some(&status));
@@ -92,23 +97,45 @@ impl Holder for MemberHolder {
             }
         };
         let asked_at = Instant::now();
-        let (lease, ttl) = match self.grant(acquire.ttl_ms).await {
-            Ok(granted) => granted,
+        let leased = match &claim {
+            Claim::Acquire(acquire) => self.grant(acquire.ttl_ms).await.map(Some),
+            Claim::Resume(resume) => self.take_over(resume).await,
+        };
+        let (lease, ttl) = match leased {
+            Ok(Some(leased)) => leased,
+            Ok(None) => return HoldEnd::ended_while_detached(),
             Err(status) => return HoldEnd::Failed(status),
         };
         self.lease = Some(lease);
         let renew = || self.ctx.member.lease_keep_alive(lease);
+        let alive_until = Mutex::new(asked_at + ttl);
+        let held = async {
+            let acquired = match &claim {
+                Claim::Acquire(acquire) => self.wait(lease, acquire, stream).await,
+                Claim::Resume(resume) => Ok(resume.token),
+            };
+            match acquired {
+                Ok(token) => self.keep(name, token, lease, &alive_until, stream).await,
+                Err(end) => end,
+            }
+        };
         tokio::select! {
             // Check the lease first, so that a lock whose lease may have expired is never reported as
             // acquired.
             biased;
-            reason = keep_alive(ttl, asked_at + ttl, renew) => HoldEnd::Lost(reason),
+            reason = keep_alive(ttl, &alive_until, renew) => HoldEnd::Lost(reason),
             status = guard.withdrawn() => {
                 self.call.audit(&self.ctx.audit, Some(&status));
                 HoldEnd::Lost(status.message().to_owned())
             }
-            end = self.wait_and_keep(lease, &acquire, stream) => end,
+            end = held => end,
         }
+    }
+
+    async fn leave(self) -> Option<Instant> {
+        let asked_at = Instant::now();
+        let ttl_secs = self.ctx.member.lease_keep_alive(self.lease?).await.ok()?;
+        Some(asked_at + Duration::from_secs(ttl_secs.unsigned_abs()))
     }
 
     async fn release(self) -> Result<(), Status> {
@@ -132,45 +159,74 @@ impl MemberHolder {
         }
     }
 
-    async fn wait_and_keep(&self, lease: i64, acquire: &pb::Acquire, stream: &mut HoldStream) -> HoldEnd {
+    /// Renews the lease of a lock that an earlier server held, and returns its id and TTL. Returns `None` if
+    /// the lock has ended.
+    async fn take_over(&self, resume: &pb::Resume) -> Result<Option<(i64, Duration)>, Status> {
         let ctx = &self.ctx;
-        let entry = match lock_queue::enqueue(ctx, self.call.caller.clone(), &acquire.name, lease, None).await
+        ctx.linearizable().await?;
         {
-            Ok(entry) => entry,
-            Err(status) => return HoldEnd::Failed(status),
-        };
-        let turn = tokio::select! {
+            let (state, key) = (ctx.member.state(), lock_queue::key_of(&resume.name, resume.lease));
+            let lease = state.lease(resume.lease);
+            let Some(lease) = lease.filter(|_| lock_queue::is_live(&state, &key, resume.token)) else {
+                return Ok(None);
+            };
+            // The stream will revoke the lease, which deletes all its keys.
+            auth::check(&state, &self.call.caller, |access| {
+                access.check_lease_write(lease)
+            })
+            .inspect_err(|status| self.call.audit(&ctx.audit, Some(status)))?;
+        }
+        let renewed = ctx.member.lease_keep_alive(resume.lease).await;
+        let ttl = Duration::from_secs(renewed.map_err(errors::of_read)?.unsigned_abs());
+        Ok((!ttl.is_zero()).then_some((resume.lease, ttl)))
+    }
+
+    /// Waits for the lock and returns its token.
+    async fn wait(&self, lease: i64, acquire: &pb::Acquire, stream: &mut HoldStream) -> Result<i64, HoldEnd> {
+        let ctx = &self.ctx;
+        let entry = lock_queue::enqueue(ctx, self.call.caller.clone(), &acquire.name, lease, None).await;
+        let entry = entry.map_err(HoldEnd::Failed)?;
+        tokio::select! {
             // Check the queue first, so that a free lock is acquired even with a wait time of zero.
             biased;
-            turn = lock_queue::wait_for_turn(ctx, &entry) => turn,
-            end = stream.released_or_closed() => return end,
-            () = tokio::time::sleep(Duration::from_millis(acquire.wait_ms)) => return HoldEnd::TimedOut,
-        };
-        if let Err(status) = turn {
-            return HoldEnd::Failed(status);
+            turn = lock_queue::wait_for_turn(ctx, &entry) => {
+                turn.map(|_| entry.create_revision).map_err(HoldEnd::Failed)
+            }
+            end = stream.released_or_closed() => Err(end),
+            () = tokio::time::sleep(Duration::from_millis(acquire.wait_ms)) => Err(HoldEnd::TimedOut),
         }
+    }
+
+    async fn keep(
+        &self,
+        name: &[u8],
+        token: i64,
+        lease: i64,
+        alive_until: &Mutex<Instant>,
+        stream: &mut HoldStream,
+    ) -> HoldEnd {
+        let key = lock_queue::key_of(name, lease);
         let acquired = pb::Acquired {
-            key: entry.key.clone(),
-            token: entry.create_revision,
+            key: key.clone(),
+            token,
             lease,
+            ..Default::default()
         };
-        stream.acquired(acquired).await;
         tokio::select! {
-            () = gone(ctx, &entry) => HoldEnd::deleted(),
-            end = stream.released_or_closed() => end,
-            () = ctx.stop.stopped() => match ctx.stop.abandon_reason() {
-                Some(reason) => HoldEnd::Lost(reason.to_owned()),
-                None => HoldEnd::Failed(errors::stopped()),
-            },
+            biased;
+            // The next server will not know this lease.
+            reason = self.ctx.stop.abandoned() => HoldEnd::Lost(reason),
+            () = gone(&self.ctx, &key, token) => HoldEnd::deleted(),
+            end = stream.keep(acquired, || *alive_until.lock().ignore_poison(), &self.ctx.stop) => end,
         }
     }
 }
 
-/// Waits until the entry is no longer in the queue.
-async fn gone(ctx: &Context, entry: &QueueEntry) {
+/// Waits until the key that was created at revision `token` no longer exists.
+async fn gone(ctx: &Context, key: &bytes::Bytes, token: i64) {
     loop {
-        let deletion = ctx.hub.deletion(&entry.key);
-        if !lock_queue::exists(&ctx.member.state(), entry) {
+        let deletion = ctx.hub.deletion(key);
+        if !lock_queue::is_live(&ctx.member.state(), key, token) {
             return;
         }
         deletion.await;
@@ -179,7 +235,7 @@ async fn gone(ctx: &Context, entry: &QueueEntry) {
 
 /// Renews a lease until it is lost, and returns the reason. The lease is known to be valid until
 /// `alive_until`. Without a renewal by then it counts as lost, because another client may hold the lock.
-async fn keep_alive<F>(ttl: Duration, mut alive_until: Instant, renew: impl Fn() -> F) -> String
+async fn keep_alive<F>(ttl: Duration, alive_until: &Mutex<Instant>, renew: impl Fn() -> F) -> String
 where
     F: Future<Output = Result<i64, ReadError>>,
 {
@@ -189,9 +245,10 @@ where
             tokio::time::sleep(ttl / 3).await;
             (Instant::now(), renew().await)
         };
-        match tokio::time::timeout_at(alive_until, renewal).await {
+        let deadline = *alive_until.lock().ignore_poison();
+        match tokio::time::timeout_at(deadline, renewal).await {
             Ok((_, Ok(0))) => return "the lease has expired or was revoked".to_owned(),
-            Ok((asked_at, Ok(_))) => alive_until = asked_at + ttl,
+            Ok((asked_at, Ok(_))) => *alive_until.lock().ignore_poison() = asked_at + ttl,
             Ok((_, Err(error))) => last_error = error.to_string(),
             Err(_) => return format!("the lease could not be renewed in time: {last_error}"),
         }
@@ -210,7 +267,7 @@ mod tests {
     async fn a_lease_that_is_not_renewed_is_lost_when_it_may_have_ended() {
         let granted = Instant::now();
         tokio::time::advance(Duration::from_secs(1)).await;
-        let hangs = keep_alive(TTL, granted + TTL, std::future::pending).await;
+        let hangs = keep_alive(TTL, &Mutex::new(granted + TTL), std::future::pending).await;
         assert_eq!(granted.elapsed(), TTL, "{hangs}");
 
         let (granted, calls) = (Instant::now(), Cell::new(0));
@@ -222,7 +279,7 @@ mod tests {
                 Err(ReadError::TooManyRequests)
             })
         };
-        let refused = keep_alive(TTL, granted + TTL, once).await;
+        let refused = keep_alive(TTL, &Mutex::new(granted + TTL), once).await;
         assert_eq!(granted.elapsed(), TTL / 3 + TTL, "{refused}");
         assert!(
             refused.contains(&ReadError::TooManyRequests.to_string()),

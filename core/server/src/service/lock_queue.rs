@@ -41,7 +41,7 @@ pub(crate) struct QueueEntry {
 }
 
 /// Returns the key of an entry: the name, a slash and the unpadded lease id.
-fn key_of(name: &[u8], lease: i64) -> Bytes {
+pub(crate) fn key_of(name: &[u8], lease: i64) -> Bytes {
     [name, b"/", format!("{lease:x}").as_bytes()].concat().into()
 }
 
@@ -198,11 +198,12 @@ fn position(state: &State, entry: &QueueEntry) -> Position {
 }
 
 /// Returns whether the entry is still in the queue.
-pub(crate) fn exists(state: &State, entry: &QueueEntry) -> bool {
+fn exists(state: &State, entry: &QueueEntry) -> bool {
     is_live(state, &entry.key, entry.create_revision)
 }
 
-fn is_live(state: &State, key: &[u8], create_revision: i64) -> bool {
+/// Returns whether the key that was created at `create_revision` still exists.
+pub(crate) fn is_live(state: &State, key: &[u8], create_revision: i64) -> bool {
     state
         .get(key)
         .is_some_and(|record| record.create_revision() == create_revision)

@@ -21,20 +21,33 @@ struct Hold {
 
 impl Hold {
     async fn open(channel: Channel, name: &str, ttl_ms: u64, wait_ms: u64) -> Hold {
-        let (requests, stream) = mpsc::unbounded_channel();
-        let hold = |request| agent::HoldRequest {
-            request: Some(request),
-        };
-        requests
-            .send(hold(Request::Acquire(agent::Acquire {
-                name: name.to_owned().into(),
+        let name = name.to_owned().into();
+        Hold::start(
+            channel,
+            Request::Acquire(agent::Acquire {
+                name,
                 ttl_ms,
                 wait_ms,
-            })))
+            }),
+        )
+        .await
+    }
+
+    async fn start(channel: Channel, first: Request) -> Hold {
+        let (requests, stream) = mpsc::unbounded_channel();
+        requests
+            .send(agent::HoldRequest { request: Some(first) })
             .unwrap();
         let stream = UnboundedReceiverStream::new(stream);
         let responses = AgentClient::new(channel).hold(stream).await.unwrap().into_inner();
         Hold { requests, responses }
+    }
+
+    /// Does nothing if the stream has ended.
+    fn send(&self, request: Request) {
+        let _ = self.requests.send(agent::HoldRequest {
+            request: Some(request),
+        });
     }
 
     async fn next(&mut self) -> Response {
@@ -203,6 +216,56 @@ async fn a_lock_outlives_its_ttl_as_long_as_its_stream() {
     let quiet = tokio::time::timeout(std::time::Duration::from_millis(3_500), hold.responses.message()).await;
     assert!(quiet.is_err(), "{quiet:?}");
     assert_eq!(queue_len(&server).await, 1);
+}
+
+#[tokio::test]
+async fn a_check_is_answered_with_the_validity_of_the_lease() {
+    let server = TestServer::start().await;
+    let mut hold = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
+    assert!(hold.acquired().await.valid_ms >= 60_000);
+    hold.send(Request::Check(agent::Check {}));
+    let Response::Valid(validity) = hold.next().await else {
+        panic!("a check must be answered");
+    };
+    assert!((1..=60_000).contains(&validity.valid_ms), "{validity:?}");
+}
+
+#[tokio::test]
+async fn checks_whose_responses_pile_up_end_the_stream() {
+    let server = TestServer::start().await;
+    let mut hold = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
+    hold.acquired().await;
+    eventually("the lock is released", async || {
+        (0..1_000).for_each(|_| hold.send(Request::Check(agent::Check {})));
+        leases(&server).await == 0
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn only_the_lock_that_was_acquired_can_be_resumed() {
+    let server = TestServer::start().await;
+    let mut hold = Hold::open(server.channel.clone(), "l", 60_000, 0).await;
+    let agent::Acquired { token, lease, .. } = hold.acquired().await;
+    let resume = |name: &'static str, token, lease| {
+        let name = name.into();
+        Hold::start(
+            server.channel.clone(),
+            Request::Resume(agent::Resume { name, token, lease }),
+        )
+    };
+    for (name, token, lease) in [
+        ("m", token, lease),
+        ("l", token + 1, lease),
+        ("l", token, lease ^ 1),
+    ] {
+        let mut wrong = resume(name, token, lease).await;
+        assert!(matches!(wrong.next().await, Response::Lost(_)));
+    }
+    let mut resumed = resume("l", token, lease).await;
+    assert_eq!(resumed.acquired().await.token, token);
+    drop(resumed);
+    eventually("it ends with its new stream", async || leases(&server).await == 0).await;
 }
 
 #[tokio::test]

@@ -206,7 +206,7 @@ async fn a_lock_whose_key_is_deleted_is_lost(member: Member) {
 
 async fn shuts_down_gracefully_and_resumes(member: Member) {
     let proxy = Proxy::to(member.address()).await;
-    // The agent must release its lock within the grace period.
+    // The agent must detach from its lock within the grace period.
     let mut host = Host::start_with(&[&proxy], |config| config.shutdown_grace = Duration::from_secs(5)).await;
     let client = host.client();
     let revision = put(&client, "a", "1").await;
@@ -216,9 +216,13 @@ async fn shuts_down_gracefully_and_resumes(member: Member) {
         .watch(WatchOptions::prefix("").from_revision(revision))
         .unwrap();
     assert_eq!(soon(watch.next()).await.unwrap().changes[0].value, "1");
-    let mut lock = client.lock("l", &waiting(Duration::ZERO)).await.unwrap();
+    let for_an_hour = LockOptions {
+        ttl: Duration::from_secs(3600),
+        wait: Duration::ZERO,
+    };
+    let mut lock = client.lock("l", &for_an_hour).await.unwrap();
     soon(host.stop()).await;
-    assert!(!lock.is_held());
+    assert!(lock.is_held());
     assert!(!host.dir.path().join("agent/cfgstore.sock").exists());
     assert!(reader.is_closed());
     assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("1"));
@@ -227,7 +231,7 @@ async fn shuts_down_gracefully_and_resumes(member: Member) {
         .range(&Range::prefix("/_cfgstore/"))
         .await
         .unwrap();
-    assert!(left.kvs.is_empty(), "its locks are free: {left:?}");
+    assert_eq!(left.kvs.len(), 1, "the holder is still at work: {left:?}");
 
     put(&member.client(), "a", "2").await;
     host.restart(&[&proxy]).await;
@@ -236,6 +240,9 @@ async fn shuts_down_gracefully_and_resumes(member: Member) {
     // The watch resumes without a gap.
     let seen = soon(watch.next()).await.unwrap();
     assert_eq!(seen.changes[0].value, "2");
+    lock.release().await.unwrap();
+    let patient = waiting(Duration::from_secs(20));
+    client.lock("l", &patient).await.unwrap();
 }
 
 /// The next process binds its socket as soon as the directory is free.

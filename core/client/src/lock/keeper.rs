@@ -1,0 +1,273 @@
+//! The task that follows the stream of a lock at the host's agent.
+//!
+//! The agent renews the lease, but an agent that stalls cannot say that it has stopped doing so. The keeper
+//! therefore asks how long the lease is valid, and counts each answer from the time of its question. When the
+//! agent stops, the keeper resumes the lock at the next one.
+//!
+//! In a client without a thread, the task runs only during calls and can be suspended for any time. It
+//! therefore never gives up by itself. Those who wait for its [`Knowledge`] decide when the lock is lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
+use cfgstore_proto::cfgstore::v1::hold_request::Request;
+use cfgstore_proto::cfgstore::v1::hold_response::Response;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use crate::blocking::LONGEST_WAIT;
+use crate::call::on;
+use crate::client::Client;
+use crate::connection::Connection;
+use crate::refusal::{Effect, Failure};
+
+/// Minimum time between two questions, or two attempts to resume.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// What the holder knows about its lock.
+pub(super) struct Knowledge {
+    /// The lease cannot expire before this time.
+    pub valid_until: Instant,
+    /// Since when the keeper waits for an answer or for the next agent.
+    pub waiting_since: Option<Instant>,
+    /// `None` from the stop of an agent until the lock is resumed.
+    pub link: Option<Link>,
+    pub end: Option<End>,
+}
+
+#[derive(Clone)]
+pub(super) enum End {
+    Released,
+    Lost(String),
+}
+
+/// The sending side of a stream.
+#[derive(Clone)]
+pub(super) struct Link {
+    connection: Connection,
+    requests: mpsc::Sender<pb::HoldRequest>,
+}
+
+impl Link {
+    pub fn send(&self, request: Request) {
+        // At most a check and the release are pending. The keeper notices a closed stream.
+        let _ = self.requests.try_send(pb::HoldRequest {
+            request: Some(request),
+        });
+    }
+
+    /// Shuts the connection down, which releases the lock or cancels the wait for it. The runtime that would
+    /// close the connection may never run again.
+    pub fn shut_down(&self) {
+        self.connection.socket().shut_down();
+    }
+}
+
+/// A stream to the agent. Dropping it shuts its connection down.
+pub(super) struct Stream {
+    link: ShutdownGuard,
+    responses: Streaming<pb::HoldResponse>,
+    /// When the latest answered request was sent. The agent counts every validity from it.
+    asked_at: Instant,
+}
+
+struct ShutdownGuard(Link);
+
+impl Drop for ShutdownGuard {
+    fn drop(&mut self) {
+        self.0.shut_down();
+    }
+}
+
+impl Stream {
+    /// Sends the first request and waits for its response.
+    pub async fn open(
+        client: &Client,
+        mut connection: Connection,
+        first: Request,
+    ) -> Result<(Stream, Option<Response>), Status> {
+        if client.options().has_private_agent() {
+            // The lock would end with this token. The agent has the same user, and can log in again.
+            connection = connection.without_token();
+        }
+        let mut service = on!(AgentClient, connection.clone());
+        let (requests, outgoing) = mpsc::channel(2);
+        let link = ShutdownGuard(Link { connection, requests });
+        let asked_at = Instant::now();
+        link.0.send(first);
+        let mut responses = service.hold(ReceiverStream::new(outgoing)).await?.into_inner();
+        let response = responses.message().await?.and_then(|first| first.response);
+        let stream = Stream {
+            link,
+            responses,
+            asked_at,
+        };
+        Ok((stream, response))
+    }
+
+    fn valid_until(&self, valid_ms: u64) -> Instant {
+        self.asked_at + Duration::from_millis(valid_ms).min(LONGEST_WAIT)
+    }
+
+    /// Returns the knowledge of a client that has just acquired its lock.
+    pub fn knowledge(&self, valid_ms: u64) -> Knowledge {
+        Knowledge {
+            valid_until: self.valid_until(valid_ms),
+            waiting_since: None,
+            link: Some(self.link.0.clone()),
+            end: None,
+        }
+    }
+}
+
+pub(super) struct Keeper {
+    pub client: Client,
+    pub lock: pb::Resume,
+    /// Whether the agent answers checks. One of an earlier release ignores them.
+    pub can_check: bool,
+    pub knowledge: Arc<watch::Sender<Knowledge>>,
+}
+
+impl Keeper {
+    /// Runs until the lock ends.
+    pub async fn run(self, mut stream: Stream) {
+        let end = loop {
+            let followed = tokio::select! {
+                biased;
+                followed = self.follow(&mut stream) => followed,
+                end = self.renew(), if !self.can_check => Err(end),
+            };
+            if let Err(end) = followed {
+                break end;
+            }
+            // The stopping agent need not wait for this connection.
+            stream.link.0.shut_down();
+            match self.resume().await {
+                Ok(resumed) => stream = resumed,
+                Err(reason) => break End::Lost(reason),
+            }
+        };
+        self.knowledge.send_modify(|known| known.end = Some(end));
+    }
+
+    /// Returns when a quarter of the remaining validity will have passed.
+    fn next_question(&self) -> Instant {
+        let (now, valid_until) = (Instant::now(), self.knowledge.borrow().valid_until);
+        if now >= valid_until {
+            return now;
+        }
+        now + ((valid_until - now) / 4).max(PAUSE)
+    }
+
+    fn start_waiting(&self) -> Instant {
+        let now = Instant::now();
+        self.knowledge.send_modify(|known| {
+            known.waiting_since.get_or_insert(now);
+        });
+        now
+    }
+
+    fn learn(&self, valid_until: Instant) {
+        self.knowledge
+            .send_modify(|known| (known.valid_until, known.waiting_since) = (valid_until, None));
+    }
+
+    /// Checks the lock until it ends, or until the agent stops and leaves it to this client.
+    async fn follow(&self, stream: &mut Stream) -> Result<(), End> {
+        let (mut ask_at, mut unanswered) = (self.next_question(), None);
+        loop {
+            let message = tokio::select! {
+                biased;
+                message = stream.responses.message() => message,
+                () = sleep_until(ask_at), if self.can_check && unanswered.is_none() => {
+                    unanswered = Some(self.start_waiting());
+                    stream.link.0.send(Request::Check(pb::Check {}));
+                    continue;
+                }
+            };
+            // An agent that ends the stream in any other way than by detaching may have revoked the lease.
+            let message = message.map_err(|status| End::Lost(Failure::of(&status).text))?;
+            let message =
+                message.ok_or_else(|| End::Lost("the agent closed the lock's stream".to_owned()))?;
+            match message.response {
+                Some(Response::Valid(validity)) => {
+                    stream.asked_at = unanswered.take().unwrap_or(stream.asked_at);
+                    self.learn(stream.valid_until(validity.valid_ms));
+                    ask_at = self.next_question();
+                }
+                Some(Response::Detached(validity)) => {
+                    self.knowledge.send_modify(|known| {
+                        known.valid_until = stream.valid_until(validity.valid_ms);
+                        (known.link, known.waiting_since) = (None, Some(Instant::now()));
+                    });
+                    return Ok(());
+                }
+                Some(Response::Released(_)) => return Err(End::Released),
+                Some(Response::Lost(lost)) => return Err(End::Lost(lost.reason)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Learns the validity by renewing the lease through the agent, until the lease has ended.
+    async fn renew(&self) -> End {
+        loop {
+            sleep_until(self.next_question()).await;
+            let asked_at = self.start_waiting();
+            match self.client.lease_renew(self.lock.lease).await {
+                Ok(Some(ttl)) => self.learn(asked_at + ttl.min(LONGEST_WAIT)),
+                Ok(None) => return End::Lost("its lease ended".to_owned()),
+                Err(_) => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Hands the lock to the next agent. Fails with the reason if the lock is lost.
+    async fn resume(&self) -> Result<Stream, String> {
+        loop {
+            if let Some(stream) = self.try_to_resume().await? {
+                return Ok(stream);
+            }
+            sleep(PAUSE).await;
+            if self.client.always_driven() && Instant::now() >= self.knowledge.borrow().valid_until {
+                return Err(NO_SUCCESSOR.to_owned());
+            }
+        }
+    }
+
+    async fn try_to_resume(&self) -> Result<Option<Stream>, String> {
+        let deadline = self.client.deadline();
+        let connection = if self.client.always_driven() {
+            self.client.dedicated_connection(deadline).await
+        } else {
+            // A task that is suspended while it starts the agent would keep other clients from starting it.
+            self.client.connections().dedicated_to_running(deadline).await
+        };
+        let Ok(connection) = connection else {
+            return Ok(None);
+        };
+        let resume = Request::Resume(self.lock.clone());
+        match Stream::open(&self.client, connection.clone(), resume).await {
+            Ok((stream, Some(Response::Acquired(held)))) => {
+                self.knowledge.send_replace(stream.knowledge(held.valid_ms));
+                Ok(Some(stream))
+            }
+            Ok((_, Some(Response::Lost(lost)))) => Err(lost.reason),
+            Ok(_) => Ok(None),
+            Err(status) => match connection.failure(&status) {
+                failure if failure.effect == Effect::Refused => Err(format!(
+                    "its agent stopped, and the next one refused to take over: {}",
+                    failure.text
+                )),
+                _ => Ok(None),
+            },
+        }
+    }
+}
+
+/// The reason for the loss of a lock that could not be resumed.
+pub(super) const NO_SUCCESSOR: &str = "its agent stopped, and no other one took over in time";
