@@ -120,6 +120,7 @@ join "documentation and its examples"
 join "monitoring"
 join "ZooKeeper clients and Kafka"
 step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
+step "conformance of PHP, C and Python" tests/conformance/run.py
 # These tests compare the times of writes and reads, so nothing else runs beside them.
 step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=1 fresh::
 

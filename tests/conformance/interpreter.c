@@ -1,0 +1,253 @@
+/* Runs the commands of the conformance table with the C library. README.md describes the protocol. */
+#define _POSIX_C_SOURCE 200809L
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cfgstore.h"
+
+#define MAX_WORDS 8
+#define MAX_HELD 16
+#define TEXT(index) word[index], strlen(word[index])
+#define IS(name) (strcmp(word[0], name) == 0)
+#define TRY(call) do { cfgstore_status_t tried = (call); if (tried != CFGSTORE_OK) return tried; } while (0)
+
+/* What the process holds under one name. `lock` belongs to the one handle that is not NULL. */
+typedef struct {
+    char name[32];
+    const cfgstore_lock_t *lock;
+    cfgstore_lock_t *plain;
+    cfgstore_leader_latch_t *latch;
+    cfgstore_double_barrier_t *barrier;
+    cfgstore_job_t *job;
+} held_t;
+
+static cfgstore_t *store;
+static cfgstore_watch_t *watch;
+static held_t helds[MAX_HELD];
+static cfgstore_error_t error;
+/* The command. Omitted arguments are empty. */
+static char *word[MAX_WORDS];
+/* The result of the command as JSON. Null if nothing is written. */
+static FILE *out;
+/* Both are freed after each command. */
+static cfgstore_result_t *result;
+static cfgstore_txn_t *txn;
+/* The last revision from the watch, which may have several changes. */
+static cfgstore_result_t *changes;
+static size_t changes_returned;
+
+static int64_t number(int index, int64_t omitted) { return *word[index] ? atoll(word[index]) : omitted; }
+
+static int64_t millis(int index) { return (int64_t)(atof(word[index]) * 1000); }
+
+static cfgstore_status_t print_number(int64_t value) { return fprintf(out, "%" PRId64, value), CFGSTORE_OK; }
+
+static cfgstore_status_t print_bool(bool value) { return fputs(value ? "true" : "false", out), CFGSTORE_OK; }
+
+/* Prints true for success and false for the status `no`, and passes other failures on. */
+static cfgstore_status_t print_unless(cfgstore_status_t no, cfgstore_status_t status) {
+    return status == CFGSTORE_OK || status == no ? print_bool(status != no) : status;
+}
+
+static held_t *held(void) {
+    for (held_t *entry = helds; entry < helds + MAX_HELD; entry++) {
+        if (!*entry->name) snprintf(entry->name, sizeof entry->name, ":%s", word[1]);
+        if (strncmp(entry->name + 1, word[1], sizeof entry->name - 2) == 0) return entry;
+    }
+    abort();
+}
+
+static cfgstore_status_t keep(const cfgstore_lock_t *lock) { return print_bool((held()->lock = lock) != NULL); }
+
+static cfgstore_status_t release(held_t *entry) {
+    held_t was = *entry;
+    entry->lock = entry->plain = NULL, entry->latch = NULL, entry->barrier = NULL, entry->job = NULL;
+    if (was.latch) return cfgstore_leader_latch_close(was.latch, &error);
+    if (was.barrier) return cfgstore_double_barrier_close(was.barrier, &error);
+    if (was.job) return cfgstore_job_release(was.job, &error);
+    return cfgstore_lock_release(was.plain, &error);
+}
+
+static cfgstore_status_t next_change(void) {
+    if (changes_returned == cfgstore_result_count(changes)) {
+        cfgstore_result_free(changes);
+        changes = NULL, changes_returned = 0;
+        cfgstore_status_t status = cfgstore_watch_next(watch, millis(1), &changes, &error);
+        if (status != CFGSTORE_OK) return status == CFGSTORE_TIMEOUT ? CFGSTORE_OK : status;
+    }
+    const cfgstore_item_t *item = cfgstore_result_item(changes, changes_returned++);
+    fprintf(out, "[\"%.*s\",", (int)item->key_length, item->key);
+    if (item->kind == CFGSTORE_ITEM_DELETE) fputs("\"deleted\"]", out);
+    else fprintf(out, "%.*s]", (int)item->value_length, item->value);
+    return CFGSTORE_OK;
+}
+
+static cfgstore_status_t run(void) {
+    const cfgstore_item_t *item;
+    int64_t revision;
+    if (IS("open")) {
+        cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
+        options.address = word[1], options.address_length = strlen(word[1]);
+        options.prefix = word[2], options.prefix_length = strlen(word[2]);
+        options.call_timeout_ms = millis(3), options.max_staleness_ms = millis(4);
+        TRY(cfgstore_open(&options, &store, &error));
+    } else if (IS("get")) {
+        TRY(cfgstore_get(store, TEXT(1), &result, &error));
+        item = cfgstore_result_item(result, 0);
+        fwrite(item->value, 1, item->value_length, out);
+    } else if (IS("get_bytes")) {
+        TRY(cfgstore_get(store, TEXT(1), &result, &error));
+        item = cfgstore_result_item(result, 0);
+        fputc('"', out);
+        for (size_t i = 0; i < item->value_length; i++) fprintf(out, "%02x", (unsigned char)item->value[i]);
+        fputc('"', out);
+    } else if (IS("has")) {
+        return print_unless(CFGSTORE_NOT_FOUND, cfgstore_get(store, TEXT(1), &result, &error));
+    } else if (IS("all")) {
+        TRY(cfgstore_range(store, TEXT(1), 0, 0, &result, &error));
+        fputc('{', out);
+        for (size_t i = 0; (item = cfgstore_result_item(result, i)); i++) {
+            fprintf(out, "%s\"%.*s\":", i ? "," : "", (int)item->key_length, item->key);
+            fwrite(item->value, 1, item->value_length, out);
+        }
+        fputc('}', out);
+    } else if (IS("revision_of")) {
+        TRY(cfgstore_get(store, TEXT(1), &result, &error));
+        return print_number(cfgstore_result_item(result, 0)->mod_revision);
+    } else if (IS("put")) {
+        TRY(cfgstore_put(store, TEXT(1), TEXT(2), number(3, CFGSTORE_ANY_REVISION), &revision, &error));
+        return print_number(revision);
+    } else if (IS("put_bytes")) {
+        size_t length = strlen(word[2]) / 2;
+        for (size_t i = 0; i < length; i++) {
+            word[2][i] = (char)strtol((char[]){word[2][2 * i], word[2][2 * i + 1], 0}, NULL, 16);
+        }
+        TRY(cfgstore_put(store, TEXT(1), word[2], length, CFGSTORE_ANY_REVISION, &revision, &error));
+        return print_number(revision);
+    } else if (IS("delete")) {
+        TRY(cfgstore_delete(store, TEXT(1), number(2, CFGSTORE_ANY_REVISION), NULL, NULL, &error));
+    } else if (IS("move")) {
+        TRY(cfgstore_txn_new(store, &txn, &error));
+        TRY(cfgstore_txn_if_revision(txn, TEXT(1), number(2, 0), &error));
+        TRY(cfgstore_txn_delete(txn, TEXT(1), &error));
+        TRY(cfgstore_txn_put(txn, TEXT(3), TEXT(4), &error));
+        TRY(cfgstore_txn_commit(txn, &revision, &error));
+        return print_number(revision);
+    } else if (IS("put_if_held")) {
+        TRY(cfgstore_txn_new(store, &txn, &error));
+        TRY(cfgstore_txn_if_held(txn, held()->lock, &error));
+        TRY(cfgstore_txn_put(txn, TEXT(2), TEXT(3), &error));
+        TRY(cfgstore_txn_commit(txn, &revision, &error));
+        return print_number(revision);
+    } else if (IS("pin")) {
+        TRY(cfgstore_pin(store, &revision, &error));
+        return print_number(revision);
+    } else if (IS("unpin")) {
+        cfgstore_unpin(store);
+    } else if (IS("refresh")) {
+        TRY(cfgstore_refresh(store, &revision, &error));
+        return print_number(revision);
+    } else if (IS("agent_alive")) {
+        cfgstore_mirror_status_t mirror;
+        TRY(cfgstore_mirror_status(store, &mirror, &error));
+        return print_bool(mirror.agent_alive);
+    } else if (IS("watch")) {
+        TRY(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, TEXT(1), number(2, 0), &watch, &error));
+    } else if (IS("next_change")) {
+        return next_change();
+    } else if (IS("lock")) {
+        TRY(cfgstore_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
+        return keep(held()->plain);
+    } else if (IS("read_lock")) {
+        TRY(cfgstore_read_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
+        return keep(held()->plain);
+    } else if (IS("write_lock")) {
+        TRY(cfgstore_write_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
+        return keep(held()->plain);
+    } else if (IS("semaphore")) {
+        TRY(cfgstore_semaphore_acquire(store, TEXT(1), number(4, 1), millis(2), millis(3), &held()->plain, &error));
+        return keep(held()->plain);
+    } else if (IS("lead")) {
+        const cfgstore_lock_t *leadership;
+        if (!held()->latch) {
+            TRY(cfgstore_leader_latch_start(store, TEXT(1), TEXT(4), millis(2), &held()->latch, &error));
+        }
+        cfgstore_status_t status = cfgstore_leader_latch_await(held()->latch, millis(3), &leadership, &error);
+        if (status == CFGSTORE_OK) return keep(leadership);
+        /* A failure ends the candidacy. */
+        cfgstore_leader_latch_close(held()->latch, NULL);
+        held()->latch = NULL;
+        return status;
+    } else if (IS("leader")) {
+        cfgstore_status_t status = cfgstore_leader(store, TEXT(1), &result, &error);
+        if (status != CFGSTORE_OK) return status == CFGSTORE_NOT_FOUND ? CFGSTORE_OK : status;
+        item = cfgstore_result_item(result, 0);
+        fprintf(out, "\"%.*s\"", (int)item->value_length, item->value);
+    } else if (IS("enter")) {
+        cfgstore_double_barrier_t **barrier = &held()->barrier;
+        TRY(cfgstore_double_barrier_enter(store, TEXT(1), number(4, 0), millis(2), millis(3), barrier, &error));
+        return keep(cfgstore_double_barrier_lock(*barrier));
+    } else if (IS("leave")) {
+        TRY(cfgstore_double_barrier_leave(held()->barrier, millis(2), &error));
+        TRY(release(held()));
+    } else if (IS("put_job")) {
+        TRY(cfgstore_queue_put(store, TEXT(1), TEXT(2), &error));
+    } else if (IS("count_jobs")) {
+        int64_t count;
+        TRY(cfgstore_queue_count(store, TEXT(1), &count, &error));
+        return print_number(count);
+    } else if (IS("take_job")) {
+        TRY(cfgstore_queue_take(store, TEXT(1), millis(2), millis(3), &held()->job, &error));
+        return keep(cfgstore_job_lock(held()->job));
+    } else if (IS("job")) {
+        const char *value;
+        size_t length;
+        TRY(cfgstore_job_value(held()->job, &value, &length, &error));
+        fprintf(out, "[%.*s,%" PRId64 "]", (int)length, value, cfgstore_job_attempts(held()->job));
+    } else if (IS("complete")) {
+        TRY(cfgstore_job_complete(held()->job, &error));
+        TRY(release(held()));
+    } else if (IS("held")) {
+        return print_unless(CFGSTORE_LOCK_LOST, cfgstore_lock_is_held(held()->lock, &error));
+    } else if (IS("token")) {
+        return print_number(cfgstore_lock_token(held()->lock));
+    } else if (IS("release")) {
+        TRY(release(held()));
+    } else {
+        fprintf(stderr, "there is no operation %s\n", word[0]);
+        exit(2);
+    }
+    return CFGSTORE_OK;
+}
+
+int main(void) {
+    char *line = NULL, *json;
+    size_t capacity = 0, json_length;
+    while (getline(&line, &capacity, stdin) > 0) {
+        char *rest = line;
+        for (int i = 0; i < MAX_WORDS; i++) {
+            word[i] = rest;
+            rest += strcspn(rest, "\t\n");
+            if (*rest) *rest++ = 0;
+        }
+        out = open_memstream(&json, &json_length);
+        cfgstore_status_t status = run();
+        fclose(out);
+        if (status == CFGSTORE_OK) {
+            printf("ok\t%s\n", json_length ? json : "null");
+        } else {
+            const char *kind = cfgstore_status_name(cfgstore_status_kind(status)) + strlen("CFGSTORE_");
+            const char *flag = cfgstore_status_retryable(status) ? "retryable" : "final";
+            if (cfgstore_status_maybe_committed(status)) flag = "maybe-committed";
+            for (char *newline; (newline = strchr(error.message, '\n'));) *newline = ' ';
+            printf("error\t%s\t%s\t%s\n", kind, flag, error.message);
+        }
+        fflush(stdout);
+        free(json);
+        cfgstore_result_free(result), result = NULL;
+        cfgstore_txn_free(txn), txn = NULL;
+    }
+    return 0;
+}
