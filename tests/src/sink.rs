@@ -155,6 +155,8 @@ fn read_request(connection: &TcpStream) -> io::Result<Posted> {
 /// An e-mail that arrived.
 #[derive(Clone, Debug, Default)]
 pub struct Mail {
+    /// The name with which the client greeted.
+    pub hello: String,
     /// The envelope sender.
     pub from: String,
     /// The envelope recipients.
@@ -223,7 +225,10 @@ fn serve_smtp(
         }
         let (verb, rest) = line.split_once(' ').unwrap_or((&line, ""));
         match verb {
-            "EHLO" => reply("250-sink\r\n250 AUTH PLAIN")?,
+            "EHLO" => {
+                rest.clone_into(&mut mail.hello);
+                reply("250-sink\r\n250 AUTH PLAIN")?;
+            }
             "AUTH" => {
                 rest.clone_into(&mut mail.auth);
                 reply("235 welcome")?;

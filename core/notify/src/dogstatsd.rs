@@ -9,7 +9,7 @@ use std::{fmt, io};
 use tokio::net::{UdpSocket, UnixDatagram, lookup_host};
 
 use crate::message::Message;
-use crate::text::one_line;
+use crate::text::{defuse, one_line};
 
 const DEFAULT_PORT: u16 = 8125;
 /// The largest datagrams that Datadog's agent recommends.
@@ -107,9 +107,9 @@ impl Dogstatsd {
     /// Formats the event for a notification.
     pub(crate) fn event(&self, message: &Message) -> String {
         let title = "configuration changed";
-        let mut text = field(&message.author.name(), MAX_AUTHOR_BYTES);
+        let mut text = prose(&message.author.name(), MAX_AUTHOR_BYTES);
         if !message.comment.is_empty() {
-            text = format!("{text}: {}", field(&message.comment, MAX_COMMENT_BYTES));
+            text = format!("{text}: {}", prose(&message.comment, MAX_COMMENT_BYTES));
         }
         let text = format!("{text}, revision {}", message.revision);
         let time = message.time_unix_ms / 1000;
@@ -155,6 +155,11 @@ fn field(text: &str, max_bytes: usize) -> String {
         field.pop();
     }
     field
+}
+
+/// Like [`field`], for the text of an event. There, Datadog notifies each `@name` and reads `\n` as a line break.
+fn prose(text: &str, max_bytes: usize) -> String {
+    field(&defuse(&defuse(text, "@"), "\\n"), max_bytes)
 }
 
 fn pack(lines: &[String], max_bytes: usize) -> Vec<String> {
@@ -237,6 +242,12 @@ mod tests {
             client.event(&message),
             "_e{21,33}:configuration changed|alice: é forged:1_c, revision 12|d:1795698000\
              |#source:cfgstore,rule:ops,env:a_b,change"
+        );
+        message.comment = r"@pagerduty \n".into();
+        let event = client.event(&message);
+        assert!(
+            event.contains(": @\u{200b}pagerduty \\\u{200b}n, revision"),
+            "{event}"
         );
         (message.comment, message.author.user) = ("€".repeat(5_000), "€".repeat(5_000));
         assert!(client.event(&message).len() < 800);

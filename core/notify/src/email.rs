@@ -30,9 +30,11 @@ fn headers(message: &Message, rule: &Email, now_unix_ms: i64) -> Result<MessageB
         HeaderName::new_from_ascii_str("Auto-Submitted"),
         "auto-generated".to_owned(),
     );
+    // A mail program would decode `=?utf-8?q?…?=` in a key, and show other text (RFC 2047).
+    let title = text::defuse(&text::title(message), "=?");
     let mut builder = lettre::Message::builder()
         .from(mailbox(&rule.from)?)
-        .subject(format!("[cfgstore] {}: {}", message.rule, text::title(message)))
+        .subject(format!("[cfgstore] {}: {title}", message.rule))
         .message_id(Some(format!("<{}@cfgstore>", message.id())))
         .date(SystemTime::UNIX_EPOCH + now)
         .raw_header(automatic);
@@ -88,5 +90,12 @@ mod tests {
         assert!(!head.lines().any(|line| line.starts_with("Bcc")), "{head}");
         assert!(head.contains("Subject: [cfgstore] ops: put x"), "{head}");
         assert!(head.is_ascii());
+
+        message.changes[0].key = "x =?utf-8?q?forged?=".into();
+        let email = written(&message);
+        assert!(
+            !email.split("\r\n\r\n").next().unwrap().contains("forged"),
+            "{email}"
+        );
     }
 }

@@ -27,7 +27,7 @@ pub(crate) async fn send(
     };
     // lettre's transport would resolve the name again, so the session uses a connection directly.
     let session = async {
-        let hello = ClientId::default();
+        let hello = hello();
         let mut connection =
             AsyncSmtpConnection::connect_tokio1(&addresses[..], Some(timeout), &hello, implicit_tls, None)
                 .await?;
@@ -47,6 +47,21 @@ pub(crate) async fn send(
     session
         .await
         .map_err(|error| failure(&server.host, &error, password.as_slice()))
+}
+
+/// Returns the host's name, with which a client must greet (RFC 5321, 4.1.4). Some relays refuse the library's
+/// default, `[127.0.0.1]`, which remains for a host without a usable name.
+fn hello() -> ClientId {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let name = name.trim();
+    let is_usable = !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    match is_usable {
+        true => ClientId::Domain(name.to_owned()),
+        false => ClientId::default(),
+    }
 }
 
 fn tls(server: &SmtpServer) -> Result<TlsParameters, Failure> {

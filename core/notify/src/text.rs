@@ -9,7 +9,7 @@ use crate::time::rfc3339;
 pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
     let sanitize = |c: char| match c {
         c if c.is_control() => ' ',
-        '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
         c => c,
     };
     let mut characters = text.trim_end().chars().map(sanitize);
@@ -18,6 +18,19 @@ pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
         line.push('…');
     }
     line
+}
+
+/// Puts a space of zero width after the first character of each `markup`. The text looks the same, but its receiver
+/// no longer interprets it.
+pub(crate) fn defuse(text: &str, markup: &str) -> String {
+    let mut defused = String::with_capacity(text.len());
+    for (at, character) in text.char_indices() {
+        defused.push(character);
+        if text[at..].starts_with(markup) {
+            defused.push('\u{200b}');
+        }
+    }
+    defused
 }
 
 /// Returns a summary such as `put app/database` or `5 changes`.

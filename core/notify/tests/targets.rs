@@ -207,6 +207,8 @@ fn an_email_goes_to_all_its_recipients() {
     assert!(mail.from.contains("cfgstore@example.com"), "{mail:?}");
     assert_eq!(mail.to, ["TO:<a@example.com>", "TO:<b@example.com>"]);
     assert_eq!(mail.auth, "");
+    let uname = std::process::Command::new("uname").arg("-n").output().unwrap();
+    assert_eq!(mail.hello, String::from_utf8(uname.stdout).unwrap().trim());
     for line in ["Message-ID: <ops.12.7@cfgstore>", "create app/x: 1"] {
         assert!(mail.data.contains(line), "{}", mail.data);
     }
