@@ -1,7 +1,7 @@
 //! The flags and environment variables for OpenTelemetry.
 //!
 //! The variables have the names of OpenTelemetry's specification. They are often set for a whole container, so
-//! they take effect only if a flag asks for an export.
+//! they take effect only if a flag asks for an export, and an unusable value is ignored with a warning.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,10 @@ use hyper::{HeaderMap, Uri};
 use super::values::Switch;
 use crate::otlp::{Collector, OtlpConfig, Protocol};
 use crate::start_error::StartError;
+
+const URL: &str = "must be http://host:port or https://host:port with an optional path; credentials belong in \
+                   $OTEL_EXPORTER_OTLP_HEADERS";
+const PAIRS: &str = "must be key=value,key=value with percent-encoded values";
 
 #[derive(Debug, Args)]
 pub(super) struct OtlpFlags {
@@ -53,7 +57,11 @@ pub(super) struct OtlpFlags {
 impl OtlpFlags {
     /// Returns the settings of the process that serves `data_dir`. `tags` become resource attributes.
     pub fn read(&self, data_dir: &Path, tags: &[(String, String)]) -> Result<OtlpConfig, StartError> {
-        self.read_in(&Environment(&|name| std::env::var(name).ok()), data_dir, tags)
+        let environment = Environment {
+            find: &|name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()),
+            warn: &|text| tracing::warn!("{text}"),
+        };
+        self.read_in(&environment, data_dir, tags)
     }
 
     fn read_in(
@@ -70,28 +78,21 @@ impl OtlpFlags {
         };
         let endpoint = match self.otlp_endpoint.as_deref() {
             None | Some("") => None,
-            Some("env") => environment.get("OTEL_EXPORTER_OTLP_ENDPOINT"),
-            Some(url) => Some(url.to_owned()),
+            Some("env") => environment.parsed("OTEL_EXPORTER_OTLP_ENDPOINT", URL, url),
+            Some(text) => Some(url(text).ok_or_else(|| invalid("--otlp-endpoint", URL))?),
         };
-        if let Some(endpoint) = endpoint {
-            let url = url(&endpoint).ok_or_else(|| {
-                invalid(
-                    "--otlp-endpoint",
-                    "must be http://host:port or https://host:port with an optional path; credentials belong in \
-                     $OTEL_EXPORTER_OTLP_HEADERS",
-                )
-            })?;
+        if let Some(url) = endpoint {
             let collector = Collector {
                 tls: (url.scheme_str() == Some("https"))
                     .then(|| environment.tls())
                     .transpose()?,
                 url,
-                protocol: environment.protocol()?,
-                headers: environment.headers()?,
-                resource: resource("cfgstore")?,
-                interval: environment.interval("OTEL_METRIC_EXPORT_INTERVAL", Duration::from_secs(60))?,
+                protocol: environment.protocol(),
+                headers: environment.headers(),
+                resource: resource("cfgstore"),
+                interval: environment.interval("OTEL_METRIC_EXPORT_INTERVAL", Duration::from_secs(60)),
             };
-            let interval = span_interval()?;
+            let interval = span_interval();
             config.metrics = environment
                 .exports("OTEL_METRICS_EXPORTER")
                 .then(|| collector.clone());
@@ -108,8 +109,8 @@ impl OtlpFlags {
                 protocol: Protocol::Grpc,
                 tls: None,
                 headers: HeaderMap::new(),
-                resource: resource("etcd")?,
-                interval: span_interval()?,
+                resource: resource("etcd"),
+                interval: span_interval(),
             });
         }
         Ok(config)
@@ -122,7 +123,7 @@ impl OtlpFlags {
         default_service: &str,
         data_dir: &Path,
         tags: &[(String, String)],
-    ) -> Result<BTreeMap<String, String>, StartError> {
+    ) -> BTreeMap<String, String> {
         let attribute = |key: &str, value: Option<&str>| {
             Some((
                 key.to_owned(),
@@ -136,7 +137,11 @@ impl OtlpFlags {
         resource.extend(attribute("service.name", Some(default_service)));
         resource.extend(attribute("service.version", Some(env!("CARGO_PKG_VERSION"))));
         resource.extend(attribute("service.instance.id", Some(&instance)));
-        resource.extend(environment.pairs("OTEL_RESOURCE_ATTRIBUTES")?);
+        resource.extend(
+            environment
+                .parsed("OTEL_RESOURCE_ATTRIBUTES", PAIRS, pairs)
+                .unwrap_or_default(),
+        );
         resource.extend(attribute(
             "service.name",
             environment.get("OTEL_SERVICE_NAME").as_deref(),
@@ -150,7 +155,7 @@ impl OtlpFlags {
             "service.instance.id",
             self.distributed_tracing_instance_id.as_deref(),
         ));
-        Ok(resource)
+        resource
     }
 }
 
@@ -171,68 +176,106 @@ fn url(text: &str) -> Option<Uri> {
     (is_plain && matches!(url.scheme_str()?, "http" | "https")).then_some(url)
 }
 
+fn pairs(list: &str) -> Option<Vec<(String, String)>> {
+    let pair = |text: &str| {
+        let (key, value) = text.split_once('=').filter(|(key, _)| !key.trim().is_empty())?;
+        let value = percent_encoding::percent_decode_str(value.trim())
+            .decode_utf8()
+            .ok()?;
+        Some((key.trim().to_owned(), value.into_owned()))
+    };
+    list.split_terminator(',').map(pair).collect()
+}
+
 /// Looks up environment variables.
-struct Environment<'a>(&'a dyn Fn(&str) -> Option<String>);
+struct Environment<'a> {
+    find: &'a dyn Fn(&str) -> Option<String>,
+    warn: &'a dyn Fn(String),
+}
 
 impl Environment<'_> {
     fn get(&self, name: &str) -> Option<String> {
-        self.0(name).filter(|value| !value.is_empty())
+        (self.find)(name).filter(|value| !value.is_empty())
+    }
+
+    /// Treats an unusable value as absent. The warning does not repeat the value, which may contain a secret.
+    fn parsed<T>(&self, name: &str, rule: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        let parsed = parse(self.get(name)?.trim());
+        if parsed.is_none() {
+            (self.warn)(format!("${name} is ignored: it {rule}"));
+        }
+        parsed
     }
 
     fn exports(&self, name: &str) -> bool {
-        self.get(name).as_deref() != Some("none")
-    }
-
-    fn pairs(&self, name: &'static str) -> Result<Vec<(String, String)>, StartError> {
-        let pair = |text: &str| {
-            let (key, value) = text.split_once('=').filter(|(key, _)| !key.trim().is_empty())?;
-            let value = percent_encoding::percent_decode_str(value.trim())
-                .decode_utf8()
-                .ok()?;
-            Some((key.trim().to_owned(), value.into_owned()))
+        let parse = |text: &str| match text.to_ascii_lowercase().as_str() {
+            "none" => Some(false),
+            list => list
+                .split(',')
+                .any(|exporter| exporter.trim() == "otlp")
+                .then_some(true),
         };
-        let list = self.get(name).unwrap_or_default();
-        let pairs: Option<_> = list.split_terminator(',').map(pair).collect();
-        pairs.ok_or_else(|| invalid(name, "must be key=value,key=value with percent-encoded values"))
+        self.parsed(name, "must be otlp or none", parse).unwrap_or(true)
     }
 
-    fn interval(&self, name: &'static str, default: Duration) -> Result<Duration, StartError> {
-        match self.get(name).map(|text| text.parse::<u32>()) {
-            None => Ok(default),
-            Some(Ok(ms @ 1..)) => Ok(Duration::from_millis(ms.into())),
-            Some(_) => Err(invalid(name, "must be a positive number of milliseconds")),
-        }
+    fn interval(&self, name: &str, default: Duration) -> Duration {
+        let parse = |text: &str| text.parse::<u32>().ok().filter(|&ms| ms > 0);
+        let ms = self.parsed(name, "must be a positive number of milliseconds", parse);
+        ms.map_or(default, |ms| Duration::from_millis(ms.into()))
     }
 
-    fn protocol(&self) -> Result<Protocol, StartError> {
-        let name = "OTEL_EXPORTER_OTLP_PROTOCOL";
-        match self.get(name).as_deref() {
-            None | Some("http/protobuf") => Ok(Protocol::Http),
-            Some("grpc") => Ok(Protocol::Grpc),
-            Some(_) => Err(invalid(name, "must be http/protobuf or grpc")),
-        }
+    fn protocol(&self) -> Protocol {
+        let parse = |text: &str| match text.to_ascii_lowercase().as_str() {
+            "http/protobuf" => Some(Protocol::Http),
+            "grpc" => Some(Protocol::Grpc),
+            _ => None,
+        };
+        self.parsed(
+            "OTEL_EXPORTER_OTLP_PROTOCOL",
+            "must be http/protobuf or grpc",
+            parse,
+        )
+        .unwrap_or(Protocol::Http)
     }
 
-    fn headers(&self) -> Result<HeaderMap, StartError> {
-        let name = "OTEL_EXPORTER_OTLP_HEADERS";
+    fn headers(&self) -> HeaderMap {
         let header = |(key, value): (String, String)| {
             let mut value = HeaderValue::try_from(value).ok()?;
             value.set_sensitive(true);
             Some((HeaderName::try_from(key).ok()?, value))
         };
-        let headers: Option<_> = self.pairs(name)?.into_iter().map(header).collect();
-        headers.ok_or_else(|| invalid(name, "contains a character that is not allowed in an HTTP header"))
+        let rule = format!("{PAIRS}, all of which are allowed in an HTTP header");
+        let parse = |text: &str| pairs(text)?.into_iter().map(header).collect();
+        self.parsed("OTEL_EXPORTER_OTLP_HEADERS", &rule, parse)
+            .unwrap_or_default()
     }
 
+    /// Tries the authorities and the client certificate in turn, so that a bad one does not discard the other.
     fn tls(&self) -> Result<Connector, StartError> {
         let file = |name| self.get(name).map(PathBuf::from);
-        let settings = ClientSettings {
+        let usable = |names: &str, settings: &ClientSettings| {
+            let ignore = |error: &_| (self.warn)(format!("{names} ignored: {error}"));
+            Connector::new(settings).inspect_err(ignore).ok()
+        };
+        let mut trusting = ClientSettings {
             ca_file: file("OTEL_EXPORTER_OTLP_CERTIFICATE"),
-            cert_file: file("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"),
-            key_file: file("OTEL_EXPORTER_OTLP_CLIENT_KEY"),
             ..ClientSettings::default()
         };
-        Connector::new(&settings).map_err(|error| invalid("--otlp-endpoint", &error.to_string()))
+        if trusting.ca_file.is_some() && usable("$OTEL_EXPORTER_OTLP_CERTIFICATE is", &trusting).is_none() {
+            trusting.ca_file = None;
+        }
+        let identified = ClientSettings {
+            cert_file: file("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"),
+            key_file: file("OTEL_EXPORTER_OTLP_CLIENT_KEY"),
+            ..trusting.clone()
+        };
+        let names = "$OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and $OTEL_EXPORTER_OTLP_CLIENT_KEY are";
+        if (identified.cert_file.is_some() || identified.key_file.is_some())
+            && let Some(connector) = usable(names, &identified)
+        {
+            return Ok(connector);
+        }
+        Connector::new(&trusting).map_err(|error| invalid("--otlp-endpoint", &error.to_string()))
     }
 }
 
@@ -243,10 +286,18 @@ mod tests {
     use super::*;
 
     fn read(argument: &str, variables: &[(&str, &str)]) -> Result<OtlpConfig, StartError> {
+        read_warning(argument, variables, &|text| panic!("{text}"))
+    }
+
+    fn read_warning(
+        argument: &str,
+        variables: &[(&str, &str)],
+        warn: &dyn Fn(String),
+    ) -> Result<OtlpConfig, StartError> {
         let flags = crate::Flags::parse_from(["cfgstored", argument]).otlp;
-        let find = |name: &str| Some(variables.iter().find(|pair| pair.0 == name)?.1.to_owned());
+        let find = &|name: &str| Some(variables.iter().find(|pair| pair.0 == name)?.1.to_owned());
         flags.read_in(
-            &Environment(&find),
+            &Environment { find, warn },
             Path::new("/data"),
             &[("env".into(), "prod".into())],
         )
@@ -291,16 +342,54 @@ mod tests {
                 "{error}"
             );
         }
-        for variable in [
-            ("OTEL_EXPORTER_OTLP_HEADERS", "secret"),
-            ("OTEL_EXPORTER_OTLP_HEADERS", "a=secret%0A"),
-            ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json"),
-            ("OTEL_BSP_SCHEDULE_DELAY", "0"),
+    }
+
+    #[test]
+    fn an_unusable_variable_causes_a_warning_and_the_default() {
+        let settings = |config: OtlpConfig| {
+            [config.metrics, config.traces].map(|collector| {
+                let Collector {
+                    protocol,
+                    headers,
+                    resource,
+                    interval,
+                    ..
+                } = collector?;
+                Some(format!("{protocol:?} {headers:?} {resource:?} {interval:?}"))
+            })
+        };
+        let https = "--otlp-endpoint=https://localhost";
+        for (argument, name, value) in [
+            (
+                "--otlp-endpoint=env",
+                "OTEL_EXPORTER_OTLP_ENDPOINT",
+                "secret:4318",
+            ),
+            (https, "OTEL_EXPORTER_OTLP_HEADERS", "secret"),
+            (https, "OTEL_EXPORTER_OTLP_HEADERS", "a=secret%0A"),
+            (https, "OTEL_EXPORTER_OTLP_PROTOCOL", "http/json"),
+            (https, "OTEL_EXPORTER_OTLP_CERTIFICATE", "/missing.pem"),
+            (https, "OTEL_EXPORTER_OTLP_CLIENT_KEY", "/missing.pem"),
+            (https, "OTEL_RESOURCE_ATTRIBUTES", "a=b,secret"),
+            (https, "OTEL_TRACES_EXPORTER", "zipkin"),
+            (https, "OTEL_METRIC_EXPORT_INTERVAL", "5s"),
+            ("--enable-distributed-tracing", "OTEL_BSP_SCHEDULE_DELAY", "0"),
         ] {
-            let error = read("--otlp-endpoint=http://a", &[variable])
-                .unwrap_err()
-                .to_string();
-            assert!(error.contains(variable.0) && !error.contains("secret"), "{error}");
+            let warnings = std::cell::RefCell::new(Vec::new());
+            let config = read_warning(argument, &[(name, value)], &|text| {
+                warnings.borrow_mut().push(text)
+            });
+            assert_eq!(
+                settings(config.unwrap()),
+                settings(read(argument, &[]).unwrap()),
+                "{name}"
+            );
+            let [warning] = &warnings.into_inner()[..] else {
+                panic!("{name} needs one warning")
+            };
+            assert!(warning.contains(name) && !warning.contains("secret"), "{warning}");
         }
+        let config = read(https, &[("OTEL_EXPORTER_OTLP_PROTOCOL", "GRPC")]).unwrap();
+        assert!(matches!(config.metrics.unwrap().protocol, Protocol::Grpc));
     }
 }
