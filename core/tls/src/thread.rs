@@ -72,27 +72,37 @@ impl HandshakeThread {
 /// handshake that waits for the network holds no turn.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    queues: Vec<Mutex<()>>,
+    queues: Vec<Queue>,
     hasher: RandomState,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// Admits one new handshake at a time to `turn`, so that those that have begun do not wait for all new ones.
+    /// Otherwise no handshake of a burst would finish before all had begun, and all could time out together.
+    entrance: Mutex<()>,
+    turn: Mutex<()>,
 }
 
 impl Turns {
     pub fn new() -> Turns {
         Turns {
-            queues: (0..QUEUES).map(|_| Mutex::new(())).collect(),
+            queues: (0..QUEUES).map(|_| Queue::default()).collect(),
             hasher: RandomState::new(),
         }
     }
 
-    fn queue(&self, address: Option<IpAddr>) -> &Mutex<()> {
+    fn queue(&self, address: Option<IpAddr>) -> &Queue {
         &self.queues[self.hasher.hash_one(address) as usize % QUEUES]
     }
 
     /// Runs `work`, and waits for the turn of `address` before each of its steps.
     pub async fn run<T>(&self, address: Option<IpAddr>, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
+        let queue = self.queue(address);
+        let mut entrance = Some(queue.entrance.lock().await);
         loop {
-            let mut turn = Some(self.queue(address).lock().await);
+            let mut turn = Some((queue.turn.lock().await, entrance.take()));
             // Other tasks of this address now join the queue instead of running one after the other.
             tokio::task::yield_now().await;
             let step = poll_fn(|cx| match turn.take() {
@@ -113,6 +123,22 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_handshake_that_has_begun_overtakes_the_new_ones_of_its_address() {
+        let (turns, begun) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
+        let start = |_| {
+            let (turns, begun) = (turns.clone(), begun.clone());
+            let two_steps = async move {
+                begun.fetch_add(1, Relaxed);
+                tokio::task::yield_now().await;
+                begun.load(Relaxed)
+            };
+            tokio::spawn(async move { turns.run(None, two_steps).await })
+        };
+        let mut burst: Vec<_> = (0..1_000).map(start).collect();
+        assert!(burst.remove(0).await.unwrap() < 10);
+    }
 
     #[tokio::test]
     async fn another_address_overtakes_a_flood() {
