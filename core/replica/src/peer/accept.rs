@@ -3,17 +3,18 @@
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_tls::{Alpn, ServerTls, Socket};
 use futures_util::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
@@ -26,6 +27,8 @@ const MAX_PENDING: usize = 64;
 const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a failed accept. An error such as a lack of file descriptors would recur immediately.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Minimum time between two warnings about dropped handshakes.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A listening TCP or Unix socket.
 pub(crate) trait Acceptor: Send + 'static {
@@ -87,10 +90,14 @@ pub(crate) fn arrivals<D: Acceptor + Sync>(
                         open::<D>(stream, from, tls.clone(), slots.clone()),
                         arrived.clone(),
                     );
+                    let dropped = pending.dropped.clone();
                     let task = tokio::spawn(async move {
-                        if let Ok(Ok(connection)) = timeout(PENDING_TIMEOUT, opening).await {
+                        match timeout(PENDING_TIMEOUT, opening).await {
                             // The receiver is gone if the member is stopping.
-                            let _ = arrived.send(Ok(connection)).await;
+                            Ok(Ok(connection)) => drop(arrived.send(Ok(connection)).await),
+                            // TLS logs its refusals.
+                            Ok(Err(_)) => {}
+                            Err(_) => dropped.record(from, "it did not finish in time"),
                         }
                     });
                     pending.add(from, task.abort_handle());
@@ -125,26 +132,51 @@ async fn open<D: Acceptor>(
     Ok(Connection { stream, _slot })
 }
 
-/// The tasks of the pending connections, oldest first.
+/// The number of dropped handshakes, and the time of the last warning. Clones share them.
+#[derive(Clone, Default)]
+struct Dropped(Arc<Mutex<(u64, Option<Instant>)>>);
+
+impl Dropped {
+    fn record(&self, from: Option<IpAddr>, reason: &str) {
+        let (total, logged) = &mut *self.0.lock().ignore_poison();
+        *total += 1;
+        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            let host = from.map_or_else(|| "unix".to_owned(), |from| from.to_string());
+            tracing::warn!(
+                host,
+                total = *total,
+                "dropped a handshake on the peer port: {reason}"
+            );
+        }
+    }
+}
+
 #[derive(Default)]
-struct Pending(Vec<(Option<IpAddr>, AbortHandle)>);
+struct Pending {
+    /// The tasks of the pending connections, oldest first.
+    tasks: Vec<(Option<IpAddr>, AbortHandle)>,
+    dropped: Dropped,
+}
 
 impl Pending {
     /// At the limit, closes the oldest connection of the address that has the most. A member can therefore
     /// connect however many handshakes another host leaves unfinished.
     fn add(&mut self, from: Option<IpAddr>, task: AbortHandle) {
-        self.0.retain(|(_, task)| !task.is_finished());
-        self.0.push((from, task));
+        self.tasks.retain(|(_, task)| !task.is_finished());
+        self.tasks.push((from, task));
         let of_same_address = |&at: &usize| {
-            self.0[at..]
+            self.tasks[at..]
                 .iter()
-                .filter(|(from, _)| *from == self.0[at].0)
+                .filter(|(from, _)| *from == self.tasks[at].0)
                 .count()
         };
-        if self.0.len() > MAX_PENDING
-            && let Some(oldest) = (0..self.0.len()).rev().max_by_key(of_same_address)
+        if self.tasks.len() > MAX_PENDING
+            && let Some(oldest) = (0..self.tasks.len()).rev().max_by_key(of_same_address)
         {
-            self.0.remove(oldest).1.abort();
+            let (from, task) = self.tasks.remove(oldest);
+            task.abort();
+            self.dropped.record(from, "too many are unfinished");
         }
     }
 }
@@ -208,7 +240,8 @@ mod tests {
         for from in [member; 5].into_iter().chain([stranger; 3 * MAX_PENDING]) {
             pending.add(from, tokio::spawn(std::future::pending::<()>()).abort_handle());
         }
-        assert_eq!(pending.0.len(), MAX_PENDING);
-        assert!(pending.0[..5].iter().all(|(from, _)| *from == member));
+        assert_eq!(pending.tasks.len(), MAX_PENDING);
+        assert_eq!(pending.dropped.0.lock().unwrap().0, 5 + 2 * MAX_PENDING as u64);
+        assert!(pending.tasks[..5].iter().all(|(from, _)| *from == member));
     }
 }

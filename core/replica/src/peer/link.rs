@@ -226,7 +226,9 @@ impl Peers {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(self.0.ping_interval)
             .keep_alive_timeout(ping_timeout)
-            .keep_alive_while_idle(true);
+            .keep_alive_while_idle(true)
+            // A late response to a call that timed out counts as an error, for the lifetime of the connection.
+            .http2_max_local_error_reset_streams(None);
         let channel = PeerChannel::new(
             platform::channel(&endpoint, self.0.tls.as_ref()),
             peer.counters.clone(),

@@ -46,6 +46,10 @@ use crate::snapshot::transfer::SnapshotService;
 use crate::space::LogSpace;
 use crate::stats::Counters;
 
+/// After a pause, a member finds the calls that have timed out meanwhile. More than this many end their connection,
+/// and with it the other calls. The library's default is 20.
+const MAX_CANCELLED_CALLS: usize = 1_024;
+
 /// The sockets of the peer server, each with its TLS settings.
 pub(crate) struct Listeners(Vec<(Listener, Option<ServerTls>)>);
 
@@ -123,6 +127,7 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
         .initial_stream_window_size(WINDOW_BYTES)
         // Each frame costs both members a system call, and the default is smaller than the entry of a busy cluster.
         .max_frame_size(WINDOW_BYTES / 4)
+        .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
         .add_service(InterceptedService::new(
             Counting::new(raft, counted.clone()),
             check.clone(),
