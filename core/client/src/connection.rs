@@ -40,10 +40,11 @@ pub(crate) struct Windows {
 }
 
 impl Windows {
-    /// Lets a large response arrive without waiting for window updates.
+    /// Lets a large response arrive without waiting for window updates. `h2` ends a connection when the bookkeeping
+    /// for its unread frames exceeds half of its window, which must not happen before a watch has filled its own.
     const OWN: Windows = Windows {
         stream: 4 << 20,
-        connection: 8 << 20,
+        connection: 128 << 20,
     };
     /// Keeps thousands of stalled streams from exhausting the connection's window.
     pub const FORWARDED: Windows = Windows {
@@ -81,10 +82,13 @@ impl fmt::Display for TransportError {
 
 impl std::error::Error for TransportError {}
 
-/// Returns whether the server refused the stream without processing it, for example at its connection limit.
+/// Returns whether the server refused the stream without processing it, for example at its connection limit or
+/// because it stops. `h2` reports a server's GOAWAY only to the streams after the last one that it has processed.
 fn was_refused(error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
-    cause.and_then(h2::Error::reason) == Some(h2::Reason::REFUSED_STREAM)
+    cause.is_some_and(|cause| {
+        cause.reason() == Some(h2::Reason::REFUSED_STREAM) || (cause.is_go_away() && cause.is_remote())
+    })
 }
 
 /// A socket with or without TLS. The trait object keeps HTTP/2 from being compiled for each.
@@ -140,6 +144,8 @@ impl Connection {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
+            // A late response to a cancelled call counts as an error, for the lifetime of the connection.
+            .max_local_error_reset_streams(None)
             .initial_stream_window_size(setup.windows.stream)
             .initial_connection_window_size(setup.windows.connection);
         if !endpoint.is_unix() {
@@ -351,7 +357,104 @@ pub(crate) fn jittered(backoff: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{UnixListener, UnixStream};
+
     use super::*;
+
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const RESET: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const GOAWAY: u8 = 7;
+
+    /// A server that is scripted frame by frame.
+    struct Server(UnixStream);
+
+    impl Server {
+        async fn connect() -> (Server, Connection) {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("s");
+            let listener = UnixListener::bind(&path).unwrap();
+            let mut setup = Setup::new(&Options::default(), false);
+            setup.is_private = false;
+            let connection = Connection::open(&Endpoint::Unix(path), &setup).await.unwrap();
+            let mut server = Server(listener.accept().await.unwrap().0);
+            server.0.read_exact(&mut [0; 24]).await.unwrap();
+            server.send(SETTINGS, 0, b"").await;
+            // The client's settings, and its acknowledgement.
+            server.receive(SETTINGS).await;
+            server.receive(SETTINGS).await;
+            (server, connection)
+        }
+
+        async fn send(&mut self, kind: u8, stream: u32, payload: &[u8]) {
+            let flags = if kind == HEADERS { 4 } else { 0 };
+            let head = [0, 0, payload.len() as u8, kind, flags];
+            let frame = [&head[..], &stream.to_be_bytes(), payload].concat();
+            self.0.write_all(&frame).await.unwrap();
+        }
+
+        async fn respond(&mut self, stream: u32) {
+            self.send(HEADERS, stream, b"\x88").await;
+        }
+
+        /// Returns the stream of the next frame of this kind.
+        async fn receive(&mut self, kind: u8) -> u32 {
+            loop {
+                let mut head = [0; 9];
+                self.0.read_exact(&mut head).await.unwrap();
+                self.0.read_exact(&mut vec![0; head[2].into()]).await.unwrap();
+                if head[3] == kind {
+                    return u32::from_be_bytes(head[5..].try_into().unwrap());
+                }
+            }
+        }
+    }
+
+    fn call(connection: &mut Connection) -> <Connection as Service<Request<Body>>>::Future {
+        connection.call(Request::post("http://localhost/").body(Body::empty()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_call_that_crosses_the_closing_of_its_connection_was_not_processed() {
+        for has_arrived in [true, false] {
+            let (mut server, mut connection) = Server::connect().await;
+            let processed = call(&mut connection);
+            let last = server.receive(HEADERS).await;
+            let crossing = call(&mut connection);
+            if has_arrived {
+                server.receive(HEADERS).await;
+            }
+            server
+                .send(GOAWAY, 0, &[last.to_be_bytes(), [0; 4]].concat())
+                .await;
+            drop(server);
+            assert!(!crossing.await.unwrap_err().sent, "{has_arrived}");
+            assert!(processed.await.unwrap_err().sent);
+        }
+    }
+
+    #[tokio::test]
+    async fn late_responses_and_unread_events_do_not_end_the_connection() {
+        let (mut server, mut connection) = Server::connect().await;
+        for _ in 0..2_000 {
+            let cancelled = call(&mut connection);
+            let stream = server.receive(HEADERS).await;
+            drop(cancelled);
+            while server.receive(RESET).await != stream {}
+            server.respond(stream).await;
+        }
+        let (watch, other) = (call(&mut connection), call(&mut connection));
+        let streams = [server.receive(HEADERS).await, server.receive(HEADERS).await];
+        server.respond(streams[0]).await;
+        let _unread = watch.await.unwrap();
+        for _ in 0..Windows::OWN.stream / 64 {
+            server.send(DATA, streams[0], &[0; 64]).await;
+        }
+        server.respond(streams[1]).await;
+        other.await.unwrap();
+    }
 
     #[test]
     fn the_client_name_is_sanitized_for_the_header() {

@@ -161,9 +161,20 @@ impl AsyncRead for Socket {
     }
 }
 
+/// Discards what is written after the server has closed the connection. The next read fails as well, but it first
+/// delivers the server's last bytes: the reason for a TLS refusal, or the last call that it has processed.
+fn unless_closed(written: io::Result<usize>, bytes: usize) -> io::Result<usize> {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset};
+    match written {
+        Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Ok(bytes),
+        written => written,
+    }
+}
+
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         on_stream!(self, stream => stream.poll_write(cx, buf))
+            .map(|written| unless_closed(written, buf.len()))
     }
 
     fn poll_write_vectored(
@@ -172,6 +183,7 @@ impl AsyncWrite for Socket {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         on_stream!(self, stream => stream.poll_write_vectored(cx, bufs))
+            .map(|written| unless_closed(written, bufs.iter().map(|buf| buf.len()).sum()))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -109,12 +109,7 @@ impl AsyncRead for Records {
 
 impl AsyncWrite for Records {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        use io::ErrorKind::{BrokenPipe, ConnectionReset};
-        Poll::Ready(match ready!(Pin::new(&mut self.0).poll_write(cx, buf)) {
-            // The next read fails as well, but it first delivers the alert in which the server gave its reason.
-            Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Ok(buf.len()),
-            result => result,
-        })
+        Pin::new(&mut self.0).poll_write(cx, buf)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
