@@ -1,4 +1,4 @@
-//! Limits the time until the response to a call starts.
+//! Limits the time until the response to a call starts, and the duration of a stream.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -6,19 +6,22 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, HeaderName, Response};
 
 use super::Responding;
 use crate::errors;
+use crate::net::interruptible::Interruptible;
 
 /// Time limit for calls that are not long-running, including receiving the request. The processing steps have
 /// shorter timeouts, so this one mainly catches incomplete requests.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+pub(crate) static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+/// The message of etcd.
+const EXCEEDED: &str = "context deadline exceeded";
 /// The protocol allows this many digits in a timeout.
 const MAX_DIGITS: usize = 8;
 
@@ -26,6 +29,8 @@ const MAX_DIGITS: usize = 8;
 #[derive(Clone, Copy)]
 pub(super) enum Deadline {
     Client(Duration),
+    /// The client's limit for a long-running call, which also ends a response that has started.
+    Stream(Instant),
     Server,
     Never,
 }
@@ -37,7 +42,8 @@ impl Deadline {
             .get(&GRPC_TIMEOUT)
             .and_then(|value| parse(value.to_str().ok()?))
         {
-            Some(timeout) if is_long_running || timeout < CALL_TIMEOUT => Deadline::Client(timeout),
+            Some(timeout) if is_long_running => Deadline::Stream(Instant::now() + timeout),
+            Some(timeout) if timeout < CALL_TIMEOUT => Deadline::Client(timeout),
             None if is_long_running => Deadline::Never,
             _ => Deadline::Server,
         }
@@ -46,18 +52,28 @@ impl Deadline {
     /// Waits for a response until the deadline. A timer is started only if the call has to wait.
     pub async fn limit(self, mut responding: Responding<'_>) -> Response<Body> {
         let mut expired = pin!(self.expired());
-        poll_fn(|cx| match responding.poll_unpin(cx) {
+        let response = poll_fn(|cx| match responding.poll_unpin(cx) {
             Poll::Ready(result) => Poll::Ready(result.unwrap_or_else(Status::into_http)),
             Poll::Pending => expired.poll_unpin(cx).map(Status::into_http),
         })
-        .await
+        .await;
+        match self {
+            Deadline::Stream(_) => {
+                response.map(|body| Body::new(Interruptible::new(body, Some(self.expired().boxed()))))
+            }
+            Deadline::Client(_) | Deadline::Server | Deadline::Never => response,
+        }
     }
 
     async fn expired(self) -> Status {
         match self {
             Deadline::Client(timeout) => {
                 sleep(timeout).await;
-                Status::cancelled("Timeout expired")
+                Status::deadline_exceeded(EXCEEDED)
+            }
+            Deadline::Stream(end) => {
+                sleep_until(end).await;
+                Status::deadline_exceeded(EXCEEDED)
             }
             Deadline::Server => {
                 sleep(CALL_TIMEOUT).await;
@@ -88,19 +104,19 @@ fn parse(timeout: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, timeout};
-    use tonic::Code::{Cancelled, Unavailable};
+    use tokio::time::timeout;
+    use tonic::Code::{DeadlineExceeded, Unavailable};
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn the_earlier_valid_limit_applies() {
         for (value, is_long_running, expected) in [
-            ("3000000u", false, Some((3, Cancelled))),
-            ("4000m", false, Some((4, Cancelled))),
-            ("1M", false, Some((60, Cancelled))),
+            ("3000000u", false, Some((3, DeadlineExceeded))),
+            ("4000m", false, Some((4, DeadlineExceeded))),
+            ("1M", false, Some((60, DeadlineExceeded))),
             ("1H", false, Some((120, Unavailable))),
-            ("1H", true, Some((3_600, Cancelled))),
+            ("1H", true, Some((3_600, DeadlineExceeded))),
             ("", false, Some((120, Unavailable))),
             ("99999999H", true, None),
             ("100000000n", true, None),

@@ -2,9 +2,10 @@
 //!
 //! The [`Server`] counts and traces each call and applies its [`deadline`]. Its [`Backend`] reads the messages of
 //! the [`request`] and builds the [`response`]. Only decoding and encoding depend on a message's type, so the rest
-//! is compiled once for all methods. Compression is not supported.
+//! is compiled once for all methods. Requests may be compressed with [`gzip`].
 
 mod deadline;
+mod gzip;
 pub(crate) mod request;
 pub(crate) mod response;
 
@@ -22,8 +23,8 @@ use crate::metrics::Calls;
 use crate::net::caller::Peer;
 use crate::rpc::RPCS;
 use crate::trace::Tracer;
-pub(crate) use deadline::CALL_TIMEOUT;
 use deadline::Deadline;
+pub(crate) use deadline::{CALL_TIMEOUT, GRPC_TIMEOUT};
 pub(crate) use request::{Request, Streaming};
 
 /// Completes when a call has failed or its response can start.

@@ -15,11 +15,14 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
+use super::gzip;
 use crate::auth::Call;
 use crate::net::caller::Peer;
 use crate::net::framing::HEAD_BYTES;
 
 static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+/// The flag in the prefix of a compressed message.
+const COMPRESSED: u8 = 1;
 
 /// The messages of one direction of a call.
 pub(crate) type Streaming<T> = BoxStream<'static, Result<T, Status>>;
@@ -56,6 +59,7 @@ pub(crate) fn decode_each<M: Message + Default + 'static>(messages: Streaming<By
 pub(crate) struct Reader<B> {
     body: B,
     max_message_bytes: usize,
+    accepts_gzip: bool,
     /// Received bytes that are not part of `head` or `message` yet.
     chunk: Bytes,
     head: [u8; HEAD_BYTES],
@@ -64,18 +68,21 @@ pub(crate) struct Reader<B> {
 }
 
 impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Reader<B> {
-    /// Fails if the headers announce compressed messages.
+    /// Fails if the headers announce another compression than gzip. The limit also applies to an inflated message.
     pub fn new(headers: &HeaderMap, body: B, max_message_bytes: usize) -> Result<Reader<B>, Status> {
-        if let Some(encoding) = headers.get(&GRPC_ENCODING).filter(|name| *name != "identity") {
-            let text = format!("cfgstore: the encoding {encoding:?} is not supported; turn off compression");
+        let encoding = headers.get(&GRPC_ENCODING).filter(|name| *name != "identity");
+        if let Some(encoding) = encoding.filter(|name| *name != "gzip") {
+            let text =
+                format!("cfgstore: the encoding {encoding:?} is not supported; use gzip or no compression");
             let mut status = Status::unimplemented(text);
-            let supported = MetadataValue::from_static("identity");
+            let supported = MetadataValue::from_static("gzip,identity");
             status.metadata_mut().insert("grpc-accept-encoding", supported);
             return Err(status);
         }
         Ok(Reader {
             body,
             max_message_bytes,
+            accepts_gzip: encoding.is_some(),
             chunk: Bytes::new(),
             head: [0; HEAD_BYTES],
             head_bytes: 0,
@@ -85,10 +92,11 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
 
     /// Reads a request that consists of one message, up to its end.
     pub async fn single(&mut self) -> Result<Bytes, Status> {
-        if let Some(message) = poll_fn(|cx| self.poll_message(cx)).await?
+        if let Some(mut message) = poll_fn(|cx| self.poll_message(cx)).await?
             && poll_fn(|cx| self.poll_message(cx)).await?.is_none()
         {
-            return Ok(message);
+            // The caller charges the inflated size to a budget, so there must be no wait after this one.
+            return poll_fn(move |cx| self.poll_inflate(cx, &mut message)).await;
         }
         Err(Status::internal(
             "cfgstore: the request must have exactly one message",
@@ -97,12 +105,12 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
 
     /// Returns all messages. A cancellation by the client ends them without an error.
     pub fn into_stream(self) -> Streaming<Bytes> {
-        let mut open = Some(self);
+        let (mut open, mut arrived) = (Some(self), None);
         Box::pin(stream::poll_fn(move |cx| {
             let Some(reader) = &mut open else {
                 return Poll::Ready(None);
             };
-            let last = match ready!(reader.poll_message(cx)) {
+            let last = match ready!(reader.poll_inflated(cx, &mut arrived)) {
                 Ok(Some(message)) => return Poll::Ready(Some(Ok(message))),
                 Err(status) if status.code() != Code::Cancelled => Some(Err(status)),
                 Ok(None) | Err(_) => None,
@@ -110,6 +118,31 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
             open = None;
             Poll::Ready(last)
         }))
+    }
+
+    /// Returns the next message. `arrived` keeps it while it waits to be inflated.
+    fn poll_inflated(
+        &mut self,
+        cx: &mut Context<'_>,
+        arrived: &mut Option<Bytes>,
+    ) -> Poll<Result<Option<Bytes>, Status>> {
+        if arrived.is_none() {
+            *arrived = ready!(self.poll_message(cx))?;
+        }
+        let Some(message) = arrived else {
+            return Poll::Ready(Ok(None));
+        };
+        let inflated = ready!(self.poll_inflate(cx, message));
+        *arrived = None;
+        Poll::Ready(inflated.map(Some))
+    }
+
+    /// Takes the message that was read last, and inflates it if its prefix says so.
+    fn poll_inflate(&self, cx: &mut Context<'_>, message: &mut Bytes) -> Poll<Result<Bytes, Status>> {
+        match self.head {
+            [COMPRESSED, ..] => gzip::poll_inflate(cx, message, self.max_message_bytes),
+            _ => Poll::Ready(Ok(std::mem::take(message))),
+        }
     }
 
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
@@ -143,7 +176,8 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
         if self.head_bytes < HEAD_BYTES {
             return Ok(None);
         }
-        let missing = message_bytes(self.head, self.max_message_bytes)? - self.message.len();
+        let missing =
+            message_bytes(self.head, self.max_message_bytes, self.accepts_gzip)? - self.message.len();
         let count = missing.min(self.chunk.len());
         if count > self.message.spare_capacity_mut().len() {
             // The buffer grows with the received bytes, because only those are charged to a budget.
@@ -161,11 +195,15 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
 }
 
 /// Checks the prefix of a message and returns the length in it.
-fn message_bytes([flag, length @ ..]: [u8; HEAD_BYTES], limit: usize) -> Result<usize, Status> {
+fn message_bytes(
+    [flag, length @ ..]: [u8; HEAD_BYTES],
+    limit: usize,
+    accepts_gzip: bool,
+) -> Result<usize, Status> {
     let length = u32::from_be_bytes(length) as usize;
-    if flag != 0 {
+    if flag != 0 && !(flag == COMPRESSED && accepts_gzip) {
         return Err(Status::internal(format!(
-            "cfgstore: a message has the compression flag {flag}, but the request names no encoding"
+            "cfgstore: a message has the compression flag {flag}, which does not match the request's encoding"
         )));
     }
     if length > limit {
@@ -179,6 +217,10 @@ fn message_bytes([flag, length @ ..]: [u8; HEAD_BYTES], limit: usize) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
+    use flate2::Compression;
+    use flate2::read::GzEncoder;
     use http_body::Frame;
     use http_body_util::StreamBody;
 
@@ -225,8 +267,45 @@ mod tests {
             assert!(status.message().contains(text), "{status}");
             assert!(reader.message.capacity() <= body.len());
         }
-        let headers = HeaderMap::from_iter([(GRPC_ENCODING.clone(), "gzip".parse().unwrap())]);
+        let headers = HeaderMap::from_iter([(GRPC_ENCODING.clone(), "zstd".parse().unwrap())]);
         let refusal = Reader::new(&headers, tonic::body::Body::empty(), LIMIT).err();
         assert_eq!(refusal.unwrap().code(), Code::Unimplemented);
+    }
+
+    #[tokio::test]
+    async fn compressed_messages_are_inflated_up_to_the_limit() {
+        let compressed = |length: usize| {
+            let mut message = Vec::new();
+            let mut encoder = GzEncoder::new(std::io::repeat(7).take(length as u64), Compression::best());
+            encoder.read_to_end(&mut message).unwrap();
+            [&[COMPRESSED][..], &(message.len() as u32).to_be_bytes(), &message].concat()
+        };
+        let gzip = |body: &[u8]| Reader {
+            accepts_gzip: true,
+            ..reader(body, 7)
+        };
+        assert_eq!(gzip(&compressed(LIMIT)).single().await.unwrap(), [7; LIMIT][..]);
+        let damaged = gzip(b"\x01\0\0\0\x01a").single().await.unwrap_err();
+        assert!(damaged.message().contains("not valid gzip"), "{damaged}");
+
+        let mixed = [
+            compressed(2),
+            b"\0\0\0\0\x01a".to_vec(),
+            compressed(LIMIT + 1),
+            compressed(1),
+        ];
+        let read = gzip(&mixed.concat()).into_stream();
+        let read: Vec<_> = read
+            .map(|message| message.map_err(|status| status.code()))
+            .collect()
+            .await;
+        assert_eq!(
+            read,
+            [
+                Ok(vec![7, 7].into()),
+                Ok("a".into()),
+                Err(Code::ResourceExhausted)
+            ]
+        );
     }
 }

@@ -88,6 +88,10 @@ impl Gate {
                         .map_err(|_| errors::call_timed_out(CALL_TIMEOUT))??,
                     false => reader.single().await?,
                 };
+                // The message is larger than the received bytes if it was compressed.
+                if message.len() > share.held() {
+                    share.hold(message.len())?;
+                }
                 serve(&self.services, message, call.clone(), peer.clone())
             }
             Method::RequestStream(serve) => {

@@ -169,3 +169,23 @@ async fn leases_are_kept_alive_as_long_as_the_requests_last() {
         .json();
     assert_eq!(left["grantedTTL"], "60");
 }
+
+#[tokio::test]
+async fn a_timeout_header_ends_a_waiting_call_and_a_stream() {
+    let server = TestServer::start().await;
+    let mut http = HttpClient::connect(&server).await;
+    let limited = |path| hyper::Request::post(path).header("Grpc-Timeout", "200m");
+    let lock = |lease| json!({"name": "bA==", "lease": lease}).to_string();
+    let holder = http.post("/v3/lock/lock", &lock(server.grant(600).await)).await;
+    assert_eq!(holder.status, 200);
+    let waiter = http
+        .request(limited("/v3/lock/lock"), &lock(server.grant(600).await))
+        .await;
+    assert_eq!((waiter.status, &waiter.json()["code"]), (504, &json!(4)));
+
+    let watch = http
+        .request(limited("/v3/watch"), r#"{"create_request":{"key":"aw=="}}"#)
+        .await;
+    let last: Value = serde_json::from_str(watch.body.lines().last().unwrap()).unwrap();
+    assert_eq!(last["error"]["code"], 4, "{watch:?}");
+}

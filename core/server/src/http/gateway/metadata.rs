@@ -5,6 +5,7 @@ use tonic::codegen::http::{HeaderMap, HeaderName, header};
 use tonic::metadata::MetadataMap;
 
 use crate::auth::{LOCAL_USER, ROLES};
+use crate::grpc::GRPC_TIMEOUT;
 use crate::net::caller::{CLIENT_NAME, COMMENT};
 
 /// Headers with this prefix become metadata, with the prefix removed.
@@ -20,7 +21,7 @@ pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
             metadata.append(name, value.clone());
         }
     }
-    for name in [CLIENT_NAME, COMMENT] {
+    for name in [CLIENT_NAME, COMMENT, GRPC_TIMEOUT.clone()] {
         if let Some(value) = headers.get(&name) {
             metadata.insert(name, value.clone());
         }
