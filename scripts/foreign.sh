@@ -12,7 +12,7 @@ go=$root/scripts/go.sh
 # These programs take far longer to compile than to run, so they get neither optimisation nor debug information.
 export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"
 (cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)
-(cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./kubernetes ./restricted)
+(cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./crowd ./kubernetes ./restricted)
 (cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)
 
 # fresh FOLDER FILE…: succeeds if the folder was built from the current content of these files

@@ -26,7 +26,7 @@ pub fn until_closed(mut stream: TcpStream) -> String {
 }
 
 #[test]
-fn unfinished_handshakes_are_closed() {
+fn unfinished_handshakes_are_closed_counted_and_logged() {
     let flags = ["--handshake-timeout=1s", "--header-timeout=1h"];
     let cluster = Cluster::with_tls(
         1,
@@ -35,9 +35,15 @@ fn unfinished_handshakes_are_closed() {
         ClientCertificates::Ignored,
         &flags,
     );
-    for stream in [b"", HALF_A_HANDSHAKE].map(|bytes| send(cluster.member(0).client_url(), bytes)) {
+    let starts = [b"", HALF_A_HANDSHAKE].repeat(10).into_iter();
+    for stream in Vec::from_iter(starts.map(|bytes| send(cluster.member(0).client_url(), bytes))) {
         until_closed(stream);
     }
+    let dropped = "cfgstore_connections_dropped_total";
+    wait_until("the count", || cluster.metric(0, dropped) >= 20.0);
+    let log = cluster.member(0).log();
+    let warnings = log.matches("did not finish in time").count();
+    assert!((1..10).contains(&warnings), "{log}");
 }
 
 #[test]

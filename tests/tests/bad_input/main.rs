@@ -1,6 +1,7 @@
 //! Invalid input causes a clear, typed error and no data loss. These tests cover the errors that users see in
 //! PHP and when cfgstored starts. The modules cover bad input from the network.
 
+mod frames;
 mod limits;
 mod tls;
 

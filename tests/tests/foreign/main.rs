@@ -4,6 +4,7 @@
 //! `scripts/foreign.sh` fetches and builds them into `target/foreign` (another directory:
 //! `CFGSTORE_FOREIGN_DIR`).
 
+mod crowd;
 mod security;
 
 use cfgstore_tests::{Cluster, Kind, Process, foreign, succeed};

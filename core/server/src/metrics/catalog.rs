@@ -27,6 +27,8 @@ catalog! {
         "Always 1. The role is member, agent or embedded.";
     EXPORT_DROPPED: Counter<Number> "export.dropped" [to]
         "Number of datagrams (to dogstatsd) or of metrics and spans (to otlp) that could not be sent.";
+    CONNECTIONS_DROPPED: Counter<Number> "connections.dropped" [reason]
+        "Number of client connections that were not served. The reason is timeout, tls, address_limit or connection_limit.";
     HOOK_RUNS: Counter<Number> "hook.runs" [hook, result]
         "Number of runs of --on-change commands, by key prefix. The result is success or failure.";
     AUDIT_EVENTS: Counter<Number> "audit.events" [event] "Number of logins, refusals and administrative calls.";

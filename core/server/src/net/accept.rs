@@ -4,24 +4,28 @@
 //! HTTP/1 connections to a separate server. Sharing the port therefore adds no cost to gRPC calls.
 
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_tls::{Alpn, ServerTls};
+use futures_util::FutureExt;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 
 use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
+use crate::net::LINGER;
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
+use crate::net::dropped::{Cause, Dropped};
 use crate::net::endpoint::Endpoint;
 use crate::net::http2;
 use crate::net::listen::Acceptor;
@@ -47,6 +51,7 @@ pub(super) struct ListenerServices {
     /// Limits the number of open connections.
     pub slots: Arc<ConnectionSlots>,
     pub addresses: Arc<AddressLimits>,
+    pub dropped: Arc<Dropped>,
     /// `None` if the socket does not serve TLS.
     pub tls: Option<ServerTls>,
     pub serves_plain_text: bool,
@@ -68,6 +73,7 @@ impl ListenerServices {
             http1: Some(HttpService::for_monitoring(role.clone())),
             slots: slots.clone(),
             addresses: addresses.clone(),
+            dropped: Arc::default(),
             tls: None,
             serves_plain_text: true,
             is_loopback: false,
@@ -84,29 +90,40 @@ pub(super) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     loop {
         tokio::select! {
             () = &mut stopped => break,
-            connection = acceptor.accept(&services.slots) => {
-                if let Some(connection) = connection.admit(&services.addresses, services.is_loopback) {
-                    open.spawn(dispatch(connection, services.clone()));
-                }
-            }
+            connection = acceptor.accept(&services.slots) => admit(connection, &services, &mut open),
             Some(_) = open.join_next(), if !open.is_empty() => {}
         }
     }
+    // Closing the socket resets the connections in its queue, whose clients could not tell whether a write was applied.
+    while let Some(connection) = acceptor.accept(&services.slots).now_or_never() {
+        admit(connection, &services, &mut open);
+    }
     drop((acceptor, services));
     while open.join_next().await.is_some() {}
+}
+
+fn admit(connection: Connection, services: &ListenerServices, open: &mut JoinSet<()>) {
+    let from = connection.ip();
+    match connection.admit(&services.addresses, services.is_loopback) {
+        Some(connection) => drop(open.spawn(dispatch(connection, services.clone()))),
+        None => services.dropped.record(Cause::AddressLimit, from),
+    }
 }
 
 async fn dispatch(mut connection: Connection, services: ListenerServices) {
     if let Some(rules) = &services.rules {
         connection = connection.identified(rules.clone()).await;
     }
-    let slot = connection.slot().clone();
+    let (slot, from) = (connection.slot().clone(), connection.ip());
     let head_timeout = slot.limit_time(services.role.config().header_timeout);
     let handshake_timeout = slot.limit_time(services.role.config().handshake_timeout);
     let detected = async {
-        let (mut connection, protocol) = open(connection, &services, handshake_timeout, head_timeout).await?;
+        let opened = open(connection, &services, handshake_timeout, head_timeout).await;
+        let opened = opened.inspect_err(|&cause| services.dropped.record(cause, from));
+        let (mut connection, protocol) = opened.ok()??;
         // Over HTTP/1, the path of each request determines whether it needs a client slot.
         if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
+            services.dropped.record(Cause::ConnectionLimit, from);
             refuse_http2(&mut connection).await;
             return None;
         }
@@ -114,7 +131,7 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     };
     let detected = tokio::select! {
         detected = detected => detected,
-        () = services.role.stop().stopped() => return,
+        () = services.role.stop().stopped().then(|()| sleep(LINGER)) => return,
     };
     let Some((connection, protocol)) = detected else {
         return;
@@ -130,7 +147,14 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
             }
         }
         (Protocol::Http1, _, Some(service)) => {
-            serve_http1(connection, service, head_timeout, &services.role).await;
+            serve_http1(
+                connection,
+                service,
+                head_timeout,
+                &services.role,
+                &services.dropped,
+            )
+            .await;
         }
         (Protocol::Http2, None, _) | (Protocol::Http1, _, None) => {
             tracing::debug!(?protocol, "this socket does not serve the client's protocol");
@@ -138,13 +162,14 @@ async fn dispatch(mut connection: Connection, services: ListenerServices) {
     }
 }
 
-/// Starts TLS if necessary, and detects the protocol. Returns `None` after a timeout, an error or a disconnect.
+/// Starts TLS if necessary, and detects the protocol. Returns `None` if the client leaves without a request, as a
+/// load balancer does that checks the port.
 async fn open(
     mut connection: Connection,
     services: &ListenerServices,
     handshake_timeout: Duration,
     head_timeout: Duration,
-) -> Option<(Connection, Protocol)> {
+) -> Result<Option<(Connection, Protocol)>, Cause> {
     let config = services.role.config();
     connection.limit_header_time(config.header_timeout);
     if let Some(tls) = &services.tls {
@@ -154,20 +179,37 @@ async fn open(
             Alpn::Http1
         };
         let handshake = async move {
-            connection.protocol().await.ok()??;
+            if detect(&mut connection).await?.is_none() {
+                return Ok(None);
+            }
             if connection.requests_tls() || !services.serves_plain_text {
                 connection = connection
                     .start_tls(tls, alpn, config.client_tls.cert_auth)
                     .await
-                    .ok()?;
+                    .map_err(|_| Cause::Tls)?;
                 connection.limit_header_time(config.header_timeout);
             }
-            Some(connection)
+            Ok(Some(connection))
         };
-        connection = timeout(handshake_timeout, handshake).await.ok()??;
+        match timeout(handshake_timeout, handshake)
+            .await
+            .map_err(|_| Cause::Timeout)??
+        {
+            Some(secured) => connection = secured,
+            None => return Ok(None),
+        }
     }
-    let protocol = timeout(head_timeout, connection.protocol()).await.ok()?.ok()??;
-    Some((connection, protocol))
+    let protocol = timeout(head_timeout, detect(&mut connection))
+        .await
+        .map_err(|_| Cause::Timeout)??;
+    Ok(protocol.map(|protocol| (connection, protocol)))
+}
+
+async fn detect(connection: &mut Connection) -> Result<Option<Protocol>, Cause> {
+    match connection.protocol().await {
+        Err(error) if error.kind() == ErrorKind::TimedOut => Err(Cause::Timeout),
+        detected => Ok(detected.ok().flatten()),
+    }
 }
 
 /// Notifies the client that none of its calls was processed, so it can safely retry them, including writes.
@@ -176,10 +218,16 @@ async fn refuse_http2(connection: &mut Connection) {
     let _ = timeout(REFUSAL_TIMEOUT, connection.close_with(REFUSAL)).await;
 }
 
-async fn serve_http1(connection: Connection, service: HttpService, head_timeout: Duration, role: &Role) {
+async fn serve_http1(
+    connection: Connection,
+    service: HttpService,
+    head_timeout: Duration,
+    role: &Role,
+    dropped: &Dropped,
+) {
     let connection = connection.with_write_timeout(role.config().unread_response_timeout);
     let (slot, server) = (connection.slot().clone(), role.clone());
-    let peer = connection.peer();
+    let (peer, from) = (connection.peer(), connection.ip());
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
         let (service, slot, server) = (service.clone(), slot.clone(), server.clone());
@@ -192,6 +240,7 @@ async fn serve_http1(connection: Connection, service: HttpService, head_timeout:
                     () = server.stop().stopped() => false,
                 };
                 if !has_slot {
+                    dropped.record(Cause::ConnectionLimit, from);
                     return Ok(http::too_many_connections());
                 }
             }

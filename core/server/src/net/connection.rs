@@ -19,7 +19,7 @@ use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
 use crate::net::header_timeout::HeaderTimeout;
-use crate::net::http2::LastRead;
+use crate::net::http2::{LastRead, Pace};
 use crate::net::local_stream::LocalStream;
 use crate::net::outgoing::Outgoing;
 use crate::net::per_address::{AddressLimits, Admitted};
@@ -43,6 +43,8 @@ pub(crate) struct Connection {
     traffic: Option<Arc<Traffic>>,
     /// Set by [`Connection::track_reads`].
     last_read: Option<LastRead>,
+    /// Set by [`Connection::pace_reads`].
+    pace: Option<Pace>,
     peer: Peer,
     /// The local process at the other end and its id, until it is identified.
     process: Option<(Process, i32)>,
@@ -110,6 +112,7 @@ impl Connection {
             outgoing: None,
             traffic: None,
             last_read: None,
+            pace: None,
             write_timeout: None,
             peer: Peer {
                 address,
@@ -219,6 +222,11 @@ impl Connection {
         self.last_read.insert(LastRead::now()).clone()
     }
 
+    /// Starts to limit how much is read in each round of HTTP/2.
+    pub fn pace_reads(&mut self) -> Pace {
+        self.pace.insert(Pace::default()).clone()
+    }
+
     /// Returns the state that the calls on this connection share.
     pub fn peer(&self) -> Peer {
         self.peer.clone()
@@ -308,7 +316,13 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = buf.filled().len();
+        if let Some(pace) = &this.pace {
+            ready!(pace.poll_may_read(cx));
+        }
         ready!(this.poll_read_filtered(cx, buf))?;
+        if let Some(pace) = &this.pace {
+            pace.count(buf.filled().len() - before);
+        }
         if let Some(last_read) = &this.last_read {
             last_read.update();
         }

@@ -6,7 +6,8 @@
 //!    whose number depends on the limit on [`open_files`].
 //! 2. [`accept`] applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1
 //!    or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a header that some gRPC
-//!    clients get wrong, and [`header_timeout`] ends connections that stall.
+//!    clients get wrong, and [`header_timeout`] ends connections that stall. [`dropped`] reports those that
+//!    are not served.
 //! 3. [`routes`] decides which services are available on which socket. [`http2`] runs the streams of a
 //!    connection, and the [`endpoint`] admits each of them.
 //! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
@@ -19,6 +20,7 @@ mod authority;
 pub(crate) mod budget;
 pub(crate) mod caller;
 pub(crate) mod connection;
+mod dropped;
 mod endpoint;
 pub(crate) mod framing;
 mod header_timeout;
@@ -42,6 +44,9 @@ use std::time::Duration;
 
 /// Unread responses below this size are bounded only by the limits on streams. Others also have a time limit.
 pub(crate) const SMALL_DATA_BYTES: usize = 16 << 10;
+
+/// When the server stops, a connection without a call stays open for this long, for a request that is under way.
+const LINGER: Duration = Duration::from_millis(200);
 
 /// Returns the time in which a client must read this much, if it may pause for `idle_timeout`.
 pub(crate) fn time_to_read(bytes: usize, idle_timeout: Duration) -> Duration {

@@ -14,6 +14,7 @@ use crate::host::rules::Rules;
 use crate::http::HttpService;
 use crate::net::accept::{ListenerServices, serve};
 use crate::net::budget::MemoryBudget;
+use crate::net::dropped::Dropped;
 use crate::net::endpoint::Endpoint;
 use crate::net::listen::{Listener, UnixSocket};
 use crate::net::open_files;
@@ -85,6 +86,7 @@ impl Listeners {
 pub(crate) struct Serving {
     tasks: JoinSet<()>,
     sockets: Vec<UnixSocket>,
+    dropped: Arc<Dropped>,
 }
 
 impl Serving {
@@ -100,6 +102,7 @@ impl Serving {
         let (tcp, unix) = (endpoint(ctx, mirror, false), endpoint(ctx, mirror, true));
         let split = !listeners.http.is_empty();
         let role = Role::Member(ctx.clone());
+        role.registry().register(&serving.dropped);
         for (ports, http2, http1) in [(listeners.clients, true, !split), (listeners.http, false, true)] {
             for port in ports {
                 let (endpoint, slots) = match port.listener {
@@ -124,6 +127,7 @@ impl Serving {
                     Listener::Unix(_) => unix_slots.clone(),
                 },
                 addresses: client_addresses.clone(),
+                dropped: serving.dropped.clone(),
                 requests: requests.clone(),
                 tls: listeners.tls.clone().filter(|_| port.serves_tls()),
                 serves_plain_text: port.serves_plain_text(),
@@ -140,6 +144,7 @@ impl Serving {
     /// Starts serving the sockets of an agent.
     pub fn start_agent(role: &Role, listeners: Listeners, grpc: grpc::Server) -> Serving {
         let mut serving = Serving::default();
+        role.registry().register(&serving.dropped);
         let max_connections = open_files::max_connections(role.config().max_connections);
         let slots = ConnectionSlots::without_reserve(max_connections);
         let addresses = AddressLimits::new(role.config(), max_connections);
@@ -177,6 +182,7 @@ impl Serving {
         services.tls = tls.filter(|_| port.serves_tls()).cloned();
         services.serves_plain_text = port.serves_plain_text();
         services.is_loopback = port.is_loopback();
+        services.dropped = self.dropped.clone();
         let (acceptor, socket) = port.listener.into_acceptor();
         services.rules = socket.as_ref().and_then(|socket| socket.rules.clone());
         self.sockets.extend(socket);

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::context::Context;
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::{Connection, TLS_HANDSHAKE};
+use crate::net::dropped::{Cause, Dropped};
 use crate::net::listen::Acceptor;
 use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
@@ -25,6 +26,7 @@ pub(super) struct ZooKeeperPort {
     pub ctx: Arc<Context>,
     pub slots: Arc<ConnectionSlots>,
     pub addresses: Arc<AddressLimits>,
+    pub dropped: Arc<Dropped>,
     pub requests: MemoryBudget,
     /// `None` if the socket does not serve TLS.
     pub tls: Option<ServerTls>,
@@ -41,8 +43,10 @@ impl ZooKeeperPort {
             tokio::select! {
                 () = &mut stopped => break,
                 connection = acceptor.accept(&self.slots) => {
-                    if let Some(connection) = connection.admit(&self.addresses, self.is_loopback) {
-                        open.spawn(self.clone().dispatch(connection.unfiltered()));
+                    let from = connection.ip();
+                    match connection.admit(&self.addresses, self.is_loopback) {
+                        Some(connection) => drop(open.spawn(self.clone().dispatch(connection.unfiltered()))),
+                        None => self.dropped.record(Cause::AddressLimit, from),
                     }
                 }
                 Some(_) = open.join_next(), if !open.is_empty() => {}
@@ -70,20 +74,22 @@ impl ZooKeeperPort {
     /// Starts TLS if necessary and reads four bytes. Returns `None` if they were a word, or if no slot is free.
     async fn open(&self, mut connection: Connection) -> io::Result<Option<(Connection, [u8; 4], Identity)>> {
         let (config, slot) = (&self.ctx.config, connection.slot().clone());
-        let (mut first, mut subject) = ([0; 4], None);
+        let (mut first, mut subject, from) = ([0; 4], None, connection.ip());
         let handshake = async {
             connection.read_exact(&mut first).await?;
             if let Some(tls) = &self.tls
                 && (first[0] == TLS_HANDSHAKE || !self.serves_plain_text)
             {
                 let cert_auth = config.client_tls.cert_auth;
-                (connection, subject) = connection.start_tls_after(&first, tls, cert_auth).await?;
+                let secured = connection.start_tls_after(&first, tls, cert_auth).await;
+                (connection, subject) = secured.inspect_err(|_| self.dropped.record(Cause::Tls, from))?;
                 connection.read_exact(&mut first).await?;
             }
             io::Result::Ok(connection.with_write_timeout(config.unread_response_timeout))
         };
         let limit = slot.limit_time(config.handshake_timeout);
-        let mut connection = timeout(limit, handshake).await??;
+        let opened = timeout(limit, handshake).await;
+        let mut connection = opened.inspect_err(|_| self.dropped.record(Cause::Timeout, from))??;
         if let Some(text) = words::respond(&self.ctx, &first) {
             let share = self.requests.share(Arc::default());
             if share.hold(text.len().saturating_sub(words::SHORT_BYTES)).is_ok() {
@@ -92,9 +98,10 @@ impl ZooKeeperPort {
             return Ok(None);
         }
         let identity = Identity::new(&self.ctx, &connection, subject);
-        Ok(slot
-            .wait_for_client_slot()
-            .await
-            .then_some((connection, first, identity)))
+        if !slot.wait_for_client_slot().await {
+            self.dropped.record(Cause::ConnectionLimit, from);
+            return Ok(None);
+        }
+        Ok(Some((connection, first, identity)))
     }
 }

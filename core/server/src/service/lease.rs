@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_store::{Command, Key, LeaseRevoke, Outcome};
+use futures_util::stream::ReadyChunks;
 use futures_util::{StreamExt, stream};
 use tonic::{Response, Status};
 
@@ -17,6 +18,11 @@ use crate::net::caller;
 use crate::service::kv::mismatch;
 use crate::service::session;
 
+/// Maximum number of renewals of one stream that share a call to the leader.
+const MAX_RENEWALS_PER_CALL: usize = 1_024;
+
+type Renewed = Result<pb::LeaseKeepAliveResponse, Status>;
+
 pub(super) struct Leases(pub Arc<Context>);
 
 /// One stream of renewals.
@@ -26,18 +32,35 @@ struct Renewals {
 }
 
 impl Renewals {
+    /// Serves the requests that have arrived, up to the first error. They are renewed together, because each call to
+    /// the leader waits for a majority, and a client may have thousands of leases.
     async fn next(
         &self,
-        requests: &mut Streaming<pb::LeaseKeepAliveRequest>,
-    ) -> Option<Result<pb::LeaseKeepAliveResponse, Status>> {
-        let request = tokio::select! {
-            request = requests.next() => request?,
-            () = self.ctx.stop.stopped() => return Some(Err(errors::stopped())),
+        requests: &mut ReadyChunks<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> Option<Vec<Renewed>> {
+        let requests = tokio::select! {
+            requests = requests.next() => requests?,
+            () = self.ctx.stop.stopped() => return Some(vec![Err(errors::stopped())]),
         };
-        match request {
-            Ok(request) => Some(self.renew(request.id).await),
-            Err(status) => Some(Err(status)),
+        let mut ids = Vec::with_capacity(requests.len());
+        let checked = async {
+            for request in requests {
+                let id = request?.id;
+                let checked = self.check(id).await;
+                checked.inspect_err(|status| self.call.audit(&self.ctx.audit, Some(status)))?;
+                ids.push(id);
+            }
+            Ok(())
         }
+        .await;
+        Some(match self.renew(ids).await {
+            Ok(responses) => responses
+                .into_iter()
+                .map(Ok)
+                .chain(checked.err().map(Err))
+                .collect(),
+            Err(status) => vec![Err(status)],
+        })
     }
 
     /// Checks that the caller may write all keys of the lease.
@@ -58,21 +81,20 @@ impl Renewals {
         .await
     }
 
-    async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        let checked = self.check(id).await;
-        checked.inspect_err(|status| self.call.audit(&self.ctx.audit, Some(status)))?;
+    async fn renew(&self, ids: Vec<i64>) -> Result<Vec<pb::LeaseKeepAliveResponse>, Status> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
         // An unknown or expired lease is reported with a TTL of 0, not as an error.
-        let ttl = self
+        let ttls_secs = self
             .ctx
             .member
-            .lease_keep_alive(id)
+            .renew_leases(ids.clone())
             .await
             .map_err(errors::of_read)?;
-        Ok(pb::LeaseKeepAliveResponse {
-            header: Some(self.ctx.current_header()),
-            id,
-            ttl,
-        })
+        let header = Some(self.ctx.current_header());
+        let response = |(id, ttl)| pb::LeaseKeepAliveResponse { header, id, ttl };
+        Ok(ids.into_iter().zip(ttls_secs).map(response).collect())
     }
 }
 
@@ -116,14 +138,18 @@ impl Leases {
             ctx: self.0.clone(),
             call: Call::of(&request),
         };
-        let responses = stream::unfold(Some((renewals, request.into_inner())), |open| async move {
+        let requests = request.into_inner().ready_chunks(MAX_RENEWALS_PER_CALL);
+        let responses = stream::unfold(Some((renewals, requests)), |open| async move {
             let (renewals, mut requests) = open?;
-            let response = renewals.next(&mut requests).await?;
+            let responses = renewals.next(&mut requests).await?;
             // An error ends the stream.
-            let rest = response.is_ok().then_some((renewals, requests));
-            Some((response, rest))
+            let rest = responses
+                .iter()
+                .all(Result::is_ok)
+                .then_some((renewals, requests));
+            Some((stream::iter(responses), rest))
         });
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Response::new(Box::pin(responses.flatten())))
     }
 
     pub async fn lease_time_to_live(

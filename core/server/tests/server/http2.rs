@@ -1,9 +1,12 @@
 //! The HTTP/2 transport, as seen by a client without a gRPC library.
 
+use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
+use flate2::Compression;
+use flate2::read::GzEncoder;
 use futures_util::future::{join_all, select_all};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, RecvStream, SendStream};
@@ -13,7 +16,7 @@ use tokio::net::TcpStream;
 use tonic::codegen::http::{Request, Response, request};
 use tonic::{Code, Status};
 
-use crate::common::{TestServer, eventually, get, soon, watch_prefix};
+use crate::common::{TestServer, eventually, get, put, soon, watch_prefix};
 use crate::http_client::{HttpClient, authority};
 
 async fn socket(server: &TestServer) -> TcpStream {
@@ -73,8 +76,8 @@ async fn a_refused_request_leaves_its_connection_usable() {
     let mut client = connect(&server).await;
     let range = || call("/etcdserverpb.KV/Range");
     for (request, status, code) in [
-        (range().header("grpc-timeout", "1m"), 200, Some("1")),
-        (range().header("grpc-encoding", "gzip"), 200, Some("12")),
+        (range().header("grpc-timeout", "1m"), 200, Some("4")),
+        (range().header("grpc-encoding", "zstd"), 200, Some("12")),
         (call("/etcdserverpb.KV/New"), 200, Some("12")),
         (range().header("large", "x".repeat(17 << 10)), 431, None),
     ] {
@@ -242,4 +245,43 @@ async fn unread_watches_are_reset_while_they_hold_too_much() {
         let reason = soon(std::future::poll_fn(|cx| request.poll_reset(cx))).await;
         assert_eq!(reason.unwrap(), Reason::INTERNAL_ERROR);
     }
+}
+
+#[tokio::test]
+async fn a_compressed_request_is_served_unless_it_inflates_too_far() {
+    let server = TestServer::start().await;
+    let client = connect(&server).await;
+    for (length, code) in [(100_000, None), (8 << 20, Some(Code::ResourceExhausted))] {
+        let (message, mut compressed) = (put("k", &"x".repeat(length)).encode_to_vec(), Vec::new());
+        GzEncoder::new(&message[..], Compression::fast())
+            .read_to_end(&mut compressed)
+            .unwrap();
+        let head = call("/etcdserverpb.KV/Put").header("grpc-encoding", "gzip");
+        let mut client = client.clone().ready().await.unwrap();
+        let (response, mut request) = client.send_request(head.body(()).unwrap(), false).unwrap();
+        let framed = [&[1], &(compressed.len() as u32).to_be_bytes()[..], &compressed].concat();
+        request.send_data(framed.into(), true).unwrap();
+        assert_eq!(refusal(&soon(response).await.unwrap()), code);
+        assert_eq!(server.get("k").await.unwrap().len(), 100_000);
+    }
+}
+
+#[tokio::test]
+async fn an_idle_client_that_ignores_pings_does_not_delay_the_shutdown() {
+    let server = TestServer::start_with(|config| {
+        config.shutdown_grace = Duration::from_secs(3_600);
+        config.grpc_keepalive_interval = Duration::from_secs(3_600);
+    })
+    .await;
+    let mut idle = socket(&server).await;
+    idle.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
+        .await
+        .unwrap();
+    soon(idle.read_u8()).await.unwrap();
+    let stopping = tokio::task::spawn_blocking(move || drop(server));
+    let mut received = Vec::new();
+    soon(idle.read_to_end(&mut received)).await.unwrap();
+    // The last frame is a GOAWAY without an error, which says that no call was processed.
+    assert!(received.ends_with(b"\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\0"));
+    soon(stopping).await.unwrap();
 }

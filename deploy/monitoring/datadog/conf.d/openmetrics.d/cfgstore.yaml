@@ -13,6 +13,7 @@ instances:
     metrics:
       - build_info: build_info
       - export_dropped: export.dropped
+      - connections_dropped: connections.dropped
       - hook_runs: hook.runs
       - audit_events: audit.events
       - audit_omitted: audit.omitted

@@ -1,0 +1,34 @@
+//! Limits how much a connection reads in one round.
+//!
+//! `h2` reads until the socket is empty, and only then hands over the new streams. After a pause of the server, the
+//! socket can hold any number of cancelled calls and small frames. Here they wait in the socket instead of in memory.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::task::{Context, Poll};
+
+/// A round stops reading when it has read this much.
+pub(super) const ROUND_BYTES: usize = 64 << 10;
+
+/// The number of bytes that a connection has read in its current round. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pace(Arc<AtomicUsize>);
+
+impl Pace {
+    pub(super) fn start_round(&self) {
+        self.0.store(0, Relaxed);
+    }
+
+    /// Is ready if the round may read more. Otherwise it wakes the task for the next round.
+    pub fn poll_may_read(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.0.load(Relaxed) < ROUND_BYTES {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    pub fn count(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Relaxed);
+    }
+}
