@@ -46,7 +46,7 @@ check('a lock is lost with its agent', await('the lock to be lost', fn () => !$l
 echo preg_replace('/:.*/', '', failure(fn () => $lock->release())), "\n";
 
 // The mirror directory is replaced: a long-running reader switches to the new one.
-$client->put('a', 'old directory');
+put_with_retries($client, 'a', 'old directory');
 $old = $client->status()->mirrorDir;
 $kill();
 array_map('unlink', glob("$old/*")); rmdir($old);

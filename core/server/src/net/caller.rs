@@ -40,6 +40,8 @@ pub(crate) struct Peer {
     pub streams: Option<Arc<Semaphore>>,
     /// The access of a process on the host's socket. `None` for all other listeners.
     pub local: Option<LocalAccess>,
+    /// Whether the client runs in the process that embeds this member.
+    pub is_own_process: bool,
     /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
     /// Memory used by the connection's requests.

@@ -99,10 +99,13 @@ impl Connection {
 
     pub fn unix(stream: LocalStream, slot: Slot) -> Connection {
         let user = stream.peer.map(|peer| format!("unix:uid={}", peer.uid()).into());
-        Connection {
-            process: stream.peer_process(),
-            ..Connection::new(Socket::unix(stream), user, slot)
-        }
+        let process = stream.peer_process();
+        let mut connection = Connection::new(Socket::unix(stream), user, slot);
+        connection.peer.is_own_process = process
+            .as_ref()
+            .is_some_and(|(_, pid)| pid.unsigned_abs() == std::process::id());
+        connection.process = process;
+        connection
     }
 
     fn new(socket: Socket, address: Option<Arc<str>>, slot: Slot) -> Connection {

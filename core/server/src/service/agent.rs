@@ -65,6 +65,7 @@ impl AgentService {
         let holder = MemberHolder {
             ctx: self.ctx.clone(),
             call: Call::of(&request),
+            ends_with_server: request.peer.is_own_process,
             lease: None,
         };
         Ok(hold::serve(
@@ -79,6 +80,8 @@ impl AgentService {
 struct MemberHolder {
     ctx: Arc<Context>,
     call: Arc<Call>,
+    /// A holder in the server's own process cannot resume its lock, so a stop releases it.
+    ends_with_server: bool,
     /// Revoking this lease also removes the queue entry.
     lease: Option<i64>,
 }
@@ -216,6 +219,7 @@ impl MemberHolder {
             biased;
             // The next server will not know this lease.
             reason = self.ctx.stop.abandoned() => HoldEnd::Lost(reason),
+            () = self.ctx.stop.stopped(), if self.ends_with_server => HoldEnd::Failed(errors::stopped()),
             () = gone(&self.ctx, &key, token) => HoldEnd::deleted(),
             end = stream.keep(acquired, || *alive_until.lock().ignore_poison(), &self.ctx.stop) => end,
         }
