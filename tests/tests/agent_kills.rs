@@ -9,6 +9,8 @@ use std::time::Duration;
 const KILLS: usize = 100;
 /// Every nth signal is SIGTERM, as from a service manager, instead of SIGKILL.
 const SIGTERM_ONE_IN: usize = 10;
+/// Before every nth signal, the agent loses its socket or its mirror.
+const REMOVAL_ONE_IN: usize = 7;
 const WORKERS: usize = 4;
 const LOCKS: u64 = 7;
 
@@ -80,6 +82,15 @@ fn clients_survive_a_hundred_agent_restarts() {
         for kill in 1..=KILLS {
             let agents = remote.host.servers();
             assert!(agents.len() <= 1, "one agent: {agents:?}");
+            if kill % (2 * REMOVAL_ONE_IN) == 0 {
+                std::fs::remove_file(remote.agent_dir().join("cfgstore.sock")).expect("the socket");
+            } else if kill % REMOVAL_ONE_IN == 0 {
+                let mirror = std::fs::read_link(remote.agent_dir().join("mirror")).expect("the mirror");
+                // The agent may add a file meanwhile.
+                wait_until("the mirror's removal", || {
+                    std::fs::remove_dir_all(&mirror).is_ok()
+                });
+            }
             remote.host.signal_servers(if kill % SIGTERM_ONE_IN == 0 {
                 libc::SIGTERM
             } else {

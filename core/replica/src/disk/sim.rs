@@ -84,6 +84,8 @@ struct State {
     immutable: Option<PathBuf>,
     /// How long a write blocks its thread, as a direct write does.
     write_time: std::time::Duration,
+    /// Whether the data directory was removed.
+    is_displaced: bool,
 }
 
 /// The disk. Clones share it.
@@ -242,6 +244,20 @@ impl SimDisk {
         self.lock().write_time = time;
     }
 
+    /// Removes a file as another program would, without a fault of the disk. Open files stay usable.
+    pub(crate) fn unlink(&self, path: &Path) {
+        self.lock().change_names(NameChange::Remove(path.to_owned()));
+    }
+
+    /// Removes the data directory. Open files stay usable.
+    pub(crate) fn displace_all(&self) {
+        let mut state = self.lock();
+        state.names.clear();
+        state.durable_names.clear();
+        state.unsynced_names.clear();
+        state.is_displaced = true;
+    }
+
     /// Returns the disk after the process was killed. All writes are visible, but unsynced writes are still
     /// not durable.
     pub(crate) fn kill(&self) -> SimDisk {
@@ -344,7 +360,18 @@ struct SimFile {
 }
 
 impl Disk for SimDisk {
+    fn displaced(&self) -> Option<&Path> {
+        self.lock()
+            .is_displaced
+            .then_some(Path::new("the simulated directory"))
+    }
+
+    fn is_missing(&self, path: &Path) -> bool {
+        !self.lock().names.contains_key(path)
+    }
+
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.check_in_place()?;
         let mut state = self.lock();
         state.operation()?;
         if state.names.contains_key(path) {

@@ -45,6 +45,8 @@ pub(super) enum Fault {
     FailedWrite,
     FullDisk,
     DamagedSnapshot,
+    RemovedSnapshot,
+    RemovedDirectory,
     AddMember,
     RemoveMember,
     LostDirectory,
@@ -53,7 +55,7 @@ pub(super) enum Fault {
     RestoreWithoutOne,
 }
 
-pub(super) const ALL: [Fault; 32] = [
+pub(super) const ALL: [Fault; 34] = [
     Fault::Kill,
     Fault::KillLeader,
     Fault::ShutDown,
@@ -80,6 +82,8 @@ pub(super) const ALL: [Fault; 32] = [
     Fault::FailedWrite,
     Fault::FullDisk,
     Fault::DamagedSnapshot,
+    Fault::RemovedSnapshot,
+    Fault::RemovedDirectory,
     Fault::AddMember,
     Fault::RemoveMember,
     Fault::LostDirectory,
@@ -204,7 +208,19 @@ pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
                 world.hosts[any].disk.set_capacity(None)
             });
         }
-        Fault::DamagedSnapshot => return world.may_lose(any) && damage_snapshot(world, any),
+        Fault::DamagedSnapshot => {
+            let flip_a_byte = |disk: &SimDisk, path: &Path| damage(disk, path, random(0, 4_000) as usize);
+            return world.may_lose(any) && spoil_snapshot(world, any, flip_a_byte);
+        }
+        Fault::RemovedSnapshot => return world.may_lose(any) && spoil_snapshot(world, any, SimDisk::unlink),
+        Fault::RemovedDirectory => {
+            if !world.may_lose(any) {
+                return false;
+            }
+            // Unlike after `LostDirectory`, the process runs on until it has noticed.
+            world.hosts[any].disk.displace_all();
+            world.roles[any] = Role::Lost;
+        }
         Fault::AddMember => return add_member(world),
         Fault::RemoveMember => {
             let chosen = checks::members().choose(&mut rand::rng()).cloned();
@@ -295,8 +311,8 @@ pub(super) fn add_member(world: &mut World) -> bool {
     true
 }
 
-/// Damages the newest snapshot file, if there is one.
-fn damage_snapshot(world: &mut World, host: usize) -> bool {
+/// Applies `spoil` to the newest snapshot file, if there is one.
+fn spoil_snapshot(world: &mut World, host: usize, spoil: impl FnOnce(&SimDisk, &Path)) -> bool {
     let dir = Path::new("/simulated/snapshot");
     let disk = world.hosts[host].disk.clone();
     let names = disk.list(dir).unwrap_or_default();
@@ -304,7 +320,7 @@ fn damage_snapshot(world: &mut World, host: usize) -> bool {
         return false;
     };
     world.damaged = Some(host);
-    damage(&disk, &dir.join(name), random(0, 4_000) as usize);
+    spoil(&disk, &dir.join(name));
     true
 }
 

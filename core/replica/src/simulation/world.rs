@@ -9,6 +9,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::host::{Host, Stage};
 use super::{checks, clock, faults, network, workload};
+use crate::disk::Disk;
 use crate::disk::sim::{POWER_IS_OFF, SimDisk};
 use crate::{Bootstrap, InitialMember, Member, MemberConfig};
 
@@ -216,6 +217,10 @@ impl World {
 
     /// Handles a process that has exited.
     fn handle_exit(&mut self, host: usize) {
+        // Like the server, this checks the directory once a second.
+        if self.now_ms.is_multiple_of(1_000) && self.hosts[host].disk.displaced().is_some() {
+            return self.wipe(host, Role::Lost);
+        }
         match self.hosts[host].stage() {
             Some(Stage::Failed(reason)) => {
                 tracing::info!(host, reason, "a process has ended");
