@@ -188,7 +188,7 @@ impl Member {
             return self.0.upgrade.allows(level, Asked::All).await;
         }
         // Rollbacks and disk alarms are needed in emergencies, when a member may be down.
-        self.0.upgrade.allows(level, Asked::Reachable).await?;
+        self.0.upgrade.allows(level, Asked::Majority).await?;
         // An internal caller raises the store to their level, and the empty transaction changes nothing.
         let raise = [Command::Txn(Txn::default())];
         let receiver = self.0.proposer.enqueue(&Caller::internal(), &raise, origin)?;

@@ -7,6 +7,7 @@
 //! after the check, it cannot decode the entry, so it neither acknowledges nor skips it. The
 //! [handshake](crate::peer::handshake) then excludes that program in both directions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cfgstore_proto::cfgstore::peer::v1::ClusterRequest;
@@ -25,8 +26,9 @@ use crate::raft::types::MemberNode;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asked {
     All,
-    /// An older member that is down is excluded from the cluster until it is upgraded.
-    Reachable,
+    /// All that respond, and at least a majority of the voters. An older member that is down is then excluded
+    /// from the cluster until it is upgraded.
+    Majority,
 }
 
 /// Asks the other members for the feature level that they support.
@@ -50,24 +52,37 @@ impl UpgradeCheck {
         }
         let (this, membership) = (self.clone(), position.membership);
         let checking = self.runtime.spawn(async move {
-            let members = membership.membership().nodes();
-            let checks: Vec<_> = members
-                .map(|(&id, node)| this.member(id, node, level, asked))
+            let membership = membership.membership();
+            let checks: Vec<_> = membership
+                .nodes()
+                .map(|(&id, node)| this.member(id, node, level))
                 .collect();
-            try_join_all(checks).await.map(drop)
+            let silent: Vec<u64> = try_join_all(checks).await?.into_iter().flatten().collect();
+            let has_majority = |voters: &BTreeSet<u64>| {
+                2 * voters.iter().filter(|id| !silent.contains(id)).count() > voters.len()
+            };
+            match silent.first() {
+                Some(_)
+                    if asked == Asked::Majority && membership.get_joint_config().iter().all(has_majority) =>
+                {
+                    Ok(())
+                }
+                Some(&member_id) => Err(ProposeError::MemberVersionUnknown { member_id }),
+                None => Ok(()),
+            }
         });
         checking.await.unwrap_or(Err(ProposeError::ShuttingDown))
     }
 
+    /// Fails if the member is too old, and returns its id if it does not respond.
     async fn member(
         &self,
         member_id: u64,
         node: &MemberNode,
         level: FeatureLevel,
-        asked: Asked,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<Option<u64>, ProposeError> {
         if member_id == self.peers.own_id() {
-            return Ok(());
+            return Ok(None);
         }
         let asking = async {
             // The first attempt may find a connection to the process that ran before the upgrade.
@@ -80,12 +95,11 @@ impl UpgradeCheck {
             None
         };
         match tokio::time::timeout(self.timeout, asking).await {
-            Ok(Some(supported)) if supported >= level as u32 => Ok(()),
+            Ok(Some(supported)) if supported >= level as u32 => Ok(None),
             Ok(Some(_)) => Err(ProposeError::MemberTooOld { member_id }),
             // A member that has never started can still be started with the right version.
-            _ if node.incarnation == 0 => Ok(()),
-            _ if asked == Asked::Reachable => Ok(()),
-            _ => Err(ProposeError::MemberVersionUnknown { member_id }),
+            _ if node.incarnation == 0 => Ok(None),
+            _ => Ok(Some(member_id)),
         }
     }
 
