@@ -59,6 +59,23 @@ fn a_server_that_loses_its_lock_file_exits_and_keeps_its_data() {
 }
 
 #[test]
+fn a_paused_server_without_its_lock_file_gets_no_successor_in_its_log() {
+    let host = Host::new();
+    let first = host.cfgstored(&[]);
+    put(&host, "k", "1");
+    first.signal(libc::SIGSTOP);
+    wait_until("the server is paused", || all_threads_in_state(first.pid(), 'T'));
+    shell(&host, "rm store/lock store/cfgstore.sock");
+    let second = cfgstore_tests::Process::spawn(&mut host.cfgstored_command());
+    assert!(!second.wait().success());
+    first.signal(libc::SIGCONT);
+    assert_eq!(first.wait().code(), Some(1));
+    let log = fs::read_to_string(host.path("cfgstored.err")).unwrap();
+    assert!(log.contains("whose lock file was removed"), "{log}");
+    assert_eq!(host.php_code(READ), "1");
+}
+
+#[test]
 fn a_displaced_server_ends_its_locks_and_leaves_its_successor_alone() {
     let host = Host::new();
     let first = host.cfgstored(&[]);

@@ -16,6 +16,8 @@ use crate::sys;
 pub(crate) struct Inherited {
     /// Directories and files that only the server opens in this process.
     files: Vec<PathBuf>,
+    /// The server locks this directory, but does not own all files in it.
+    data_dir: PathBuf,
     /// The directory of the host's socket. The socket's own path does not match, because it is renamed after
     /// binding.
     socket_dir: PathBuf,
@@ -37,6 +39,7 @@ impl Inherited {
         files.extend(["wal", "checkpoint", "snapshot"].map(|part| data_dir.join(part)));
         Inherited {
             files,
+            data_dir,
             socket_dir: socket.parent().unwrap_or(socket).to_owned(),
         }
     }
@@ -63,7 +66,7 @@ impl Inherited {
         if target.to_string_lossy().starts_with("socket:") {
             return sys::bound_path(fd).is_some_and(|path| path.parent() == Some(&self.socket_dir));
         }
-        self.files.iter().any(|ours| target.starts_with(ours))
+        target == self.data_dir || self.files.iter().any(|ours| target.starts_with(ours))
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::trust;
@@ -15,6 +16,9 @@ use crate::sys;
 /// An existing directory keeps its mode, with which an administrator can admit the server's group.
 const DIR_MODE: u32 = 0o700;
 
+/// How long a start waits for a server that has lost its lock file to notice that and exit.
+const PREDECESSOR_EXIT: Duration = Duration::from_secs(3);
+
 /// A file that exists in a member's data directory after its first start.
 const IDENTITY: &str = "identity";
 
@@ -25,6 +29,8 @@ const OTHER_STORES: [(&str, &str); 3] = [("member", "etcd"), ("version-2", "ZooK
 #[derive(Debug)]
 pub(crate) struct DataDirLock {
     file: File,
+    /// See [`lock_directory`].
+    directory: Option<File>,
     /// The lock excludes other servers only while its file stays in place.
     pub placed: Placed,
 }
@@ -32,6 +38,7 @@ pub(crate) struct DataDirLock {
 impl Drop for DataDirLock {
     fn drop(&mut self) {
         // Closing is not enough: a forked child that inherited the descriptor would keep the lock.
+        self.directory.iter().for_each(sys::unlock);
         sys::unlock(&self.file);
     }
 }
@@ -156,6 +163,7 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
         }
         Err(error) => return Err(StartError::io("lock", path, error)),
     }
+    let directory = lock_directory(data_dir)?;
     let found = file
         .metadata()
         .map_err(|error| StartError::io("lock", path, error))?;
@@ -168,8 +176,38 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
     match written {
         // A full disk must not prevent the store from serving its existing data.
         Err(error) if !is_full(&error) => Err(StartError::io("write the lock file", path, error)),
-        _ => Ok(DataDirLock { file, placed }),
+        _ => Ok(DataDirLock {
+            file,
+            directory,
+            placed,
+        }),
     }
+}
+
+/// Locks the directory itself. A server whose lock file was removed then cannot write into the log of a
+/// successor, even if it is paused and has noticed nothing. Returns `None` on a file system without such locks.
+fn lock_directory(data_dir: &Path) -> Result<Option<File>, StartError> {
+    let Ok(directory) = File::open(data_dir) else {
+        return Ok(None);
+    };
+    let deadline = Instant::now() + PREDECESSOR_EXIT;
+    while let Err(error) = sys::try_lock_exclusive(&directory) {
+        if error.kind() != io::ErrorKind::WouldBlock {
+            return Ok(None);
+        }
+        if Instant::now() >= deadline {
+            return Err(StartError::Config {
+                setting: "--data-dir",
+                reason: format!(
+                    "{dir} is still used by a server whose lock file was removed: find its process with `lslocks`, \
+                     and end it",
+                    dir = data_dir.display()
+                ),
+            });
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(Some(directory))
 }
 
 fn is_full(error: &io::Error) -> bool {
