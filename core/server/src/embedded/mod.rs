@@ -163,7 +163,11 @@ impl MemberUse {
 }
 
 fn start(directory: &Path) -> Result<(ServerThread, Inherited)> {
-    let server = ServerThread::start(Config::new(directory)).map_err(|error| refused(directory, &error))?;
+    let config = Config {
+        refuse_cluster: true,
+        ..Config::new(directory)
+    };
+    let server = ServerThread::start(config).map_err(|error| refused(directory, &error))?;
     close_in_children();
     let inherited = Inherited::of(directory, server.socket(), server.mirror_dir());
     Ok((server, inherited))
