@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind::NotFound};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -41,7 +42,11 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
 
 /// Lists the directories of the agents that clients have started.
 fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
-    let list = |dir: &Path| dir.read_dir().into_iter().flatten().flatten();
+    // These directories may belong to other users, whose links must not lead root to another server.
+    let list = |dir: &Path| {
+        let entries = dir.read_dir().into_iter().flatten().flatten();
+        entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+    };
     list(store)
         .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"agents"))
         .flat_map(move |entry| list(&entry.path()))
@@ -101,7 +106,11 @@ async fn stop_in(
 
 /// Returns the `cfgstored` that has locked `dir`, or `None` if the directory is free.
 async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
-    let lock = match File::open(HostPaths::new(dir).lock()) {
+    let mut options = File::options();
+    options
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
+    let lock = match options.open(HostPaths::new(dir).lock()) {
         Err(error) if error.kind() == NotFound => return Ok(None),
         lock => lock.map_err(|error| failed(dir, &error))?,
     };
