@@ -19,7 +19,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::interrupt;
 use crate::login::Login;
 use crate::options::Options;
-use crate::pin::ClusterPin;
+use crate::pin::{self, ClusterPin};
 use crate::trust::UntrustedPath;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
@@ -276,6 +276,15 @@ impl Connections {
             .ok_or_else(timed_out)??;
         let spent = began.elapsed().min(limit);
         let check_deadline = || deadline.min(Instant::now() + (limit - spent));
+        // A listed address may belong to another machine by now, and only TLS would keep the password from it.
+        let is_unverified =
+            matches!(endpoint, Endpoint::Tcp(member) if !member.tls) && !self.endpoints.contains(endpoint);
+        if is_unverified && self.login.is_some() {
+            let found = timeout_at(check_deadline(), pin::id_without_login(&connection)).await;
+            if found.ok().flatten() != self.cluster.as_ref().map(ClusterPin::id) {
+                return Err(io::Error::other("it has not confirmed that it is still a member"));
+            }
+        }
         let logged_in = self.log_in(connection.clone(), remaining - spent).await;
         let Some(cluster) = &self.cluster else {
             return logged_in.map_err(io::Error::other);

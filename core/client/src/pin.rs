@@ -80,7 +80,7 @@ impl ClusterPin {
         self.pinned().members = members;
     }
 
-    /// Sets the pinned cluster's oldest key. etcd names no ancestors, so a restored one is recognised by it.
+    /// Sets the oldest key of a pinned etcd. etcd names no ancestors, so a restored one is recognised by it.
     pub fn set_oldest_key(&self, oldest: Option<KeyValue>) {
         self.pinned().oldest_key = oldest;
     }
@@ -119,18 +119,8 @@ impl ClusterPin {
     /// Fails if a server that has refused the client belongs to another cluster. Such a refusal is not a
     /// withdrawal of permissions, and must not make an agent discard its data.
     pub(crate) async fn check_refusal(&self, connection: &Connection) -> io::Result<()> {
-        let mut auth = on!(AuthClient, connection.clone());
-        let header = match auth.auth_status(pb::AuthStatusRequest {}).await {
-            Ok(response) => response.into_inner().header,
-            // Older releases of etcd list their members without a login instead.
-            Err(_) => on!(ClusterClient, connection.clone())
-                .member_list(pb::MemberListRequest::default())
-                .await
-                .ok()
-                .and_then(|response| response.into_inner().header),
-        };
         let known = self.id();
-        match header.map(|header| header.cluster_id) {
+        match id_without_login(connection).await {
             Some(found) if known != 0 && found != known => Err(io::Error::other(format!(
                 "it belongs to cluster {found:016x} instead of {known:016x}, and refuses this agent; check the \
                  endpoints and the agent's credentials"
@@ -143,7 +133,13 @@ impl ClusterPin {
         let mut pinned = self.pinned();
         let known = pinned.id;
         if known != found {
-            if known != 0 && (!ancestors.contains(&known) || pinned.left.contains(&found)) {
+            if pinned.left.contains(&found) {
+                return Err(io::Error::other(format!(
+                    "it belongs to cluster {found:016x}, which the restored cluster {known:016x} has replaced; \
+                     stop that server, or stop the agent and remove its directory to return to it"
+                )));
+            }
+            if known != 0 && !ancestors.contains(&known) {
                 return Err(io::Error::other(format!(
                     "it belongs to cluster {found:016x}, which was not restored from a backup of cluster \
                      {known:016x}, of which this host has a copy; use the members of the original cluster, \
@@ -178,6 +174,21 @@ impl ClusterPin {
             .map_err(io::Error::other)?;
         tokio::time::timeout_at(deadline, self.check(&connection)).await?
     }
+}
+
+/// Returns the server's cluster id, if it tells a client that has not logged in.
+pub(crate) async fn id_without_login(connection: &Connection) -> Option<u64> {
+    let mut auth = on!(AuthClient, connection.clone());
+    let header = match auth.auth_status(pb::AuthStatusRequest {}).await {
+        Ok(response) => response.into_inner().header,
+        // Older releases of etcd list their members without a login instead.
+        Err(_) => on!(ClusterClient, connection.clone())
+            .member_list(pb::MemberListRequest::default())
+            .await
+            .ok()
+            .and_then(|response| response.into_inner().header),
+    };
+    header.map(|header| header.cluster_id)
 }
 
 /// Keeps the type of an error that concerns the client's identity, because all members would repeat it.

@@ -27,6 +27,7 @@ pub(super) struct Loaded {
     /// The cluster id from the response headers.
     pub cluster_id: u64,
     pub revision: i64,
+    pub is_etcd: bool,
     pub ranges: KeyRanges,
     kvs: BTreeMap<Bytes, KeyValue>,
 }
@@ -59,7 +60,8 @@ pub(super) async fn load(
         true => client.watch(WatchOptions::prefix("").with_reserved())?,
         false => client.watch_ranges(pages.unread.clone().into(), catch_up.clone())?,
     };
-    if client.is_etcd().await? {
+    let is_etcd = client.is_etcd().await?;
+    if is_etcd {
         watch.verify_continuity();
     }
     // Open the watch before requesting the first page, so that no change is missed.
@@ -99,6 +101,7 @@ pub(super) async fn load(
     let loaded = Loaded {
         cluster_id: watch.cluster_id(),
         revision: watch.position() - 1,
+        is_etcd,
         ranges,
         kvs: pages.kvs,
     };

@@ -137,6 +137,7 @@ pub(super) async fn start(
             rights_path,
             is_paused: true,
             earlier_connections: 0,
+            follows_etcd: false,
             searched_generation: None,
             change_lag: ChangeLag::new(),
             client,
@@ -190,6 +191,8 @@ struct RemoteSource {
     is_paused: bool,
     /// How often the watches before the current one were opened.
     earlier_connections: u64,
+    /// Whether the last copy that this process loaded came from etcd.
+    follows_etcd: bool,
     /// The generation whose oldest key the pin has.
     searched_generation: Option<u64>,
     change_lag: ChangeLag,
@@ -348,6 +351,7 @@ impl RemoteSource {
                 held_before,
             } => {
                 self.backoff = MIN_BACKOFF;
+                self.follows_etcd = copy.is_etcd;
                 self.fallback_at = None;
                 self.shared
                     .keys
@@ -515,7 +519,7 @@ impl RemoteSource {
 
     /// Lets the pin recognise a restored etcd. This reads all keys, so it waits until the members are lost.
     fn offer_oldest_key(&mut self, mirrors: &Mirrors) {
-        let Some(copy) = mirrors.main.current() else {
+        let Some(copy) = mirrors.main.current().filter(|_| self.follows_etcd) else {
             return;
         };
         if self.searched_generation.replace(copy.generation()) == Some(copy.generation())

@@ -467,3 +467,17 @@ async fn a_copy_is_kept_until_the_host_has_space_for_it() {
     let mut reader = Reader::open(&mirror).unwrap();
     mirrored(&mut reader, "large", Some(&value)).await;
 }
+
+/// As after a migration, the etcd has the same keys with the same revisions.
+#[tokio::test]
+async fn an_agent_of_cfgstore_does_not_take_an_etcd_for_a_restore() {
+    let (cfgstored, etcd) = (Member::cfgstored(), Member::etcd().await);
+    let revision = put(&etcd.client(), "a", "same").await;
+    assert_eq!(put(&cfgstored.client(), "a", "same").await, revision);
+    let proxy = Proxy::to(cfgstored.address()).await;
+    let host = Host::start(&[&proxy]).await;
+    proxy.redirect(None);
+    wait_for_error(&host, &proxy.url()).await;
+    proxy.redirect(Some(etcd.address()));
+    wait_for_error(&host, "belongs to cluster").await;
+}
