@@ -59,7 +59,7 @@
  *            in-process member (embedded:/dir) stays with the parent too. The child can reach it while the
  *            parent lives, but cannot start its own (CFGSTORE_UNSUPPORTED). During fork(), other threads may
  *            be reading from the mirror, but must not be in any other call of this library. All descriptors
- *            are close-on-exec.
+ *            are close-on-exec. Before its first call, the child may close every descriptor that it inherits.
  * Restarts.  A store survives a restart of its server. Meanwhile, reads from the mirror return the last known
  *            configuration. The next request reconnects, and restarts the embedded store if autostart is on.
  *            A request in flight fails with CFGSTORE_UNAVAILABLE, plus 100 for a write that may have

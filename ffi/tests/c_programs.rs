@@ -165,6 +165,11 @@ fn threads_share_a_store_and_a_forked_child_continues() {
 }
 
 #[test]
+fn a_forked_child_may_close_its_descriptors() {
+    run_everywhere(C, "daemon.c");
+}
+
+#[test]
 fn local_reads_are_consistent_across_threads_and_forks() {
     run_everywhere(C, "local_reads.c");
 }

@@ -14,6 +14,26 @@ NOBODY = 65534
 
 
 class Daemons(StoreTest):
+    def test_a_child_may_close_its_descriptors(self):
+        self.config.put("k", "parent")
+        watch = self.config.watch()
+        self.addCleanup(watch.close)
+        socket = "unix://" + self.config.status().data_dir + "/cfgstore.sock"
+        files = new_directory(self)
+
+        def daemon():
+            os.closerange(3, 1024)
+            own = [os.open(f"{files}/{number}", os.O_RDWR | os.O_CREAT) for number in range(100)]
+            for client in [self.config, cfgstore.open(socket)]:
+                client.put("k", "daemon")
+                assert client.get("k") == "daemon"
+                client.close()
+            assert watch.next(TIMEOUT).value == "daemon"
+            watch.close()
+            assert [os.fstat(fd).st_size for fd in own] == [0] * len(own)
+
+        self.assertEqual(in_child(daemon), "")
+
     def test_a_client_stays_with_its_store_in_another_working_directory(self):
         first, second = new_directory(self), new_directory(self)
         with cfgstore.open(data_dir=first + "/data") as config:
