@@ -62,7 +62,8 @@ fn a_store_that_root_used_first_can_be_handed_over() {
             .arg(host.data_dir()),
     );
     let read = php_as(&host, WWW_DATA, WWW_DATA, READ);
-    fs::remove_dir_all(mirror_of_root).unwrap();
+    // The server of another test may have swept it already.
+    let _ = fs::remove_dir_all(mirror_of_root);
     assert_eq!(read, "1");
 }
 
