@@ -19,7 +19,7 @@ for runner in "$extension_dir/build/run-tests.php" "$("$php_config" --prefix)/li
 done
 [ -e "$runner" ] || { echo "run-tests: no run-tests.php; install PHP's development files (php8.2-dev)" >&2; exit 2; }
 
-directory=$(mktemp -d) && chmod 755 "$directory"
+directory=$(mktemp -d) && chmod 755 "$directory" || exit 2
 export CFGSTORE_TEST_DIR=$directory CFGSTORE_DATA_DIR=$directory/store
 finish() {
     for store in "$directory"/*/; do "$build/cfgctl" stop --all --data-dir "$store" >/dev/null; done
