@@ -274,3 +274,30 @@ async fn a_data_directory_cannot_be_shared() {
     let error = Agent::start(config).await.unwrap_err().to_string();
     assert!(error.contains("holds a member's data"), "{error}");
 }
+
+#[tokio::test]
+async fn the_forwarded_watch_of_a_vanished_client_ends_at_the_member() {
+    let member = Member::cfgstored();
+    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let direct = member.client();
+    let has_watchers = async |count: u32| {
+        let line = format!("\netcd_debugging_mvcc_watcher_total {count}\n");
+        eventually(&line, async || direct.metrics().await.unwrap().contains(&line)).await;
+    };
+    // Aborting the relay closes the connection without resetting its stream, as the exit of a process does.
+    let socket = host.dir.path().join("relay.sock");
+    let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+    let mut agent = tokio::net::UnixStream::connect(host.agent().socket())
+        .await
+        .unwrap();
+    let relay = tokio::spawn(async move {
+        let (mut client, _) = listener.accept().await.unwrap();
+        let _ = tokio::io::copy_bidirectional(&mut client, &mut agent).await;
+    });
+    let client = crate::members::client(&format!("unix://{}", socket.display()));
+    let mut watch = client.watch(WatchOptions::prefix("w/")).unwrap();
+    soon(watch.opened()).await.unwrap();
+    has_watchers(2).await;
+    relay.abort();
+    has_watchers(1).await;
+}

@@ -50,6 +50,20 @@ impl Receiver {
     }
 }
 
+impl Drop for Receiver {
+    /// Ends a body that another task still reads, because nothing will fill it any more.
+    fn drop(&mut self) {
+        let Some(inbox) = self.0.upgrade() else { return };
+        let mut inbox = inbox.lock().ignore_poison();
+        if !inbox.has_ended {
+            (inbox.has_ended, inbox.error) = (true, Some(Reason::CANCEL.into()));
+        }
+        if let Some(reader) = inbox.reader.take() {
+            reader.wake();
+        }
+    }
+}
+
 /// The data of a stream that the service has not read yet. Trailers are ignored.
 struct Inbox {
     stream: RecvStream,
