@@ -15,7 +15,7 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use super::gzip;
+use super::gzip::Inflater;
 use crate::auth::Call;
 use crate::net::caller::Peer;
 use crate::net::framing::HEAD_BYTES;
@@ -60,6 +60,7 @@ pub(crate) struct Reader<B> {
     body: B,
     max_message_bytes: usize,
     accepts_gzip: bool,
+    inflater: Inflater,
     /// Received bytes that are not part of `head` or `message` yet.
     chunk: Bytes,
     head: [u8; HEAD_BYTES],
@@ -83,6 +84,7 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
             body,
             max_message_bytes,
             accepts_gzip: encoding.is_some(),
+            inflater: Inflater::default(),
             chunk: Bytes::new(),
             head: [0; HEAD_BYTES],
             head_bytes: 0,
@@ -138,9 +140,9 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
     }
 
     /// Takes the message that was read last, and inflates it if its prefix says so.
-    fn poll_inflate(&self, cx: &mut Context<'_>, message: &mut Bytes) -> Poll<Result<Bytes, Status>> {
+    fn poll_inflate(&mut self, cx: &mut Context<'_>, message: &mut Bytes) -> Poll<Result<Bytes, Status>> {
         match self.head {
-            [COMPRESSED, ..] => gzip::poll_inflate(cx, message, self.max_message_bytes),
+            [COMPRESSED, ..] => self.inflater.poll(cx, message, self.max_message_bytes),
             _ => Poll::Ready(Ok(std::mem::take(message))),
         }
     }
