@@ -17,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::task::JoinSet;
+use tokio::task::coop::unconstrained;
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 
@@ -83,6 +84,9 @@ impl ListenerServices {
     }
 }
 
+/// Linux's default limit of a socket's queue. Clients that keep connecting must not delay a stop.
+const MAX_QUEUED: usize = 4_096;
+
 /// Accepts connections until the server stops, and then waits for the remaining requests.
 pub(super) async fn serve(acceptor: Acceptor, services: ListenerServices) {
     let mut open = JoinSet::new();
@@ -95,7 +99,8 @@ pub(super) async fn serve(acceptor: Acceptor, services: ListenerServices) {
         }
     }
     // Closing the socket resets the connections in its queue, whose clients could not tell whether a write was applied.
-    while let Some(connection) = acceptor.accept(&services.slots).now_or_never() {
+    let queued = || unconstrained(acceptor.accept(&services.slots)).now_or_never();
+    for connection in std::iter::from_fn(queued).take(MAX_QUEUED) {
         admit(connection, &services, &mut open);
     }
     drop((acceptor, services));

@@ -44,9 +44,10 @@ impl Renewals {
         };
         let mut ids = Vec::with_capacity(requests.len());
         let checked = async {
+            let mut is_current = false;
             for request in requests {
                 let id = request?.id;
-                let checked = self.check(id).await;
+                let checked = self.check(id, &mut is_current).await;
                 checked.inspect_err(|status| self.call.audit(&self.ctx.audit, Some(status)))?;
                 ids.push(id);
             }
@@ -63,15 +64,17 @@ impl Renewals {
         })
     }
 
-    /// Checks that the caller may write all keys of the lease.
-    async fn check(&self, id: i64) -> Result<(), Status> {
+    /// Checks that the caller may write all keys of the lease. `is_current` says that this member has caught up
+    /// since the request arrived.
+    async fn check(&self, id: i64, is_current: &mut bool) -> Result<(), Status> {
         let (ctx, caller) = (&self.ctx, &self.call.caller);
         if auth::check(&ctx.member.state(), caller, |access| Ok(access.is_root()))? {
             return Ok(());
         }
-        if ctx.member.state().lease(id).is_none() {
+        if !*is_current && ctx.member.state().lease(id).is_none() {
             // The leader would renew a lease that this member does not know yet.
             ctx.linearizable().await?;
+            *is_current = true;
         }
         // A refusal that is due only to this member's lag would cost the client its locks.
         ctx.permit(|state| match state.lease(id) {
