@@ -81,7 +81,7 @@ impl Lock {
 
     pub(crate) async fn resume(client: &Client, name: &[u8], token: i64, lease: i64) -> Result<Option<Lock>> {
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
-        let hold = LeaseHold::resume(client, &key, token, lease).await?;
+        let hold = LeaseHold::resume(client, name, &key, token, lease).await?;
         Ok(hold.map(|hold| Lock::new(printable(name), (Hold::Lease(hold), key, token))))
     }
 
@@ -237,10 +237,14 @@ impl Lock {
     }
 
     fn known_loss(&self) -> Result<()> {
-        match &self.lost {
-            None => Ok(()),
-            Some(reason) => Err(lost(&self.name, reason)),
+        let Some(reason) = &self.lost else {
+            return Ok(());
+        };
+        // An agent that recovers would otherwise keep the lock for a holder that has given it up.
+        if let Some(Hold::Agent(hold)) = &self.hold {
+            hold.give_up();
         }
+        Err(lost(&self.name, reason))
     }
 
     /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was

@@ -23,6 +23,9 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a client with a thread waits for the agent after its own process was paused.
 const PATIENCE_AFTER_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long the keeper may take to read an answer that arrived while this process was paused.
+const CATCHING_UP: Duration = Duration::from_millis(250);
+
 const SILENT: &str = "the agent that keeps it has been silent for so long that its lease may have expired";
 
 pub(super) struct AgentHold {
@@ -148,6 +151,13 @@ impl AgentHold {
                 known.end.is_some() || (is_valid && known.link.is_some())
             }
         };
+        if is_driven && Instant::now() > self.valid_until() + CATCHING_UP {
+            let asked_at = self.knowledge.borrow().waiting_since;
+            let answered = self.wait_for(|known| {
+                known.end.is_some() || asked_at.is_none() || known.waiting_since != asked_at
+            });
+            let _ = timeout(CATCHING_UP, answered).await;
+        }
         if !is_settled(&self.knowledge.borrow()) {
             let start_agent = async {
                 self.wait_for(|known| !is_driven && known.link.is_none()).await;
@@ -206,14 +216,19 @@ impl AgentHold {
             }
         }
     }
-}
 
-impl Drop for AgentHold {
-    fn drop(&mut self) {
+    /// Closes the connection, at which the agent releases the lock.
+    pub fn give_up(&self) {
         self.keeper.abort();
         if let Some(link) = &self.knowledge.borrow().link {
             link.shut_down();
         }
+    }
+}
+
+impl Drop for AgentHold {
+    fn drop(&mut self) {
+        self.give_up();
     }
 }
 

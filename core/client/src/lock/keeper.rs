@@ -23,6 +23,7 @@ use crate::blocking::LONGEST_WAIT;
 use crate::call::on;
 use crate::client::Client;
 use crate::connection::Connection;
+use crate::error::ErrorKind;
 use crate::refusal::{Effect, Failure};
 
 /// Minimum time between two questions, or two attempts to resume.
@@ -259,10 +260,12 @@ impl Keeper {
             Ok((_, Some(Response::Lost(lost)))) => Err(lost.reason),
             Ok(_) => Ok(None),
             Err(status) => match connection.failure(&status) {
-                failure if failure.effect == Effect::Refused => Err(format!(
-                    "its agent stopped, and the next one refused to take over: {}",
-                    failure.text
-                )),
+                failure if failure.effect == Effect::Refused && failure.kind != ErrorKind::Exhausted => {
+                    Err(format!(
+                        "its agent stopped, and the next one refused to take over: {}",
+                        failure.text
+                    ))
+                }
                 _ => Ok(None),
             },
         }

@@ -93,9 +93,16 @@ impl LeaseHold {
         Ok(LeaseHold::renewing(client, lease, granted, ttl))
     }
 
-    /// Takes over the lease of a lock, unless its key is no longer the one that was created at `token`.
-    pub async fn resume(client: &Client, key: &Bytes, token: i64, lease: i64) -> Result<Option<LeaseHold>> {
-        if create_revision(client, key).await? != Some(token) {
+    /// Takes over the lease of a lock, unless its key is no longer the one that was created at `token`, or
+    /// only waits for the lock.
+    pub async fn resume(
+        client: &Client,
+        name: &[u8],
+        key: &Bytes,
+        token: i64,
+        lease: i64,
+    ) -> Result<Option<LeaseHold>> {
+        if create_revision(client, key).await? != Some(token) || has_older_entry(client, name, token).await? {
             return Ok(None);
         }
         let renewed = Instant::now();
@@ -269,7 +276,17 @@ async fn create_revision(client: &Client, key: &Bytes) -> Result<Option<i64>> {
 }
 
 /// Returns the lease of the lock's oldest known queue entry. `None` does not guarantee that the lock is free.
-async fn first_in_queue(client: &Client, name: &Bytes) -> Result<Option<i64>> {
+async fn first_in_queue(client: &Client, name: &[u8]) -> Result<Option<i64>> {
+    Ok(oldest_entry(client, name).await?.map(|kv| kv.lease))
+}
+
+async fn has_older_entry(client: &Client, name: &[u8], token: i64) -> Result<bool> {
+    Ok(oldest_entry(client, name)
+        .await?
+        .is_some_and(|kv| kv.create_revision < token))
+}
+
+async fn oldest_entry(client: &Client, name: &[u8]) -> Result<Option<cfgstore_proto::mvccpb::KeyValue>> {
     let queue = [name, &b"/"[..]].concat();
     let end = [name, &b"0"[..]].concat();
     let request = pb::RangeRequest {
@@ -283,10 +300,9 @@ async fn first_in_queue(client: &Client, name: &Bytes) -> Result<Option<i64>> {
     let found = client.call(call, attempt!(KvClient, range, request)).await?;
     Ok(found
         .kvs
-        .iter()
+        .into_iter()
         .filter(|kv| kv.lease != 0 && is_queue_entry(&kv.key, &queue))
-        .min_by_key(|kv| kv.create_revision)
-        .map(|kv| kv.lease))
+        .min_by_key(|kv| kv.create_revision))
 }
 
 /// Returns whether `key` is `queue` followed by a hexadecimal lease id. A key with a further slash belongs to

@@ -170,7 +170,9 @@ impl MemberHolder {
         {
             let (state, key) = (ctx.member.state(), lock_queue::key_of(&resume.name, resume.lease));
             let lease = state.lease(resume.lease);
-            let Some(lease) = lease.filter(|_| lock_queue::is_live(&state, &key, resume.token)) else {
+            let is_holder = lock_queue::is_live(&state, &key, resume.token)
+                && state.next_before_in_queue(&resume.name, resume.token).is_none();
+            let Some(lease) = lease.filter(|_| is_holder) else {
                 return Ok(None);
             };
             // The stream will revoke the lease, which deletes all its keys.
@@ -219,7 +221,7 @@ impl MemberHolder {
             biased;
             // The next server will not know this lease.
             reason = self.ctx.stop.abandoned() => HoldEnd::Lost(reason),
-            () = self.ctx.stop.stopped(), if self.ends_with_server => HoldEnd::Failed(errors::stopped()),
+            () = self.ctx.stop.stopped(), if self.ends_with_server => HoldEnd::Lost("its member stopped".to_owned()),
             () = gone(&self.ctx, &key, token) => HoldEnd::deleted(),
             end = stream.keep(acquired, || *alive_until.lock().ignore_poison(), &self.ctx.stop) => end,
         }
