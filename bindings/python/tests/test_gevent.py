@@ -24,6 +24,8 @@ def blocked(call):
 
 
 class Gevent(unittest.TestCase):
+    maxDiff = None
+
     def check(self, program):
         server = ServerProcess(self)
         self.assertEqual(run_program(PYTHON, PRELUDE + program, server.socket, str(server.process.pid)), (0, ""))

@@ -23,11 +23,14 @@ const POLL: Duration = Duration::from_millis(10);
 const ATTEMPTS: u32 = 20;
 
 pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> Result<(), Failure> {
-    let mut options = crate::options(connection, false)?;
+    let options = crate::options(connection, false)?;
     let limit = seconds(stop.wait);
+    let embedded = Options {
+        address: Address::Embedded,
+        ..options.clone()
+    };
+    let store = embedded.host_paths().data_dir().to_owned();
     if stop.all {
-        options.address = Address::Embedded;
-        let store = options.host_paths().data_dir().to_owned();
         let mut failures = Failures::new();
         for dir in agents_in(&store).chain([store.clone()]) {
             if let Err(failure) = stop_in(&dir, None, limit, output).await {
@@ -37,7 +40,16 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
         return failures.result();
     }
     let (dir, reported_id) = locate(options).await?;
-    stop_in(&dir, reported_id, limit, output).await
+    stop_in(&dir, reported_id, limit, output).await?;
+    let has_server =
+        |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(sys::try_lock_exclusive(&lock), Ok(false)));
+    for agent in agents_in(&store).filter(has_server) {
+        output.warn(&format!(
+            "an agent runs in {}; --all stops it too",
+            agent.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Lists the directories of the agents that clients have started.
@@ -104,13 +116,16 @@ async fn stop_in(
     output.print(format!("stopped process {} in {name}", server.id), report)
 }
 
+fn open_lock(dir: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(HostPaths::new(dir).lock())
+}
+
 /// Returns the `cfgstored` that has locked `dir`, or `None` if the directory is free.
 async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
-    let mut options = File::options();
-    options
-        .read(true)
-        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
-    let lock = match options.open(HostPaths::new(dir).lock()) {
+    let lock = match open_lock(dir) {
         Err(error) if error.kind() == NotFound => return Ok(None),
         lock => lock.map_err(|error| failed(dir, &error))?,
     };

@@ -163,6 +163,19 @@ impl<'a> Directory<'a> {
             .mode(0o700)
             .create(&self.path)
             .map_err(|error| Failure::new(&format!("cannot create {}: {error}", self.path.display())))?;
+        // Scripts may use --renew for their first run too, so a mistyped name or directory is no error.
+        let is_first = |(files, _): &&(KeyFiles, Issued)| self.arguments.renew && existing(files).is_none();
+        for (files, _) in self.issued.iter().filter(is_first) {
+            let signer = if self.is_new {
+                ", from a NEW authority that nobody trusts yet"
+            } else {
+                ""
+            };
+            output.warn(&format!(
+                "warning: there is no {} to renew, so it is created{signer}; check --dir and the name",
+                files.cert_file.display()
+            ));
+        }
         if self.is_new {
             self.authority.write(&self.path)?;
             report(&Authority::files(&self.path), output)?;

@@ -32,6 +32,8 @@ fn a_renewal_keeps_the_hosts_unless_others_are_given() {
         }
     };
     ok(dir, "tls init --member a=10.0.0.1,fd00::1,*.a.test --client root");
+    let mistyped = run(dir, "tls init --dir elsewhere --renew --member a");
+    assert!(String::from_utf8_lossy(&mistyped.stderr).contains("from a NEW authority"));
     let first = fs::read(dir.join("tls/a.crt")).unwrap();
     ok(dir, "tls init --renew --member a");
     assert_ne!(fs::read(dir.join("tls/a.crt")).unwrap(), first);

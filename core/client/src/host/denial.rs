@@ -12,7 +12,10 @@ const GROUP_BITS: u32 = 0o070;
 /// directory or the link to one.
 pub fn explain_denial(path: &Path) -> String {
     let user = sys::user_name(sys::effective_user_id());
-    let rule = format!("give cfgstored a rule such as --local-access user:{user}=ROLE, and restart it");
+    let rule = format!(
+        "create a role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file \
+         local-access in its data directory), and restart it"
+    );
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let is_denied = |dir: &Path| {
         let entered = dir.join(".").metadata();

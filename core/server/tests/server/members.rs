@@ -22,6 +22,7 @@ use crate::common::{TIMEOUT, config_in, eventually, soon};
 use crate::free_port::free_port;
 
 /// A single-member cluster that stops on drop.
+#[expect(clippy::large_enum_variant, reason = "a test has only one or two")]
 pub enum Member {
     Cfgstored(Option<ServerThread>, TempDir),
     Etcd {
