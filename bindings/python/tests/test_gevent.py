@@ -67,10 +67,11 @@ leaving.get()
     def test_requests_to_a_stalled_server_yield_and_reads_of_the_mirror_continue(self):
         self.check("""
 config.put("k", 1)
-assert config.get("k") == 1
 remote = cfgstore.open(sys.argv[1], linearizable=True, call_timeout=LONG)
 calls = [remote.all, remote.sync, remote.status, remote.watch, lambda: remote.get("k"), config.lock("l").release]
 calls += [lambda: remote.put("a", 1), remote.transaction().put("b", 1).commit, lambda: config.has("/_cfgstore/x")]
+# The first read after a lock waits until the mirror has caught up with it.
+assert config.get("k") == 1
 os.kill(int(sys.argv[2]), signal.SIGSTOP)
 while "T (stopped)" not in open(f"/proc/{sys.argv[2]}/status").read():
     gevent.sleep(0.01)
