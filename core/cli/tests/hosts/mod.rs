@@ -51,8 +51,10 @@ fn a_write_waits_for_the_hosts_of_all_members() {
              --initial-advertise-peer-urls {peer} --initial-cluster {cluster}"
         )))
     });
+    // By a name that the member list lacks, an agent uses no other member.
+    let only_third = urls[2].replace("127.0.0.1", "localhost");
     let [healthy, frozen, cut_off] =
-        [1, 1, 2].map(|index| Server::spawn_with(&["--endpoints", &urls[index]]));
+        [&urls[1], &urls[1], &only_third].map(|url| Server::spawn_with(&["--endpoints", url]));
     wait_for_state(&first, "", &cut_off, "current");
     wait_for_state(&first, "", &healthy, "current");
     wait_for_state(&first, "", &frozen, "current");
