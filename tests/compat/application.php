@@ -10,7 +10,11 @@ $actions = [
         return $config->get($key, 'absent');
     },
     'all' => fn () => (object) $config->all($key),
-    'alive' => fn () => $config->status()->agentAlive,
+    'alive' => function () use ($config) {
+        // The first release learns of its agent only through a read.
+        $config->has('any');
+        return $config->status()->agentAlive;
+    },
     'lock' => function () use ($config, $key) {
         $lock = $config->lock($key, ttl: 60, wait: 60);
         $config->put("$key/gone", 1);
