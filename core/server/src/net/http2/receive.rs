@@ -6,8 +6,10 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context, Poll, Waker};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Acquire, Release};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
@@ -19,7 +21,23 @@ use tonic::body::Body;
 const CHUNK_BYTES: usize = 4 << 10;
 
 /// Fills the body of a request, whether or not the service reads it.
-pub(super) struct Receiver(Weak<Mutex<Inbox>>);
+pub(super) struct Receiver {
+    inbox: Weak<Mutex<Inbox>>,
+    arrival: OnceLock<Arc<Arrival>>,
+}
+
+/// Tells a new frame from other wakeups, so that an event of a watch costs no look at its requests.
+struct Arrival {
+    is_due: AtomicBool,
+    task: Waker,
+}
+
+impl Wake for Arrival {
+    fn wake(self: Arc<Self>) {
+        self.is_due.store(true, Release);
+        self.task.wake_by_ref();
+    }
+}
 
 /// Returns the body of a request, and the receiver that must be polled for as long as the request is served.
 pub(super) fn body(stream: RecvStream) -> (Body, Receiver) {
@@ -31,29 +49,48 @@ pub(super) fn body(stream: RecvStream) -> (Body, Receiver) {
         error: None,
         reader: None,
     };
-    inbox.fill(&mut Context::from_waker(Waker::noop()));
+    inbox.fill(Waker::noop(), Waker::noop());
     // Most requests arrive whole, and need no lock.
     if inbox.has_ended {
-        return (Body::new(inbox), Receiver(Weak::new()));
+        return (Body::new(inbox), Receiver::of(Weak::new()));
     }
     let inbox = Arc::new(Mutex::new(inbox));
-    let receiver = Receiver(Arc::downgrade(&inbox));
+    let receiver = Receiver::of(Arc::downgrade(&inbox));
     (Body::new(Arriving(inbox)), receiver)
 }
 
 impl Receiver {
-    /// Takes the frames that have arrived, and has the task woken for the next one.
-    pub fn receive(&self, cx: &mut Context<'_>) {
-        if let Some(inbox) = self.0.upgrade() {
-            inbox.lock().ignore_poison().fill(cx);
+    fn of(inbox: Weak<Mutex<Inbox>>) -> Receiver {
+        let arrival = OnceLock::new();
+        Receiver { inbox, arrival }
+    }
+
+    /// Takes the frames that have arrived, and has the task woken for the next one. All calls must come from the
+    /// same task.
+    pub fn receive(&self, cx: &Context<'_>) {
+        let is_idle = |arrival: &Arc<Arrival>| !arrival.is_due.load(Acquire);
+        if self.arrival.get().is_some_and(is_idle) {
+            return;
         }
+        let Some(inbox) = self.inbox.upgrade() else { return };
+        let arrival = self.arrival.get_or_init(|| {
+            Arc::new(Arrival {
+                is_due: AtomicBool::new(false),
+                task: cx.waker().clone(),
+            })
+        });
+        arrival.is_due.store(false, Release);
+        inbox
+            .lock()
+            .ignore_poison()
+            .fill(&arrival.clone().into(), cx.waker());
     }
 }
 
 impl Drop for Receiver {
     /// Ends a body that another task still reads, because nothing will fill it any more.
     fn drop(&mut self) {
-        let Some(inbox) = self.0.upgrade() else { return };
+        let Some(inbox) = self.inbox.upgrade() else { return };
         let mut inbox = inbox.lock().ignore_poison();
         if !inbox.has_ended {
             (inbox.has_ended, inbox.error) = (true, Some(Reason::CANCEL.into()));
@@ -76,9 +113,10 @@ struct Inbox {
 }
 
 impl Inbox {
-    fn fill(&mut self, cx: &mut Context<'_>) {
+    /// Takes all frames from `h2`, which wakes `arrival` for the next one. `task` is the calling task.
+    fn fill(&mut self, arrival: &Waker, task: &Waker) {
         while !self.has_ended
-            && let Poll::Ready(next) = self.stream.poll_data(cx)
+            && let Poll::Ready(next) = self.stream.poll_data(&mut Context::from_waker(arrival))
         {
             match next {
                 Some(Ok(data)) => self.push(data),
@@ -88,7 +126,7 @@ impl Inbox {
                 Some(Err(_)) | None => self.has_ended = true,
             }
             // The task that receives polls its own service next.
-            if let Some(reader) = self.reader.take().filter(|reader| !reader.will_wake(cx.waker())) {
+            if let Some(reader) = self.reader.take().filter(|reader| !reader.will_wake(task)) {
                 reader.wake();
             }
         }
@@ -193,7 +231,7 @@ mod tests {
             let frame = rest.split_to(sizes.next().unwrap().min(rest.len()));
             request.send_data(frame, rest.is_empty()).unwrap();
         }
-        let inbox = receiver.0.upgrade().unwrap();
+        let inbox = receiver.inbox.upgrade().unwrap();
         poll_fn(|cx| {
             receiver.receive(cx);
             let mut inbox = inbox.lock().unwrap();
@@ -204,10 +242,14 @@ mod tests {
             }
         })
         .await;
-        tokio::spawn(poll_fn(move |cx| {
+        let receiving = poll_fn(|cx| {
             receiver.receive(cx);
-            Poll::<()>::Pending
-        }));
-        assert_eq!(body.collect().await.unwrap().to_bytes(), sent);
+            Poll::Pending
+        });
+        let collected = tokio::select! {
+            collected = tokio::spawn(body.collect()) => collected,
+            never = receiving => never,
+        };
+        assert_eq!(collected.unwrap().unwrap().to_bytes(), sent);
     }
 }
