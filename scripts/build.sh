@@ -1,28 +1,55 @@
 #!/usr/bin/env bash
-# Builds the release and copies the files that users install into one directory.
-# usage: build.sh DIRECTORY [--lto | --pgo]
-# --lto builds cfgstored again with link-time optimisation, and --pgo adds profile-guided optimisation to that.
+# Builds the named parts (default: all) with one call of cargo, and copies the files that users install into one
+# directory. It installs no package.
+# usage: build.sh DIRECTORY [--lto | --pgo] [server] [php] [c] [python]
+# --lto links the programs with link-time optimisation, and --pgo adds profile-guided optimisation of cfgstored.
+# CFGSTORE_PROFILE names another profile of Cargo.toml.
 set -euo pipefail
+mkdir -p "${1:?usage: build.sh DIRECTORY [--lto | --pgo] [PART…]}"
+out=$(cd "$1" && pwd)
+shift
 cd "$(dirname "$0")/.."
-out=${1:-build}
-target=${CARGO_TARGET_DIR:-target}/release
+profile=${CFGSTORE_PROFILE:-release} server=
+case ${1:-} in
+    --lto) profile=${CFGSTORE_PROFILE:-server} && shift ;;
+    --pgo) server=$(scripts/build-pgo.sh) && shift ;;
+esac
+[ $# -gt 0 ] || set -- server php c python
 
-packages=(--workspace --exclude cfgstore-tests)
-server=$target/cfgstored
-if [ "${2:-}" = --lto ]; then
-    cargo build --profile server --locked -p cfgstore-server --bin cfgstored
-    server=$target/../server/cfgstored
-elif [ "${2:-}" = --pgo ]; then
-    server=$(scripts/build-pgo.sh)
-fi
-cargo build --release --locked "${packages[@]}"
-mkdir -p "$out/python"
+packages=()
+for part; do
+    case $part in
+        server) packages+=(-p cfgstore-server -p cfgstore-cli) ;;
+        php) packages+=(-p cfgstore-php) ;;
+        c) packages+=(-p cfgstore-ffi) ;;
+        python) packages+=(-p cfgstore-python) ;;
+        *) echo "build: '$part' is not a part; the parts are server, php, c and python" >&2 && exit 2 ;;
+    esac
+done
+scripts/check-tools.sh "$@"
+"${CARGO:-cargo}" build --locked --profile "$profile" "${packages[@]}"
+target=${CARGO_TARGET_DIR:-target}/$profile
+
 # install replaces the file: a running process keeps the one it has mapped
-install -m 755 "$server" "$target/cfgctl" "$out/"
-install -m 755 "$target/libcfgstore.so" "$out/libcfgstore.so"
-install -m 644 "$target/libcfgstore.a" "$out/libcfgstore.a"
-install -m 755 "$target/libcfgstore_php.so" "$out/cfgstore.so"
-install -m 644 include/cfgstore.h "$out/cfgstore.h"
-install -m 755 "$target/libcfgstore_python.so" "$out/python/cfgstore.abi3.so"
-install -m 644 bindings/python/cfgstore.pyi "$out/python/"
-scripts/sbom.py "${packages[@]}" >"$out/cfgstore.cdx.json"
+for part; do
+    case $part in
+        server)
+            install -m 755 "${server:-$target/cfgstored}" "$target/cfgctl" "$out/"
+            rm -rf "${out:?}/share"
+            "$out/cfgstored" --write-manuals "$out/share"
+            "$out/cfgctl" --write-manuals "$out/share"
+            ;;
+        php) install -m 755 "$target/libcfgstore_php.so" "$out/cfgstore.so" ;;
+        c)
+            install -m 755 "$target/libcfgstore.so" "$out/libcfgstore.so.0"
+            ln -sf libcfgstore.so.0 "$out/libcfgstore.so"
+            install -m 644 "$target/libcfgstore.a" include/cfgstore.h "$out/"
+            ;;
+        python)
+            install -D -m 755 "$target/libcfgstore_python.so" "$out/python/cfgstore.abi3.so"
+            install -m 644 bindings/python/cfgstore.pyi "$out/python/"
+            ;;
+    esac
+done
+# Only a complete build has a bill of materials, so that the other parts need no Python.
+[ $# -lt 4 ] || scripts/sbom.py "${packages[@]}" >"$out/cfgstore.cdx.json"

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::seal::Source;
-use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result, Secret, SecuritySettings};
+use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result, Secret, SecuritySettings, Selection};
 use cfgstore_local::ReadOptions;
 
 use crate::boundary::{bytes, invalid, text};
@@ -34,7 +34,8 @@ pub struct cfgstore_options_t {
     pub size: usize,
     /// The address of the store, in UTF-8:
     /// - empty (the default): the embedded store of this host. Its socket is in the data directory, and it is
-    ///   started if it is not running;
+    ///   started if it is not running. Without a data directory, /etc/cfgstore/client.conf (or
+    ///   $CFGSTORE_CONFIG) may name another store;
     /// - "unix:///run/cfgstore/cfgstore.sock": the agent or member behind that socket;
     /// - "http://a:2379,http://b:2379": members of a cfgstore or etcd cluster. The scheme and port 2379 are
     ///   optional. Every read is a request. A failed request is retried on another member if that is safe.
@@ -144,30 +145,30 @@ pub(crate) const FIRST_SIZE: usize = 120;
 const MAX_TEXT_BYTES: usize = 16 * 1024;
 
 /// The C options, validated and converted.
-pub(crate) struct ParsedOptions<'a> {
-    pub address: &'a str,
+pub(crate) struct ParsedOptions {
+    pub address: String,
     pub options: Options,
     pub reads: ReadOptions,
 }
 
-impl ParsedOptions<'_> {
-    pub fn of(given: Option<&cfgstore_options_t>) -> Result<ParsedOptions<'_>> {
-        let mut options = Options::default();
-        let security = given.map(security).transpose()?.unwrap_or_default();
-        (options.tls, options.credentials) = security.or(SecuritySettings::from_environment()).resolve()?;
+impl ParsedOptions {
+    pub fn of(given: Option<&cfgstore_options_t>) -> Result<ParsedOptions> {
+        let mut own = given.map(selection).transpose()?.unwrap_or_default();
+        own.security = own.security.or(SecuritySettings::from_environment());
+        let selected = own.or_else(Selection::of_host)?;
+        let address = selected.endpoints;
+        let mut options = Options {
+            data_dir: selected.data_dir,
+            ..Options::default()
+        };
+        (options.tls, options.credentials) = selected.security.resolve()?;
         let Some(given) = given else {
             return Ok(ParsedOptions {
-                address: "",
+                address,
                 options,
                 reads: ReadOptions::default(),
             });
         };
-        let address = text(
-            given.address,
-            given.address_length,
-            MAX_TEXT_BYTES,
-            "options->address",
-        )?;
         options.prefix = bytes(
             given.prefix.cast(),
             given.prefix_length,
@@ -175,7 +176,6 @@ impl ParsedOptions<'_> {
             "options->prefix",
         )?
         .to_vec();
-        options.data_dir = path(given.data_dir, given.data_dir_length, "options->data_dir")?;
         options.cfgstored = path(given.cfgstored, given.cfgstored_length, "options->cfgstored")?;
         let name = text(
             given.client_name,
@@ -222,6 +222,20 @@ impl ParsedOptions<'_> {
             reads: read_options(given)?,
         })
     }
+}
+
+fn selection(given: &cfgstore_options_t) -> Result<Selection> {
+    let address = text(
+        given.address,
+        given.address_length,
+        MAX_TEXT_BYTES,
+        "options->address",
+    )?;
+    Ok(Selection {
+        endpoints: address.to_owned(),
+        data_dir: path(given.data_dir, given.data_dir_length, "options->data_dir")?,
+        security: security(given)?,
+    })
 }
 
 fn security(given: &cfgstore_options_t) -> Result<SecuritySettings> {

@@ -55,7 +55,7 @@ pub unsafe extern "C" fn cfgstore_open(
             options,
             reads,
         } = ParsedOptions::of(options.as_ref())?;
-        let opened = embedded::Store::open(address, options)?;
+        let opened = embedded::Store::open(&address, options)?;
         store.give(cfgstore_t {
             store: Store::new(opened.client().clone(), reads, opened)?,
         });

@@ -53,6 +53,8 @@ fn built() -> PathBuf {
     for library in ["libcfgstore.so", "libcfgstore.a"] {
         assert!(deps.join(library).exists(), "{} has no {library}", deps.display());
     }
+    // Programs load the library by its SONAME. Another test may have made the link already.
+    let _ = std::os::unix::fs::symlink("libcfgstore.so", deps.join("libcfgstore.so.0"));
     deps
 }
 

@@ -3,8 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use cfgstore_client::Selection;
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::flags::IniEntryPermission as Permission;
 use ext_php_rs::types::{ZendStr, Zval};
@@ -43,6 +45,9 @@ static ENTRIES: IniEntryDefs<24> = IniEntryDefs::new([
     security_entry(c"cfgstore.server_name"),
     IniEntryDef::end(),
 ]);
+
+/// The host's settings file. Like php.ini, it is read at startup, so that all workers use the same store.
+pub static HOST: LazyLock<cfgstore_client::Result<Selection>> = LazyLock::new(Selection::of_host);
 
 /// The current settings, with "auto" already resolved. An empty string means "not set".
 #[derive(Default)]
@@ -278,6 +283,7 @@ pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     take_seed_from_environment()?;
     IniEntryDef::register(ENTRIES.as_slice(), module);
     security::start();
+    LazyLock::force(&HOST);
     boundary(warn_about_unknown_settings);
     keyring::capture_environment(&globals().settings.keyring.borrow());
     Ok(())

@@ -275,6 +275,35 @@ fn a_full_disk_is_reported() {
 }
 
 #[test]
+fn the_store_of_a_single_host_does_not_pass_for_a_member() {
+    let host = Host::new();
+    host.cfgctl(&["put", "k", "1"]);
+    host.cfgctl(&["stop"]);
+    let [own, other] = [(); 2].map(|()| format!("http://127.0.0.1:{}", cfgstore_tests::free_port()));
+    for state in ["new", "existing"] {
+        let mut member = host.cfgstored_command();
+        member.args([
+            "--name=a",
+            "--listen-client-urls=http://127.0.0.1:0",
+            "--listen-peer-urls",
+            &own,
+        ]);
+        member.args([
+            format!("--initial-cluster=a={own},b={other}"),
+            format!("--initial-cluster-state={state}"),
+        ]);
+        assert!(!Process::spawn(&mut member).wait().success());
+    }
+    let log = std::fs::read_to_string(host.path("cfgstored.err")).expect("log");
+    assert_eq!(
+        log.matches("holds the store of a single host").count(),
+        2,
+        "{log}"
+    );
+    assert_eq!(host.cfgctl(&["get", "k"]).trim(), "1");
+}
+
+#[test]
 fn a_client_does_not_start_the_stopped_member_of_a_cluster() {
     let host = Host::new();
     let peer_url = format!("http://127.0.0.1:{}", cfgstore_tests::free_port());

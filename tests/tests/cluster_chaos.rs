@@ -3,7 +3,7 @@
 use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Number of faults per run, unless `CFGSTORE_CHAOS_STEPS` is set.
 const STEPS: usize = 8;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// A load that exceeds the 5,000 log entries that etcd retains within seconds.
 const HEAVY: LoadOptions = LoadOptions {

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::seal::Source;
-use cfgstore_client::{LiveKeyring, Options, Secret, SecuritySettings};
+use cfgstore_client::{LiveKeyring, Options, Secret, SecuritySettings, Selection};
 use cfgstore_local::{ReadOptions, Store};
 use cfgstore_server::embedded;
 use pyo3::prelude::*;
@@ -37,7 +37,8 @@ use crate::errors::{IntoPython, invalid};
 /// Opens a store and returns a Client. Keep it for the life of the program, and share it between threads.
 ///
 /// address is one of:
-/// - "": the embedded store of this host, which is started if it is not running.
+/// - "": the embedded store of this host, which is started if it is not running. Without a data directory,
+///   /etc/cfgstore/client.conf (or $CFGSTORE_CONFIG) may name another store.
 /// - "unix:///path": the agent or member behind that socket.
 /// - "http://a:2379,http://b:2379": members of a cfgstore or etcd cluster. Every read is a request. If this
 ///   process is killed, its locks stay held until their ttl expires.
@@ -114,10 +115,17 @@ fn open(
         key_file,
         server_name,
     };
-    let (tls, credentials) = security
-        .or(SecuritySettings::from_environment())
-        .resolve()
-        .into_python(py)?;
+    let own = Selection {
+        endpoints: address.to_owned(),
+        data_dir,
+        security: security.or(SecuritySettings::from_environment()),
+    };
+    let Selection {
+        endpoints: address,
+        data_dir,
+        security,
+    } = own.or_else(Selection::of_host).into_python(py)?;
+    let (tls, credentials) = security.resolve().into_python(py)?;
     let options = Options {
         tls,
         credentials,
@@ -137,7 +145,6 @@ fn open(
         linearizable,
         max_staleness: max_staleness.map(|limit| limit.0),
     };
-    let address = address.to_owned();
     let store = wait::waiting_untraced(py, move || {
         let opened = embedded::Store::open(&address, options)?;
         Store::new(opened.client().clone(), reads, opened)

@@ -51,8 +51,8 @@ Examples:
   cfgctl --endpoints http://a:2379 migrate --from http://etcd:2379
   cfgctl --endpoints http://a:2379 zookeeper import --from zk1:2181,zk2:2181 --follow
 
-Without --endpoints, cfgctl uses the embedded store of this host, and starts it if it is not running, as the PHP \
-extension does.
+Without --endpoints and a data directory, cfgctl uses the store that /etc/cfgstore/client.conf (or $CFGSTORE_CONFIG) \
+names. By default that is the embedded store of this host, which cfgctl starts if it is not running, as PHP does.
 
 Exit codes:
   0  success                               4  revision conflict, or the name is in use

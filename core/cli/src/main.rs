@@ -32,16 +32,23 @@ mod zookeeper;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cfgstore_client::{Address, Client, DeleteOptions, Error, Options, PutOptions, Range, WatchOptions};
-use clap::Parser;
+use cfgstore_client::{
+    Address, Client, DeleteOptions, Error, Options, PutOptions, Range, Selection, WatchOptions,
+};
+use clap::{CommandFactory, FromArgMatches};
 
-use arguments::{Arguments, Command, Connection, KeysCommand, TlsCommand, ZookeeperCommand};
+use arguments::{Arguments, Command, Connection, KeysCommand, SnapshotCommand, TlsCommand, ZookeeperCommand};
 use failure::Failure;
 use hosts::Waiter;
 use output::Output;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    if let Some(code) = cfgstore_process::write_manuals_if_asked(Arguments::command) {
+        return code;
+    }
+    let mut command = Arguments::command().version(cfgstore_process::version!());
+    let arguments = Arguments::from_arg_matches(&command.get_matches_mut())
+        .unwrap_or_else(|error| error.format(&mut command).exit());
     let mut output = Output::new(arguments.json);
     // One thread: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -55,7 +62,11 @@ fn main() -> ExitCode {
 }
 
 async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Failure> {
-    let connection = &arguments.connection;
+    let connection = &match &arguments.command {
+        // These write files and use no store. A restore must not take its target from a file.
+        Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_)) => arguments.connection,
+        _ => with_host_settings(arguments.connection)?,
+    };
     let done = match arguments.command {
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
         Command::Migrate(migrate) => migrate::run(connection, &migrate, output).await,
@@ -214,6 +225,23 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Applies the host's settings file, unless the arguments choose a store.
+fn with_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
+    let own = Selection {
+        endpoints: connection.endpoints.clone(),
+        data_dir: connection.data_dir,
+        ..Selection::default()
+    };
+    let selected = own.or_else(Selection::of_host)?;
+    if connection.endpoints.trim().is_empty() {
+        // A command reads once, so it needs no agent, and some commands must reach each member.
+        connection.endpoints = selected.endpoints.trim_start_matches("agent:").to_owned();
+    }
+    connection.data_dir = selected.data_dir;
+    connection.security.of_host = selected.security;
+    Ok(connection)
 }
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.

@@ -28,7 +28,9 @@ pub fn of_endpoints(given: &Security) -> Result<Resolved, Failure> {
     };
     let mut environment = SecuritySettings::from_environment();
     let login = environment.user.take().map(Secret::new);
-    let settings = with_user(settings, given.user.as_ref()).or(with_user(environment, login.as_ref()));
+    let settings = with_user(settings, given.user.as_ref())
+        .or(with_user(environment, login.as_ref()))
+        .or(given.of_host.clone());
     let (mut tls, credentials) = resolve(settings, "")?;
     tls.skip_verify = given.insecure_skip_tls_verify;
     Ok(RESOLVED.get_or_init(|| (tls, credentials)).clone())

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::host::HostPaths;
+use cfgstore_client::host::{self, HostPaths};
 use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
 use serde_json::json;
 
@@ -59,7 +59,9 @@ fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
         let entries = dir.read_dir().into_iter().flatten().flatten();
         entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
     };
+    let of_users = host::agents_dir_beside(store).into_iter().flat_map(list);
     list(store)
+        .chain(of_users.flat_map(move |user| list(&user.path())))
         .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"agents"))
         .flat_map(move |entry| list(&entry.path()))
         .map(|entry| entry.path())

@@ -150,73 +150,27 @@ impl Client {
     where
         Attempt: Future<Output = std::result::Result<Response<T>, RpcStatus>>,
     {
-        let deadline = self.deadline();
-        let mut backoff = Duration::from_millis(10);
-        // `last` is the latest transport error. `reason` is the latest server error, which is more
-        // informative.
-        let mut last: Option<Error> = None;
-        let mut reason: Option<Error> = None;
-        let mut rejected_tokens = 0;
+        let mut attempts = Attempts {
+            client: self,
+            call,
+            deadline: self.deadline(),
+            backoff: Duration::from_millis(10),
+            last: None,
+            reason: None,
+            rejected_tokens: 0,
+        };
         loop {
             let began = Instant::now();
-            let connection = self.shared_connection(deadline).await;
-            let before = reason.as_ref().or(last.as_ref());
-            let connection = connection.map_err(|error| with_previous(before, error))?;
-            let response =
-                timeout_at(self.attempt_deadline(call, deadline), attempt(connection.clone())).await;
-            let error = match response {
+            let connection = attempts.connection().await?;
+            let deadline = self.attempt_deadline(call, attempts.deadline);
+            let status = match timeout_at(deadline, attempt(connection.clone())).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
-                Ok(Err(status)) => {
-                    let failure = connection.failure(&status);
-                    let needs_login = failure.needs_login();
-                    rejected_tokens += usize::from(needs_login);
-                    let read_elsewhere = failure.read_may_succeed_elsewhere();
-                    let mut error = call.error(&connection, &failure);
-                    error.violations = self.below_prefix(failure.violations);
-                    let retry = match failure.effect {
-                        Effect::Refused => false,
-                        Effect::NotDone => rejected_tokens < MAX_REJECTED_TOKENS,
-                        Effect::Unknown => !call.writes && read_elsewhere,
-                    };
-                    if failure.broken || (retry && !needs_login) {
-                        self.connections().abandon(&connection);
-                    }
-                    if !retry {
-                        return Err(error);
-                    }
-                    if needs_login {
-                        continue;
-                    }
-                    if failure.broken {
-                        with_previous(reason.as_ref(), last.insert(error).clone())
-                    } else {
-                        reason.insert(error).clone()
-                    }
-                }
-                Err(_) => {
-                    self.connections().abandon(&connection);
-                    let bound = self.options().call_timeout;
-                    let error = call.timed_out(&connection.endpoint().to_string(), bound);
-                    let error = with_previous(before, error);
-                    if call.writes {
-                        return Err(error);
-                    }
-                    error
-                }
+                Ok(Err(status)) => Some(status),
+                Err(_) => None,
             };
-            let next = Instant::now() + jittered(backoff);
-            // Do not retry a write that is likely to hit the deadline: a definite failure would become an
-            // unknown outcome.
-            let expected_duration = if call.writes {
-                began.elapsed()
-            } else {
-                Duration::ZERO
-            };
-            if next + expected_duration >= deadline {
-                return Err(error);
+            if let Some(next) = attempts.failed(&connection, status, began)? {
+                tokio::time::sleep_until(next).await;
             }
-            tokio::time::sleep_until(next).await;
-            backoff = (backoff * 2).min(Duration::from_millis(500));
         }
     }
 
@@ -229,6 +183,92 @@ impl Client {
         }
         let share = (deadline.saturating_duration_since(now) / 2).max(Duration::from_millis(200));
         deadline.min(now + share)
+    }
+}
+
+/// The state of a call between its attempts. It is apart from [`Client::call`], which is compiled for each method.
+struct Attempts<'a> {
+    client: &'a Client,
+    call: Call<'a>,
+    deadline: Instant,
+    backoff: Duration,
+    /// The latest transport error.
+    last: Option<Error>,
+    /// The latest server error, which is more informative.
+    reason: Option<Error>,
+    rejected_tokens: usize,
+}
+
+impl Attempts<'_> {
+    fn after_previous(&self, error: Error) -> Error {
+        with_previous(self.reason.as_ref().or(self.last.as_ref()), error)
+    }
+
+    async fn connection(&self) -> Result<Connection> {
+        let connection = self.client.shared_connection(self.deadline).await;
+        connection.map_err(|error| self.after_previous(error))
+    }
+
+    /// Takes the status of a failed attempt, or `None` after a timeout. Returns the time of the next attempt
+    /// (`None`: at once), or the error with which the call ends.
+    fn failed(
+        &mut self,
+        connection: &Connection,
+        status: Option<RpcStatus>,
+        began: Instant,
+    ) -> Result<Option<Instant>> {
+        let (client, call) = (self.client, self.call);
+        let error = match status {
+            Some(status) => {
+                let failure = connection.failure(&status);
+                let needs_login = failure.needs_login();
+                self.rejected_tokens += usize::from(needs_login);
+                let read_elsewhere = failure.read_may_succeed_elsewhere();
+                let mut error = call.error(connection, &failure);
+                error.violations = client.below_prefix(failure.violations);
+                let retry = match failure.effect {
+                    Effect::Refused => false,
+                    Effect::NotDone => self.rejected_tokens < MAX_REJECTED_TOKENS,
+                    Effect::Unknown => !call.writes && read_elsewhere,
+                };
+                if failure.broken || (retry && !needs_login) {
+                    client.connections().abandon(connection);
+                }
+                if !retry {
+                    return Err(error);
+                }
+                if needs_login {
+                    return Ok(None);
+                }
+                if failure.broken {
+                    with_previous(self.reason.as_ref(), self.last.insert(error).clone())
+                } else {
+                    self.reason.insert(error).clone()
+                }
+            }
+            None => {
+                client.connections().abandon(connection);
+                let bound = client.options().call_timeout;
+                let error = self.after_previous(call.timed_out(&connection.endpoint().to_string(), bound));
+                if call.writes {
+                    return Err(error);
+                }
+                error
+            }
+        };
+        let next = Instant::now() + jittered(self.backoff);
+        // Do not retry a write that is likely to hit the deadline: a definite failure would become an
+        // unknown outcome.
+        let expected_duration = if call.writes {
+            began.elapsed()
+        } else {
+            Duration::ZERO
+        };
+        if next + expected_duration >= self.deadline {
+            return Err(error);
+        }
+        self.backoff = (self.backoff * 2).min(Duration::from_millis(500));
+        Ok(Some(next))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::autostart::Autostart;
 use crate::connection::{Connection, Setup, Windows, jittered};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind, Result};
+use crate::host::HostPaths;
 use crate::interrupt;
 use crate::login::Login;
 use crate::options::Options;
@@ -336,7 +337,10 @@ impl Connections {
             Some((_, error)) => format!(": {error}"),
             None => String::new(),
         };
-        let next = match self.endpoints[0] {
+        let next = match &self.endpoints[0] {
+            Endpoint::Unix(socket) if HostPaths::new(socket.with_file_name("")).belongs_to_service() => {
+                "; this store runs as a service: see `systemctl status cfgstored`, and start it".to_owned()
+            }
             Endpoint::Unix(_) if self.autostart.is_none() => {
                 format!(
                     "; start {}, because this client does not autostart it",

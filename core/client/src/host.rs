@@ -35,12 +35,33 @@ pub(crate) fn default_private_data_dir() -> PathBuf {
     }
 }
 
+/// Returns the directory below which this user starts agents, if a package has provided a place for them. The
+/// package's `/var/lib/cfgstore` belongs to its service, so clients cannot use that.
+pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
+    if data_dir_variable().is_some() || !Path::new(AGENTS_DIR).is_dir() {
+        return None;
+    }
+    let user = crate::sys::effective_user_id();
+    let own = Path::new(AGENTS_DIR).join(user.to_string());
+    Some(if user == 0 || own.is_dir() {
+        own
+    } else {
+        default_private_data_dir()
+    })
+}
+
+/// Returns the directory in which a package provides a directory for the agents of each user, if `store` is the
+/// store of that package.
+pub fn agents_dir_beside(store: &Path) -> Option<&'static Path> {
+    (store == Path::new(SYSTEM_DATA_DIR)).then_some(Path::new(AGENTS_DIR))
+}
+
 /// Returns the data directory that the environment names.
 pub(crate) fn data_dir_variable() -> Option<PathBuf> {
     path_variable(DATA_DIR_VARIABLE)
 }
 
-fn path_variable(name: &str) -> Option<PathBuf> {
+pub(crate) fn path_variable(name: &str) -> Option<PathBuf> {
     crate::environment::variable(name)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
@@ -48,6 +69,9 @@ fn path_variable(name: &str) -> Option<PathBuf> {
 
 const DATA_DIR_VARIABLE: &str = "CFGSTORE_DATA_DIR";
 const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
+const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
+/// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
+const SERVICE_DIR: &str = "/run/cfgstored";
 
 fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool) -> PathBuf {
     if let Some(dir) = variable(DATA_DIR_VARIABLE) {
@@ -120,6 +144,13 @@ pub(crate) fn agent_dir_for(data_dir: &Path, options: &Options) -> PathBuf {
         .join(format!("{:016x}", cfgstore_common::fnv1a(&identity)))
 }
 
+/// Names the command that gives `user` a place for agents, on a host with a package.
+pub(crate) fn packaged_agent_advice(user: u32) -> Option<String> {
+    Path::new(AGENTS_DIR).is_dir().then(|| {
+        format!("run `install -d -m 700 -o {user} {AGENTS_DIR}/{user}` as root, and set no data directory")
+    })
+}
+
 /// Names a set-up in which `user` can run a private agent, also beside one of root.
 pub(crate) fn private_agent_advice(user: u32) -> String {
     format!(
@@ -146,6 +177,12 @@ impl HostPaths {
     /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
+    }
+
+    /// Returns whether systemd runs the server of this directory. A client must then wait for it: a server that
+    /// the client started during a restart would keep the service from starting.
+    pub fn belongs_to_service(&self) -> bool {
+        self.data_dir == Path::new(SYSTEM_DATA_DIR) && Path::new(SERVICE_DIR).is_dir()
     }
 
     /// Unix socket on which `cfgstored` serves this host.

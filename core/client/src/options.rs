@@ -115,8 +115,10 @@ impl Options {
 
     /// Returns the paths of the embedded store, or of the agent if the address selects one.
     pub fn host_paths(&self) -> HostPaths {
-        let data_dir = match &self.data_dir {
-            Some(dir) => dir.clone(),
+        let has_agent = matches!(self.address, Address::Agent(_) | Address::SocketAgent(_));
+        let packaged = || has_agent.then(host::packaged_agents_dir).flatten();
+        let data_dir = match self.data_dir.clone().or_else(packaged) {
+            Some(dir) => dir,
             None if self.has_private_agent() => host::default_private_data_dir(),
             None => host::default_data_dir(),
         };

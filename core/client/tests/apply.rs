@@ -72,11 +72,7 @@ fn client_of(dir: &tempfile::TempDir, response: Result<pb::ApplyResponse, Status
         seen: seen.clone(),
     });
     let listener = UnixListenerStream::new(UnixListener::bind(&path).unwrap());
-    tokio::spawn(
-        tonic::transport::Server::builder()
-            .add_service(server)
-            .serve_with_incoming(listener),
-    );
+    tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(server, listener));
     let client = Client::new(Options {
         address: Address::parse(&format!("unix://{}", path.display())).unwrap(),
         prefix: b"/shop/".to_vec(),

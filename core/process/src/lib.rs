@@ -1,4 +1,4 @@
-//! Signals and child processes for `cfgstored` and `cfgctl`.
+//! What `cfgstored` and `cfgctl` share as programs: signals, child processes, the version and manuals.
 //!
 //! This crate replaces tokio's features `signal` and `process`, which must stay off in the whole workspace. With
 //! either of them, the first runtime opens a socket pair for the life of the process, and every later runtime
@@ -6,7 +6,13 @@
 //! then not use the libraries, or would lose data from its own descriptor with that number.
 
 mod child;
+mod manuals;
 mod signal;
+mod version;
 
 pub use child::Child;
+#[doc(hidden)]
+pub use git_version::git_version;
+pub use manuals::write_manuals_if_asked;
 pub use signal::{Termination, TerminationSignals};
+pub use version::version_text;

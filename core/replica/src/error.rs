@@ -170,6 +170,14 @@ pub enum OpenError {
         .0.display()
     )]
     ClusterMember(PathBuf),
+    /// The settings name other members, but the directory holds a store that has never had a peer URL.
+    #[error(
+        "{} holds the store of a single host, so this server would never join the other members: move the directory \
+         away, or choose an empty one. To keep its keys, run `cfgctl snapshot save` on that store, and then \
+         `cfgctl migrate` on the cluster",
+        .0.display()
+    )]
+    SingleHostStore(PathBuf),
     /// A peer address cannot be bound.
     #[error(
         "cannot listen for other members on {address}: {source}. Choose another address, or stop the \

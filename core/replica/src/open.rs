@@ -267,20 +267,36 @@ impl Parts {
         Ok((raft.map_err(OpenError::raft)?, peers))
     }
 
-    /// Applies [`MemberConfig::refuse_cluster`]. Only Raft knows a membership that is still in the log.
+    /// Refuses a directory whose membership contradicts the settings. Only Raft knows one that is still in the log.
     async fn check_cluster(&self, raft: &Raft) -> Result<(), OpenError> {
-        if !self.config.refuse_cluster {
+        let expects_others = match &self.config.bootstrap {
+            Bootstrap::New { members, .. } | Bootstrap::Existing { members } => members.len() > 1,
+            Bootstrap::Discovered(_) => true,
+            Bootstrap::Alone => false,
+        } && !self.config.force_new_cluster;
+        if !self.config.refuse_cluster && !expects_others {
             return Ok(());
         }
-        let has_peer_urls = raft.with_raft_state(|state| {
-            let mut nodes = state.membership_state.effective().membership().nodes();
-            nodes.any(|(_, node)| !node.peer_urls.is_empty())
+        let own_id = self.identity.owner.member_id;
+        let found = raft.with_raft_state(move |state| {
+            let nodes = || state.membership_state.effective().membership().nodes();
+            (
+                nodes().any(|(_, node)| !node.peer_urls.is_empty()),
+                nodes().any(|(id, _)| *id == own_id),
+            )
         });
-        if !has_peer_urls.await.map_err(OpenError::raft)? {
+        let (has_peer_urls, is_listed) = found.await.map_err(OpenError::raft)?;
+        let dir = self.config.data_dir.clone();
+        let error = if has_peer_urls && self.config.refuse_cluster {
+            OpenError::ClusterMember(dir)
+        } else if !has_peer_urls && is_listed && expects_others {
+            // Each of the members would serve its own store, and report no fault.
+            OpenError::SingleHostStore(dir)
+        } else {
             return Ok(());
-        }
+        };
         let _ = raft.shutdown().await;
-        Err(OpenError::ClusterMember(self.config.data_dir.clone()))
+        Err(error)
     }
 
     /// Writes the first membership to an empty log, unless this member joins an existing cluster.

@@ -21,11 +21,11 @@ use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tonic::transport::server::Router;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint, Server, Uri};
 use tower::service_fn;
 
 use crate::peer::accept::arrivals;
+use crate::peer::routes::Routes;
 #[cfg(test)]
 use crate::simulation;
 
@@ -243,7 +243,12 @@ impl Listener {
     }
 
     /// Serves peers until the returned task is aborted.
-    pub(crate) fn serve(self, router: Router, tls: Option<ServerTls>) -> io::Result<JoinHandle<()>> {
+    pub(crate) fn serve(
+        self,
+        server: Server,
+        routes: Routes,
+        tls: Option<ServerTls>,
+    ) -> io::Result<JoinHandle<()>> {
         let report = |result: Result<(), tonic::transport::Error>| {
             if let Err(error) = result {
                 tracing::error!(%error, "the peer server has stopped");
@@ -252,12 +257,12 @@ impl Listener {
         match self {
             Listener::Tcp(listener, _) => {
                 let listener = tokio::net::TcpListener::from_std(listener)?;
-                let serving = router.serve_with_incoming(arrivals(listener, tls));
+                let serving = server.serve_with_incoming(routes, arrivals(listener, tls));
                 Ok(tokio::spawn(async move { report(serving.await) }))
             }
             Listener::Unix(listener, file) => {
                 let listener = tokio::net::UnixListener::from_std(listener)?;
-                let serving = router.serve_with_incoming(arrivals(listener, tls));
+                let serving = server.serve_with_incoming(routes, arrivals(listener, tls));
                 Ok(tokio::spawn(async move {
                     let _file = file;
                     report(serving.await);
@@ -265,7 +270,7 @@ impl Listener {
             }
             #[cfg(test)]
             Listener::Simulated(incoming, _) => {
-                let serving = router.serve_with_incoming(incoming);
+                let serving = server.serve_with_incoming(routes, incoming);
                 Ok(tokio::spawn(async move { report(serving.await) }))
             }
         }

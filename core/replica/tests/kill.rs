@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use cfgstore_replica::Member;
 use cfgstore_store::{Command, Compact};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use support::{apply, copy, dump, put, small};
 
 const DIR: &str = "CFGSTORE_TEST_KILL_DIR";

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 
 use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{Agent, AgentConfig, Config, Flags, Hook, Hooks, Logging, Server, WithTraceIds};
+use clap::CommandFactory;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -19,7 +20,10 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
-    let flags = match Flags::from_process() {
+    if let Some(code) = cfgstore_process::write_manuals_if_asked(Flags::command) {
+        return code;
+    }
+    let flags = match Flags::from_process(cfgstore_process::version!()) {
         Ok(flags) => flags,
         Err(error) => error.exit(),
     };

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cfgstore_client::{ErrorKind, SecuritySettings};
+use cfgstore_client::{ErrorKind, SecuritySettings, Selection};
 use cfgstore_local::path_setting;
 use cfgstore_mirror::workers;
 
@@ -13,6 +13,7 @@ use crate::engine::{sapi_name, sys};
 use crate::failure::{Failure, Result, invalid};
 use crate::keyring;
 use crate::module::globals;
+use crate::settings::HOST;
 
 /// From this number of scopes on, unused scopes are dropped when another one is created.
 const MAX_IDLE_SCOPES: usize = 64;
@@ -90,10 +91,16 @@ impl Registry {
         let settings = &globals().settings;
         let [endpoints, data_dir, mirror_dir, keyring] = key;
         let endpoints = str::from_utf8(endpoints).map_err(|_| invalid("cfgstore.endpoints is not UTF-8"))?;
-        let store = Rc::new(Store::new(cfgstore_local::Settings {
+        let own = Selection {
             endpoints: endpoints.to_owned(),
-            security: security.clone(),
             data_dir: path_setting(data_dir),
+            security: security.clone(),
+        };
+        let selected = own.or_else(|| HOST.clone())?;
+        let store = Rc::new(Store::new(cfgstore_local::Settings {
+            endpoints: selected.endpoints,
+            security: selected.security,
+            data_dir: selected.data_dir,
             mirror_dir: path_setting(mirror_dir),
             cfgstored: path_setting(&settings.cfgstored.borrow()),
             seed: path_setting(&settings.seed.borrow()),

@@ -3,6 +3,8 @@
 //! The programs in this directory receive an address, a key and the settings in the order of [`SETTINGS`].
 //! They write, read and lock the key, and print `done` or the error.
 
+mod settings_file;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

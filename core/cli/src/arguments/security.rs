@@ -39,6 +39,9 @@ pub struct Security {
     /// Accept any server certificate, which lets an attacker on the network read the password and the data
     #[arg(long, global = true, help_heading = HEADING)]
     pub insecure_skip_tls_verify: bool,
+    /// The settings from the host's settings file.
+    #[arg(skip)]
+    pub of_host: cfgstore_client::SecuritySettings,
 }
 
 // The source of a migration has its own options, so that it never receives the target's password.

@@ -20,7 +20,8 @@ const PATH_WITHOUT_ENVIRONMENT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin
 /// 2. `$CFGSTORE_CFGSTORED`;
 /// 3. the directory of the shared object or program that contains this code, its parent, and `bin` in that
 ///    parent;
-/// 4. `$PATH`.
+/// 4. `bin` beside a `lib` or `lib64` above it, as in a virtual environment of Python;
+/// 5. the same places for the running program, and then `$PATH`.
 ///
 /// # Errors
 /// Returns [`ErrorKind::Unavailable`] if no binary is found. The message lists the searched directories.
@@ -64,29 +65,32 @@ fn missing(why: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         format!(
-            "cannot start the embedded store: no cfgstored: {why}; install it, or set its path in \
-             $CFGSTORE_CFGSTORED or in the client's settings"
+            "cannot start the embedded store: no cfgstored: {why}; install it (the package cfgstore, or \
+             `make install PARTS=server` in the source), or set its path in $CFGSTORE_CFGSTORED or in the client's settings"
         ),
     )
 }
 
 fn candidates_near_library() -> Vec<PathBuf> {
-    let mut dirs: Vec<PathBuf> = Vec::new();
-    for file in [sys::current_object_path(), env::current_exe().ok()]
-        .into_iter()
-        .flatten()
-    {
-        let file = file.canonicalize().unwrap_or(file);
-        let Some(dir) = file.parent() else { continue };
-        dirs.push(dir.to_owned());
-        if let Some(above) = dir.parent() {
-            dirs.push(above.to_owned());
-            dirs.push(above.join("bin"));
-        }
-    }
+    let files = [sys::current_object_path(), env::current_exe().ok()];
+    let mut dirs: Vec<PathBuf> = files.iter().flatten().flat_map(|file| dirs_near(file)).collect();
     let mut seen = std::collections::HashSet::new();
     dirs.retain(|dir| seen.insert(dir.clone()));
     dirs.into_iter().map(|dir| dir.join(NAME)).collect()
+}
+
+fn dirs_near(file: &Path) -> Vec<PathBuf> {
+    let real = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+    let mut dirs: Vec<PathBuf> = real.ancestors().skip(1).take(2).map(Path::to_owned).collect();
+    dirs.extend(dirs.get(1).map(|above| above.join("bin")));
+    // An installer may link the file into an environment from its cache, so the unresolved path counts too.
+    for path in [&real, file].into_iter().filter(|path| path.is_absolute()) {
+        let lib = path
+            .ancestors()
+            .find(|dir| dir.ends_with("lib") || dir.ends_with("lib64"));
+        dirs.extend(lib.map(|lib| lib.with_file_name("bin")));
+    }
+    dirs
 }
 
 fn is_program(path: &Path) -> bool {
@@ -121,5 +125,16 @@ mod tests {
         let tried = candidates_near_library();
         assert!(tried.contains(&dir.join(NAME)), "{tried:?}");
         assert!(tried.contains(&dir.parent().unwrap().join(NAME)), "{tried:?}");
+    }
+
+    #[test]
+    fn the_bin_of_a_virtual_environment_is_searched() {
+        for lib in ["lib", "lib64"] {
+            let module =
+                format!("/var/lib/app/venv/{lib}/python3.11/site-packages/cfgstore/cfgstore.abi3.so");
+            let dirs = dirs_near(Path::new(&module));
+            assert!(dirs.contains(&"/var/lib/app/venv/bin".into()), "{dirs:?}");
+            assert!(!dirs.contains(&"/var/bin".into()), "{dirs:?}");
+        }
     }
 }

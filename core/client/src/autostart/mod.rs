@@ -12,7 +12,8 @@
 //! processes can see its arguments and its environment. Such an agent always runs as the client's user.
 //!
 //! The server stays in the client's control group. If the client is a systemd service, stopping it also stops
-//! the server until the next client starts it. A separate unit (see `deploy/`) avoids this.
+//! the server until the next client starts it. A separate unit (see `deploy/`) avoids this, and
+//! clients then leave the start to it.
 //! `docs/autostart.md` lists what else the server inherits.
 
 mod backoff;
@@ -30,7 +31,7 @@ use tokio::time::{Instant, sleep};
 pub use binary::find_binary;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::{HostPaths, private_agent_advice};
+use crate::host::{HostPaths, packaged_agent_advice, private_agent_advice};
 use crate::options::Options;
 use crate::sys::{self, FileLock};
 use crate::trust;
@@ -114,8 +115,11 @@ impl Autostart {
         }
     }
 
-    /// Returns once a server is listening on the socket.
+    /// Returns once a server is listening on the socket, or at once if a service is responsible for that.
     pub async fn ensure(&self, deadline: Instant) -> Result<()> {
+        if self.paths.belongs_to_service() {
+            return Ok(());
+        }
         self.backoff.check(Instant::now().into_std())?;
         let deadline = deadline.min(Instant::now() + self.timeout);
         let outcome = self.start_or_wait(deadline).await;
@@ -233,7 +237,9 @@ impl Autostart {
 
     fn io_error(&self, what: &str, path: &Path, error: &io::Error) -> Error {
         let kind = kind_of(error);
+        let packaged = packaged_agent_advice(sys::effective_user_id()).filter(|_| !self.members.is_empty());
         let advice = match kind {
+            ErrorKind::Denied if packaged.is_some() => format!("; {}", packaged.unwrap_or_default()),
             ErrorKind::Denied if self.is_private => {
                 format!("; {}", private_agent_advice(sys::effective_user_id()))
             }

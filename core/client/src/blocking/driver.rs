@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use futures_util::future::LocalBoxFuture;
 use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -112,16 +113,24 @@ impl Driver {
     /// Runs a future to completion. In mode `NoThread`, this also runs other ready tasks. Inside
     /// [`interruptible`](super::interruptible), the program's signal handlers can run during the wait.
     pub fn block_on<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut result = None;
+        self.finish(Box::pin(async { result = Some(future.await) }))?;
+        result.expect("the future has finished")
+    }
+
+    /// This function is not generic, so that the runtime's code is not compiled again for each call.
+    fn finish(&self, mut future: LocalBoxFuture<'_, ()>) -> Result<()> {
         refuse_inside_a_runtime()?;
         if !interrupt::is_possible() {
             return self.drive(future);
         }
         let owner = Identity::current();
-        let mut future = Box::pin(future);
         loop {
-            let waited = self.drive(async { Ok(timeout(interrupt::CHECK_INTERVAL, &mut future).await) })?;
-            if let Ok(outcome) = waited {
-                return outcome;
+            if self
+                .drive(async { timeout(interrupt::CHECK_INTERVAL, &mut future).await })?
+                .is_ok()
+            {
+                return Ok(());
             }
             let checked = interrupt::check_interrupt();
             if Identity::current() != owner {
@@ -140,14 +149,14 @@ impl Driver {
         }
     }
 
-    fn drive<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
-        match &self.session()?.runner {
+    fn drive<T>(&self, future: impl Future<Output = T>) -> Result<T> {
+        Ok(match &self.session()?.runner {
             Runner::OnCall(runtime) => runtime.block_on(async {
                 settle().await;
                 future.await
             }),
             Runner::Background(background) => background.handle.block_on(future),
-        }
+        })
     }
 
     /// Returns the runtime that keeps running between calls, if this mode has one.

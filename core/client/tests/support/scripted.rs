@@ -72,10 +72,16 @@ impl Scripted {
                 let _ = std::fs::remove_file(&at);
                 let listener = UnixListener::bind(&at).unwrap();
                 ready.send(()).unwrap();
+                let (watch, agent) = (WatchServer::new(serving.clone()), AgentServer::new(serving));
+                let routes =
+                    tower::service_fn(move |request: tonic::codegen::http::Request<tonic::body::Body>| {
+                        match request.uri().path().starts_with("/etcdserverpb.Watch/") {
+                            true => tower::Service::call(&mut watch.clone(), request),
+                            false => tower::Service::call(&mut agent.clone(), request),
+                        }
+                    });
                 let server = tonic::transport::Server::builder()
-                    .add_service(WatchServer::new(serving.clone()))
-                    .add_service(AgentServer::new(serving))
-                    .serve_with_incoming(UnixListenerStream::new(listener));
+                    .serve_with_incoming(routes, UnixListenerStream::new(listener));
                 tokio::select! { _ = server => {}, _ = stopped => {} }
             });
         });

@@ -7,7 +7,7 @@ use cfgstore_store::{
     Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Store,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::format::{FORMAT_VERSION, seal};
 use super::*;

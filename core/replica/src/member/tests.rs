@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Compact, Put, Retention, SetRetention};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::disk::sim::{SimDisk, Survival};

@@ -11,5 +11,6 @@ pub(crate) mod link;
 pub(crate) mod notices;
 pub(crate) mod ping;
 pub(crate) mod removal;
+pub(crate) mod routes;
 pub(crate) mod server;
 pub(crate) mod traffic;

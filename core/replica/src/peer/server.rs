@@ -35,6 +35,7 @@ use crate::peer::leader_service::LeaderService;
 use crate::peer::link::{MAX_MESSAGE_BYTES, Peers, WINDOW_BYTES};
 use crate::peer::notices::{MAX_NOTICE_BYTES, Notices};
 use crate::peer::removal;
+use crate::peer::routes::Routes;
 use crate::peer::traffic::Counting;
 use crate::platform::Listener;
 use crate::proposal::append::Appender;
@@ -120,34 +121,35 @@ pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<Joi
     let snapshots = SnapshotsServer::new(snapshots);
     let notices = NoticesServer::new(services.notices.clone()).max_decoding_message_size(MAX_NOTICE_BYTES);
     let counted = &services.counters;
-    let router = Server::builder()
+    let server = Server::builder()
         .http2_keepalive_interval(Some(services.keep_alive))
         .http2_keepalive_timeout(Some(services.keep_alive))
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_stream_window_size(WINDOW_BYTES)
         // Each frame costs both members a system call, and the default is smaller than the entry of a busy cluster.
         .max_frame_size(WINDOW_BYTES / 4)
-        .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
-        .add_service(InterceptedService::new(
+        .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS));
+    let routes = Routes::default()
+        .with(InterceptedService::new(
             Counting::new(raft, counted.clone()),
             check.clone(),
         ))
-        .add_service(InterceptedService::new(
+        .with(InterceptedService::new(
             Counting::new(leader, counted.clone()),
             check.clone(),
         ))
-        .add_service(InterceptedService::new(
+        .with(InterceptedService::new(
             Counting::new(notices, counted.clone()),
             check.clone(),
         ))
-        .add_service(InterceptedService::new(
+        .with(InterceptedService::new(
             Counting::new(snapshots, counted.clone()),
             check,
         ))
-        .add_service(JoinServer::new(JoinService(services.clone())));
+        .with(JoinServer::new(JoinService(services.clone())));
     let serve = |(listener, tls): (Listener, _)| {
         listener
-            .serve(router.clone(), tls)
+            .serve(server.clone(), routes.clone(), tls)
             .map_err(|error| OpenError::Raft(format!("cannot start the peer server: {error}")))
     };
     listeners.0.into_iter().map(serve).collect()

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::checks;

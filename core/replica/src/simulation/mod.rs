@@ -27,7 +27,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use rand::Rng;
+use rand::RngExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Uri;
 

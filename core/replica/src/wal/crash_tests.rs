@@ -2,7 +2,7 @@
 //! records may survive, and the log must remain usable.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::test_support::{Model, commit, open};
 use crate::disk::sim::{SimDisk, Survival};

@@ -205,7 +205,7 @@ fn next_limit(kvs: &[KeyValue]) -> i64 {
 mod tests {
     use cfgstore_client::Change;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -21,7 +21,6 @@ mod values;
 mod zookeeper;
 
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
 use cfgstore_client::{Address, host};
 use clap::Parser;
@@ -33,20 +32,15 @@ use crate::config::duration;
 use crate::config::{Config, ListenAddress, MirrorUse};
 use crate::hooks::Hook;
 use crate::host::data_dir;
-use crate::service::ETCD_API_VERSION;
 use crate::start_error::StartError;
 use crate::tasks::compactor::AutoCompaction;
-
-/// The output of `--version` after the program name. Existing scripts search for the `etcd Version` line.
-static VERSION: LazyLock<String> =
-    LazyLock::new(|| format!("{}\netcd Version: {ETCD_API_VERSION}", env!("CARGO_PKG_VERSION")));
 
 /// Stores and serves configuration for this host or for a cluster.
 ///
 /// Without flags, cfgstored serves only this host, with one data directory, one unix socket and one
 /// shared-memory mirror. With --endpoints, it runs as this host's agent for the given members.
 #[derive(Debug, Parser)]
-#[command(name = "cfgstored", version = VERSION.as_str(), max_term_width = 100)]
+#[command(name = "cfgstored", version, max_term_width = 100)]
 pub struct Flags {
     /// Read all flags from this file (in etcd's configuration file format) and ignore other flags
     #[arg(long, value_name = "FILE")]

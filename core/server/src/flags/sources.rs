@@ -11,6 +11,7 @@ use yaml_rust2::yaml::Hash;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{Flags, etcd_only};
+use crate::service::ETCD_API_VERSION;
 
 /// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
@@ -34,8 +35,18 @@ const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
 
 impl Flags {
     /// Parses the flags of this process. The output of `--help` and `--version` is also returned as an error.
-    pub fn from_process() -> Result<Flags, clap::Error> {
-        Flags::read(std::env::args_os().collect(), std::env::vars_os().collect())
+    pub fn from_process(version: &str) -> Result<Flags, clap::Error> {
+        Flags::read(std::env::args_os().collect(), std::env::vars_os().collect()).map_err(|error| {
+            if error.kind() != ErrorKind::DisplayVersion {
+                return error;
+            }
+            // Existing scripts search for the `etcd Version` line.
+            let version: &str = format!("{version}\netcd Version: {ETCD_API_VERSION}").leak();
+            let shown = command()
+                .version(version)
+                .try_get_matches_from(["cfgstored", "--version"]);
+            shown.err().unwrap_or(error)
+        })
     }
 
     /// Parses a command line (starting with the program name) and an environment.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cfgstore_store::{Caller, Command, CommandError, LeaseGrant, LeaseRevoke, Outcome};
-use rand::Rng;
+use rand::RngExt;
 use tonic::Status;
 
 use crate::context::{Context, Done};

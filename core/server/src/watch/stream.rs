@@ -15,7 +15,7 @@ use futures_util::Stream;
 use futures_util::stream::BoxStream;
 use pb::watch_request::RequestUnion;
 use pb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::{JoinSet, coop};
 use tokio::time::Interval;
 use tonic::Status;

@@ -168,10 +168,12 @@ fn wrong_flags_are_refused_with_their_name() {
         .arg("--version")
         .output()
         .unwrap();
-    assert_eq!(
-        String::from_utf8(version.stdout).unwrap(),
-        format!("cfgstored {}\netcd Version: 3.6.0\n", env!("CARGO_PKG_VERSION"))
+    let version = String::from_utf8(version.stdout).unwrap();
+    assert!(
+        version.starts_with(concat!("cfgstored ", env!("CARGO_PKG_VERSION"), " (")),
+        "{version}"
     );
+    assert!(version.ends_with(")\netcd Version: 3.6.0\n"), "{version}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_create_request::FilterType;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::common::{TestServer, Watches, put, text};
 

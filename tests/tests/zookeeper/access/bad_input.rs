@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use cfgstore_tests::{memory_kib, succeed};
 use cfgstore_zookeeper::ReplyHeader;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 

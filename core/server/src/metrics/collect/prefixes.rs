@@ -138,7 +138,7 @@ impl Prefix {
 mod tests {
     use cfgstore_store::{Caller, Command, Compact, DeleteRange, Put, Store};
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

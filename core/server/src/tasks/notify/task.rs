@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cfgstore_notify::{Found, Progress, Rule, Schedule, Step};
 use cfgstore_replica::{Mandate, ProposeError};
 use cfgstore_store::{Command, CommandError, DeadLetter, NotificationProgress};
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::watch;
 
 use super::history::{Window, WindowQuery};

@@ -1,0 +1,30 @@
+//! The version that `--version` prints.
+
+/// `git archive` replaces this text with the commit; see `.gitattributes`.
+const ARCHIVED: &str = "$Format:%H$";
+const COMMIT_DIGITS: usize = 8;
+
+/// Returns the version and the commit, as in `0.2.0 (df00768a)`.
+///
+/// It is a macro for a program's `main.rs`, because a new commit recompiles the crate that uses it and all above.
+#[macro_export]
+macro_rules! version {
+    () => {
+        $crate::version_text(
+            option_env!("CFGSTORE_COMMIT"),
+            $crate::git_version!(args = ["--always", "--abbrev=40", "--exclude=*"], fallback = ""),
+        )
+    };
+}
+
+/// An archive may be unpacked in the repository of another project, so its own commit comes before git's.
+#[doc(hidden)]
+pub fn version_text(given: Option<&str>, of_git: &str) -> &'static str {
+    let commit = [given.unwrap_or_default(), ARCHIVED, of_git]
+        .into_iter()
+        .find(|commit| !commit.is_empty() && !commit.starts_with('$'))
+        .map_or("unknown commit", |commit| {
+            commit.get(..COMMIT_DIGITS).unwrap_or(commit)
+        });
+    format!("{} ({commit})", env!("CARGO_PKG_VERSION")).leak()
+}
