@@ -1,0 +1,1 @@
+../../cfgstore.pyi
