@@ -1,24 +1,29 @@
-# Each target installs the packages that it needs, and can safely be run again.
+# On Debian, each target installs the packages that it needs and no others. Every target can safely be run again.
 SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
-# LTO=no leaves out the link-time optimisation of cfgstored, which takes half of the time of `make build`.
+# The parts to build or install, out of server, php, c and python. Default: all.
+PARTS ?=
+# LTO=no leaves out the link-time optimisation of cfgstored and cfgctl.
 LTO ?= yes
 # PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time.
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
-.PHONY: lint test-zookeeper test-upgrade freeze-release soak
+.PHONY: install uninstall packages test-packages lint test-zookeeper test-upgrade freeze-release soak
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
 	@echo "make demo-stop          Stops the demo."
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
+	@echo "make install            Copies that build below PREFIX (/usr/local) and DESTDIR; make uninstall removes it."
+	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
 	@echo "make test               Builds and runs every test (needs root; about 35 minutes on 2 cores)."
+	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
@@ -33,15 +38,23 @@ help:
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 
 setup:
-	@scripts/setup.sh
+	@scripts/setup.sh build $(PARTS)
 
 setup-test:
 	@scripts/setup.sh test
 
 build: setup
-	@scripts/build.sh $(BUILD) $(if $(filter yes,$(PGO)),--pgo,$(if $(filter no,$(LTO)),,--lto))
+	@scripts/build.sh $(BUILD) $(if $(filter yes,$(PGO)),--pgo,$(if $(filter no,$(LTO)),,--lto)) $(PARTS)
 
-demo: setup
+# It does not depend on build, because `sudo make install` has no Rust toolchain and must not leave root's files here.
+install:
+	@scripts/install.sh $(BUILD) $(PARTS)
+
+uninstall:
+	@scripts/install.sh --remove $(BUILD) $(PARTS)
+
+demo:
+	@scripts/setup.sh demo
 	@scripts/build-demo.py $(BUILD)/demo
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))/demo" examples/shop/demo.sh start
 
@@ -103,5 +116,5 @@ fmt:
 	@$(CARGO) fmt --all
 
 clean: demo-stop
-	@rm -rf $(BUILD) demo
+	@rm -rf $(BUILD) demo dist
 	@$(CARGO) clean

@@ -13,8 +13,16 @@ import time
 
 PACKAGES = ["--locked", "-p", "cfgstore-server", "-p", "cfgstore-cli", "-p", "cfgstore-php"]
 OUTPUTS = {"cfgstored": "cfgstored", "cfgctl": "cfgctl", "libcfgstore_php.so": "cfgstore.so"}
-# Compile time of the large crates, as multiples of an average dependency. Only the estimate uses it.
-WEIGHTS = {"cfgstore-server": 60, "cfgstore-replica": 40, "cfgstore-client": 15, "cfgstore-cli": 15, "cfgstore-php": 10}
+# CPU seconds of the large crates on one machine, and of any other crate. Only the estimate uses them.
+WEIGHTS = {
+    "cfgstore-server": 43, "cfgstore-replica": 23, "cfgstore-cli": 12, "openraft": 11, "cfgstore-client": 9,
+    "prost-reflect": 9, "cfgstore-proto": 8, "regex-automata": 9, "syn": 11, "bindgen": 7, "tokio": 7, "rustls": 6,
+    "cfgstore-php": 7, "cfgstore-store": 6, "rustix": 6, "ring": 8, "ext-php-rs": 6, "clang-sys": 5, "nom": 5,
+    "itertools": 4, "h2": 4, "sled": 4, "serde_derive": 4, "aho-corasick": 4, "libmimalloc-sys": 3,
+}
+OTHER_WEIGHT = 0.62
+# The last crates depend on each other, so this much of the work keeps only this many cores busy.
+TAIL_WEIGHT, TAIL_CORES = 45, 1.3
 REPORT_SECONDS = 10
 
 
@@ -24,17 +32,34 @@ def package_name(package_id):
 
 
 def weight(names):
-    return sum(WEIGHTS.get(name, 1) for name in names)
+    return sum(WEIGHTS.get(name, OTHER_WEIGHT) for name in names)
 
 
-def report(crates, finished, compiled, elapsed):
+def cpu_seconds(cargo):
+    """Returns the CPU time of cargo's children that have ended, and of those that still run."""
+    ended = running = 0
+    for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        try:
+            fields = stat.read_text(errors="replace").rpartition(")")[2].split()
+        except OSError:
+            continue
+        if stat.parent.name == str(cargo):
+            ended = sum(map(int, fields[13:15]))
+        elif fields[1:2] == [str(cargo)]:
+            running += sum(map(int, fields[11:15]))
+    return ended / os.sysconf("SC_CLK_TCK"), running / os.sysconf("SC_CLK_TCK")
+
+
+def report(cargo, crates, finished, compiled, elapsed):
     line = f"build: {len(finished)} of {len(crates)} crates after {elapsed:.0f} s"
-    if len(crates - finished) == 1:
-        line += ", compiling the last one"
+    ended, running = cpu_seconds(cargo)
     # A few crates say too little about the speed of the machine.
-    elif len(compiled) >= 20:
-        remaining = elapsed * weight(crates - finished) / weight(compiled)
-        line += f", about {max(10, round(remaining, -1)):.0f} s left"
+    if ended and weight(compiled) >= weight(crates) / 8:
+        slowness, cores = ended / weight(compiled), (ended + running) / elapsed
+        left = max(0, slowness * weight(crates - finished) - running)
+        tail = min(left, slowness * TAIL_WEIGHT)
+        seconds = (left - tail) / cores + tail / min(cores, TAIL_CORES)
+        line += f", about {round(seconds / 5) * 5} s left" if seconds >= 25 else ", almost done"
     print(line, flush=True)
 
 
@@ -58,7 +83,7 @@ def build():
     reader.start()
     reader.join(REPORT_SECONDS)
     while reader.is_alive():
-        report(crates, finished.copy(), compiled.copy(), time.monotonic() - started)
+        report(cargo.pid, crates, finished.copy(), compiled.copy(), time.monotonic() - started)
         reader.join(REPORT_SECONDS)
     if cargo.wait() != 0:
         raise subprocess.CalledProcessError(cargo.returncode, command)

@@ -1,29 +1,27 @@
 #!/usr/bin/env bash
-# Installs the missing Debian packages for the build and the demo. An argument adds those of the named make target.
-# The script assumes only apt and a Rust toolchain. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [test | lint | php-debug | bench-languages | bench-monitoring | llvm VERSION]
+# Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
+# On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
+# usage: setup.sh [build PART… | demo | packages | test | lint | php-debug | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-if ! command -v cargo >/dev/null; then
-    echo "setup: no Rust toolchain found: install Rust $oldest or newer (https://rustup.rs), then run this again" >&2
-    exit 1
+parts=(server php c python)
+[ "${1:-}" != build ] || [ $# -eq 1 ] || parts=("${@:2}")
+if ! command -v apt-get >/dev/null || ! command -v "${CARGO:-cargo}" >/dev/null; then
+    scripts/check-tools.sh "${parts[@]}"
 fi
-cargo=$(cargo --version | cut -d' ' -f2)
-if ! printf '%s\n' "$oldest" "$cargo" | sort -VC; then
-    echo "setup: $(command -v cargo) is $cargo, and cfgstore needs Rust $oldest or newer: the Rust of Debian's packages is too old." >&2
-    echo "       Install it from https://rustup.rs, see that ~/.cargo/bin comes first in PATH, then run this again." >&2
-    exit 1
-fi
+mapfile -t missing < <(scripts/check-tools.sh --apt "${parts[@]}")
 
 # Each entry is a command or file, a colon, and the package that provides it.
-needed=(
-    "php8.2:php8.2-cli" "php-config8.2:php8.2-dev" "php-fpm8.2:php8.2-fpm"
-    "nginx:nginx-light" "etcdctl:etcd-client" "curl:curl" "cc:gcc" "python3:python3"
-    "/usr/lib/llvm-14/lib/libclang-14.so.1:libclang1-14" "/usr/lib/llvm-14/lib/clang:libclang-common-14-dev"
-)
+needed=()
+[ ${#parts[@]} -lt 4 ] || needed+=("python3:python3")
+if [[ ${1:-} == @(demo|test) ]]; then
+    php=$("${PHP_CONFIG:-php-config}" --version 2>/dev/null | cut -d. -f1,2) || php=
+    needed+=("php-fpm$php:php$php-fpm" "nginx:nginx-light" "etcdctl:etcd-client" "curl:curl")
+fi
+[ "${1:-}" = packages ] && needed+=("$(/usr/bin/python3 -c 'import os; print(os.__file__[:-5])' 2>/dev/null || echo /)ensurepip:python3-venv")
 [ "${1:-}" = test ] && needed+=(
+    "php8.2:php8.2-cli" "php-config8.2:php8.2-dev" "php-fpm8.2:php8.2-fpm"
     "php-cgi8.2:php8.2-cgi" "/usr/lib/php/20220829/apcu.so:php8.2-apcu" "/usr/lib/php/20220829/opcache.so:php8.2-opcache"
     "/usr/lib/php/20220829/curl.so:php8.2-curl" "etcd:etcd-server" "c++:g++" "pgrep:procps" "mount:mount" "setpriv:util-linux"
     "valgrind:valgrind" "mvn:maven" "javac:default-jdk-headless"
@@ -40,7 +38,6 @@ needed=(
 [ "${1:-}" = bench-monitoring ] && needed+=("perf:linux-perf")
 [ "${1:-}" = llvm ] && needed+=("llvm-profdata-$2:llvm-$2")
 
-missing=()
 for pair in "${needed[@]}"; do
     probe=${pair%%:*} package=${pair##*:}
     case $probe in
@@ -50,6 +47,10 @@ for pair in "${needed[@]}"; do
 done
 [ ${#missing[@]} -eq 0 ] && exit 0
 
+if ! command -v apt-get >/dev/null; then
+    echo "setup: install this system's equivalents of these Debian packages: ${missing[*]}" >&2
+    exit 1
+fi
 sudo=()
 if [ "$(id -u)" -ne 0 ]; then
     command -v sudo >/dev/null || { echo "setup: missing packages: ${missing[*]}; install them as root" >&2; exit 1; }

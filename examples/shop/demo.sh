@@ -12,7 +12,8 @@ export PATH="$PATH:/usr/sbin"
 export CFGSTORE_DATA_DIR="$run/store"                           # cfgctl and cfgstored find the store by this
 export PHP_INI_SCAN_DIR=":$run/php.d"                           # the system's PHP settings, and ours
 export ETCDCTL_API=3
-php=php8.2
+version=$("${PHP_CONFIG:-php-config}" --version | cut -d. -f1,2)   # that of the extension
+php=php$version
 endpoints=${ENDPOINTS:-}
 [ -z "$endpoints" ] || export CFGSTORE_ENDPOINTS=$endpoints           # makes cfgctl connect to the members
 
@@ -89,7 +90,7 @@ INI
     show "$build/cfgctl" apply -f "$shop/config" --prefix /shop/
 
     say "2. php-fpm behind nginx serves a page that reads it.${endpoints:+ The first request starts the agent of this host.}"
-    php-fpm8.2 "${fpm_root[@]}" --fpm-config "$run/php-fpm.conf"
+    "php-fpm$version" "${fpm_root[@]}" --fpm-config "$run/php-fpm.conf"
     nginx -c "$run/nginx.conf" -e "$run/nginx.log"
     page | sed -e '/<title>/d' -e 's/<[^>]*>/ /g' -e '/^ *$/d' -e '/^ *\(body\|h1\|td\)/d' -e 's/^/  /'
 

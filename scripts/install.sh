@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# Copies parts of a finished build (default: those that it has) into the system, or removes them. It compiles
+# nothing, changes no setting and touches no data.
+# usage: install.sh [--remove] DIRECTORY [server] [php] [c | c-runtime | c-dev]
+# DESTDIR, PREFIX (/usr/local) and LIBDIR (PREFIX/lib) have their usual meanings. PHP_CONFIG selects the PHP.
+set -euo pipefail
+source=$(cd "$(dirname "$0")/.." && pwd)
+remove=
+[ "${1:-}" != --remove ] || { remove=yes && shift; }
+build=${1:?usage: install.sh [--remove] DIRECTORY [PART…]}
+shift
+prefix=${PREFIX:-/usr/local}
+libdir=${LIBDIR:-$prefix/lib}
+root=${DESTDIR:-}
+umask 022
+
+fail() {
+    echo "install: $*" >&2
+    exit 1
+}
+
+# place MODE FROM TO. `install` replaces the file, so a running process keeps the one that it has mapped.
+place() {
+    if [ -n "$remove" ]; then
+        rm -f "$root$3"
+        return
+    fi
+    [ -e "$2" ] || fail "$2 is missing; run \`make build\` first"
+    install -D -m "$1" "$2" "$root$3" ||
+        fail "cannot write $root$3; run this as root, or choose another PREFIX and leave out the part php"
+}
+
+link() {
+    if [ -n "$remove" ]; then rm -f "$root$2"; else ln -sf "$1" "$root$2"; fi
+}
+
+# The installed files name each other by relative paths, so the whole tree can be moved.
+template() {
+    local version include
+    version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$source/Cargo.toml")
+    include=$(realpath -ms --relative-to="$libdir" "$prefix/include")
+    place 644 <(sed -e "s|@VERSION@|$version|" -e "s|@INCLUDE@|$include|" "$source/ffi/$(basename "$1").in") "$1"
+}
+
+server() {
+    place 755 "$build/cfgstored" "$prefix/bin/cfgstored"
+    place 755 "$build/cfgctl" "$prefix/bin/cfgctl"
+    local file
+    while IFS= read -r file; do
+        place 644 "$build/$file" "$prefix/$file"
+    done < <(cd "$build" && find share -type f)
+}
+
+c-runtime() {
+    place 644 "$build/libcfgstore.so.0" "$libdir/libcfgstore.so.0"
+    # Programs that were linked to version 0.1 load this name, so it does not belong to the development files.
+    link libcfgstore.so.0 "$libdir/libcfgstore.so"
+    [ -n "$root" ] || [ "$(id -u)" -ne 0 ] || PATH=$PATH:/sbin ldconfig
+}
+
+c-dev() {
+    place 644 "$build/cfgstore.h" "$prefix/include/cfgstore.h"
+    place 644 "$build/libcfgstore.a" "$libdir/libcfgstore.a"
+    template "$libdir/pkgconfig/cfgstore.pc"
+    template "$libdir/cmake/cfgstore/cfgstoreConfig.cmake"
+    template "$libdir/cmake/cfgstore/cfgstoreConfigVersion.cmake"
+}
+
+php() {
+    local folder
+    folder=$("${PHP_CONFIG:-php-config}" --extension-dir) || fail "set PHP_CONFIG to the php-config of your PHP"
+    place 644 "$build/cfgstore.so" "$folder/cfgstore.so"
+}
+
+[[ $prefix == /* && $libdir == /* ]] || fail "PREFIX and LIBDIR must be absolute paths"
+if [ $# -eq 0 ]; then
+    [ ! -e "$build/cfgstored" ] || set -- server
+    [ ! -e "$build/libcfgstore.so.0" ] || set -- "$@" c
+    [ ! -e "$build/cfgstore.so" ] || set -- "$@" php
+    [ $# -gt 0 ] || fail "$build has no build; run \`make build\` first"
+fi
+for part; do
+    case $part in
+        server | c-runtime | c-dev | php) "$part" ;;
+        c) c-runtime; c-dev ;;
+        python) echo "install: Python's module is installed by \`pip install .\`" ;;
+        *) fail "'$part' is not a part; the parts are server, php and c" ;;
+    esac
+done
