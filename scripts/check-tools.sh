@@ -88,11 +88,11 @@ missing_php() {
 }
 
 check_php() {
-    local config=${PHP_CONFIG:-php-config} php=${PHP:-} version number series headers threads=0 answer
+    local config=${PHP_CONFIG:-php-config} php=${PHP:-php} version number series headers threads=0 answer
     if ! number=$("$config" --vernum 2>/dev/null) || [[ ! $number =~ ^[0-9]{5,6}$ ]]; then
-        series=$("${php:-php}" -n -r 'echo PHP_MAJOR_VERSION, ".", PHP_MINOR_VERSION;' 2>/dev/null) || series=
+        series=$("$php" -n -r 'echo PHP_MAJOR_VERSION, ".", PHP_MINOR_VERSION;' 2>/dev/null) || series=
         if [[ $config =~ php-config([0-9]+\.[0-9]+)$ ]]; then series=${BASH_REMATCH[1]} php=$config; fi
-        [ -z "$series" ] || supported "$series" "${php:-php}" || return 0
+        [ -z "$series" ] || supported "$series" "$php" || return 0
         missing_php "PHP's development files: $config was not found, or does not run." "$series"
         return
     fi
@@ -106,10 +106,6 @@ check_php() {
     fi
     if [[ $(<"$headers/main/php_config.h") == *"#define ZTS 1"* ]]; then threads=1; fi
 
-    if [ -z "$php" ]; then
-        php=$("$config" --php-binary)
-        [ -x "$php" ] || php=php
-    fi
     if ! answer=$("$php" -n -r 'echo PHP_VERSION_ID, " ", (int) PHP_ZTS;' 2>/dev/null); then
         missing_php "PHP's command line: $php was not found, or does not run." "$series"
     elif [ "$answer" != "$number $threads" ]; then
@@ -131,8 +127,8 @@ libclang_files() {
         folders+=("${listed[@]}" /usr/local/llvm*/lib*/ /usr/{local/,}lib*/{*/*/,*/,})
     fi
     for folder in "${folders[@]}"; do
-        for file in "${folder%/}"/libclang{.so,.so.*,-*.so,-*.so.*}; do
-            if [[ -f $file && ${file##*/} != *-cpp.* ]]; then echo "$file"; fi
+        for file in "${folder%/}"/libclang*.so*; do
+            if [[ -f $file && ${file##*/} =~ ^libclang(-.*)?\.so(\..*)?$ && ${file##*/} != *-cpp.* ]]; then echo "$file"; fi
         done
     done
 }
@@ -156,7 +152,7 @@ check_libclang() {
     mapfile -t files < <(libclang_files)
     if [ ${#files[@]} -gt 0 ] && has_builtin_headers "${files[@]}"; then return; fi
     # libclang-dev suits every release, but adds large static libraries. These two packages are all that bindgen needs.
-    if [[ "${files[*]} $(apt-cache depends libclang1 2>/dev/null)" =~ libclang1?-([0-9]+) ]]; then
+    if [[ $manager == apt && -z ${LIBCLANG_PATH:-} && "${files[*]:-$(apt-cache depends libclang1 2>/dev/null)}" =~ libclang1?-([0-9]+) ]]; then
         debian="libclang1-${BASH_REMATCH[1]} libclang-common-${BASH_REMATCH[1]}-dev"
     fi
     local providers=(apt="$debian" dnf=clang-devel apk=clang-dev pacman=clang zypper=clang-devel)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
 # On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [build PART… | demo | packages | test | lint | php-debug | bench-languages | bench-monitoring | llvm VERSION]
+# usage: setup.sh [build PART… | demo | packages | test | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -34,6 +34,7 @@ fi
     "/usr/lib/python3.11/ensurepip:python3-venv"
 )
 [ "${1:-}" = php-debug ] && needed+=("php-cgi8.2:php8.2-cgi" "/usr/include/sodium.h:libsodium-dev" "pkg-config:pkg-config" "autoconf:autoconf")
+[ "${1:-}" = php-source ] && needed+=("pecl:php-pear" "make:make")
 [ "${1:-}" = bench-languages ] && needed+=("redis-server:redis-server")
 [ "${1:-}" = bench-monitoring ] && needed+=("perf:linux-perf")
 [ "${1:-}" = llvm ] && needed+=("llvm-profdata-$2:llvm-$2")
