@@ -1,6 +1,7 @@
 """The build backend of the wheel: maturin, which builds the module, with cfgstored and cfgctl added as scripts.
 
-CFGSTORE_PROFILE names a profile of Cargo.toml (default: release), and CFGSTORE_PROGRAMS a directory with finished programs.
+CFGSTORE_PROFILE names a profile of Cargo.toml (default: release), and CFGSTORE_PROGRAMS a directory with finished
+programs.
 """
 
 from __future__ import annotations
@@ -44,6 +45,11 @@ def build_wheel(
     settings = dict(config_settings or {})
     settings["maturin.build-args"] = f"--profile {PROFILE} {settings.get('maturin.build-args', '')}"
     return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))
+
+
+def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: dict[str, str] | None = None) -> str:
+    prepare()
+    return str(maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings))
 
 
 def build_sdist(sdist_directory: str, config_settings: dict[str, str] | None = None) -> str:
