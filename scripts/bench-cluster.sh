@@ -16,5 +16,6 @@ if [[ " $* " != *" alone "* && " $* " != *" baseline "* ]]; then
     (cd tests/foreign/etcd && CGO_ENABLED=0 "$root/scripts/go.sh" build -gcflags=all=-dwarf=false -ldflags=-w \
         -o "$CFGSTORE_FOREIGN_DIR/etcd/etcd" go.etcd.io/etcd/server/v3)
 fi
-cargo build --locked --release --quiet -p cfgstore-tests --bin bench-cluster
+# The load generator shares the cores with the servers, so it must be fast.
+CARGO_PROFILE_RELEASE_OPT_LEVEL=3 cargo build --locked --release --quiet -p cfgstore-tests --bin bench-cluster
 exec "${CARGO_TARGET_DIR:-target}/release/bench-cluster" "$@"

@@ -27,7 +27,7 @@ configs=(/usr/bin/php-config8.[1-5] "${named[@]}")
 rm -rf "$out/php" "$out/wheel"
 for config in "${configs[@]}"; do
     # Every call names all parts, so that only the extension is compiled again.
-    PHP=$("$config" --php-binary) PHP_CONFIG=$config scripts/build.sh "$out"
+    PHP="" PHP_CONFIG=$config scripts/build.sh "$out"
     folder=$out/php/$("$("$config" --php-binary)" -n -r \
         'echo PHP_MAJOR_VERSION, ".", PHP_MINOR_VERSION, PHP_ZTS ? "-zts" : "";')
     mkdir -p "$folder"

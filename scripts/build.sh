@@ -5,14 +5,14 @@
 # --lto links the programs with link-time optimisation, and --pgo adds profile-guided optimisation of cfgstored.
 # CFGSTORE_PROFILE names another profile of Cargo.toml.
 set -euo pipefail
-mkdir -p "${1:?usage: build.sh DIRECTORY [--lto | --pgo] [PART…]}"
-out=$(cd "$1" && pwd)
-shift
+out=$(realpath -m "${1:-$(dirname "$0")/../build}")
+mkdir -p "$out"
+[ $# -eq 0 ] || shift
 cd "$(dirname "$0")/.."
 profile=${CFGSTORE_PROFILE:-release} server=
 case ${1:-} in
     --lto) profile=${CFGSTORE_PROFILE:-server} && shift ;;
-    --pgo) server=$(scripts/build-pgo.sh) && shift ;;
+    --pgo) profile=server; server=$(scripts/build-pgo.sh); shift ;;
 esac
 [ $# -gt 0 ] || set -- server php c python
 
@@ -27,6 +27,10 @@ for part; do
     esac
 done
 scripts/check-tools.sh "$@"
+if [[ " $* " == *" php "* && -n ${PHP_CONFIG:-} && -z ${PHP:-} ]] && [ -x "$("$PHP_CONFIG" --php-binary)" ]; then
+    PHP=$("$PHP_CONFIG" --php-binary)
+    export PHP
+fi
 "${CARGO:-cargo}" build --locked --profile "$profile" "${packages[@]}"
 target=${CARGO_TARGET_DIR:-target}/$profile
 

@@ -45,10 +45,16 @@ template() {
 server() {
     place 755 "$build/cfgstored" "$prefix/bin/cfgstored"
     place 755 "$build/cfgctl" "$prefix/bin/cfgctl"
+    rm -f "$root$prefix"/share/man/man1/{cfgstored,cfgctl,cfgctl-*}.1 "$root$prefix"/share/zsh/site-functions/_cfg{stored,ctl} \
+        "$root$prefix"/share/{bash-completion/completions/cfg{stored,ctl},fish/vendor_completions.d/cfg{stored,ctl}.fish}
+    [ -z "$remove" ] || return 0
     local file
     while IFS= read -r file; do
         place 644 "$build/$file" "$prefix/$file"
     done < <(cd "$build" && find share -type f)
+    if [ -z "$root" ] && [ -e /usr/bin/cfgstored ] && [ ! /usr/bin/cfgstored -ef "$prefix/bin/cfgstored" ]; then
+        echo "install: PHP and the systemd units will start /usr/bin/cfgstored; remove that, or install with PREFIX=/usr" >&2
+    fi
 }
 
 c-runtime() {
@@ -73,7 +79,11 @@ php() {
 }
 
 [[ $prefix == /* && $libdir == /* ]] || fail "PREFIX and LIBDIR must be absolute paths"
-if [ $# -eq 0 ]; then
+if [ $# -eq 0 ] && [ -n "$remove" ]; then
+    set -- server c
+    # The extension's place does not depend on PREFIX, so it may belong to another installation.
+    if [ -e "$build/cfgstore.so" ]; then set -- "$@" php; else echo "install: PARTS=php removes the extension"; fi
+elif [ $# -eq 0 ]; then
     [ ! -e "$build/cfgstored" ] || set -- server
     [ ! -e "$build/libcfgstore.so.0" ] || set -- "$@" c
     [ ! -e "$build/cfgstore.so" ] || set -- "$@" php

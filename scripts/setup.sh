@@ -7,8 +7,11 @@ cd "$(dirname "$0")/.."
 
 parts=(server php c python)
 [ "${1:-}" != build ] || [ $# -eq 1 ] || parts=("${@:2}")
-if ! command -v apt-get >/dev/null || ! command -v "${CARGO:-cargo}" >/dev/null; then
-    scripts/check-tools.sh "${parts[@]}"
+# apt cannot provide a Rust that is new enough.
+if ! problems=$(scripts/check-tools.sh "${parts[@]}" 2>&1) &&
+    { [[ $problems == *"- Rust:"* ]] || ! command -v apt-get >/dev/null; }; then
+    echo "$problems" >&2
+    exit 1
 fi
 mapfile -t missing < <(scripts/check-tools.sh --apt "${parts[@]}")
 

@@ -12,8 +12,6 @@ export PATH="$PATH:/usr/sbin"
 export CFGSTORE_DATA_DIR="$run/store"                           # cfgctl and cfgstored find the store by this
 export PHP_INI_SCAN_DIR=":$run/php.d"                           # the system's PHP settings, and ours
 export ETCDCTL_API=3
-version=$("${PHP_CONFIG:-php-config}" --version | cut -d. -f1,2)   # that of the extension
-php=php$version
 endpoints=${ENDPOINTS:-}
 [ -z "$endpoints" ] || export CFGSTORE_ENDPOINTS=$endpoints           # makes cfgctl connect to the members
 
@@ -66,6 +64,8 @@ fill() { sed -e "s|@RUN@|$run|g" -e "s|@SHOP@|$shop|g" -e "s|@PORT@|$port|g" -e 
 
 start() {
     stop
+    version=$("${PHP_CONFIG:-php-config}" --version | cut -d. -f1,2)    # that of the extension
+    php=php$version
     mkdir -p "$run"/{php.d,nginx-tmp}
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
     local fpm_user="" nginx_user="" fpm_root=()

@@ -63,8 +63,10 @@ fn main() -> ExitCode {
 
 async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Failure> {
     let connection = &match &arguments.command {
-        // These write files and use no store. A restore must not take its target from a file.
-        Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_)) => arguments.connection,
+        // These use files and no store. A restore must not take its target from a file.
+        Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_) | SnapshotCommand::Status { .. }) => {
+            arguments.connection
+        }
         _ => with_host_settings(arguments.connection)?,
     };
     let done = match arguments.command {

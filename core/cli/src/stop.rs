@@ -23,13 +23,8 @@ const POLL: Duration = Duration::from_millis(10);
 const ATTEMPTS: u32 = 20;
 
 pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> Result<(), Failure> {
-    let options = crate::options(connection, false)?;
     let limit = seconds(stop.wait);
-    let embedded = Options {
-        address: Address::Embedded,
-        ..options.clone()
-    };
-    let store = embedded.host_paths().data_dir().to_owned();
+    let store = connection.data_dir.clone().unwrap_or_else(host::default_data_dir);
     if stop.all {
         let mut failures = Failures::new();
         for dir in agents_in(&store).chain([store.clone()]) {
@@ -39,7 +34,7 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
         }
         return failures.result();
     }
-    let (dir, reported_id) = locate(options).await?;
+    let (dir, reported_id) = locate(crate::options(connection, false)?).await?;
     stop_in(&dir, reported_id, limit, output).await?;
     let has_server =
         |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(sys::try_lock_exclusive(&lock), Ok(false)));
@@ -59,9 +54,9 @@ fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
         let entries = dir.read_dir().into_iter().flatten().flatten();
         entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
     };
-    let of_users = host::agents_dir_beside(store).into_iter().flat_map(list);
-    list(store)
-        .chain(of_users.flat_map(move |user| list(&user.path())))
+    host::agent_roots(store)
+        .into_iter()
+        .flat_map(move |root| list(&root))
         .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"agents"))
         .flat_map(move |entry| list(&entry.path()))
         .map(|entry| entry.path())

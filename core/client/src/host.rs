@@ -50,10 +50,16 @@ pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
     })
 }
 
-/// Returns the directory in which a package provides a directory for the agents of each user, if `store` is the
-/// store of that package.
-pub fn agents_dir_beside(store: &Path) -> Option<&'static Path> {
-    (store == Path::new(SYSTEM_DATA_DIR)).then_some(Path::new(AGENTS_DIR))
+/// Lists the directories below which clients of the store in `store` may have started agents.
+pub fn agent_roots(store: &Path) -> Vec<PathBuf> {
+    let mut roots = vec![store.to_owned()];
+    if store == Path::new(SYSTEM_DATA_DIR) {
+        let of_users = Path::new(AGENTS_DIR).read_dir().into_iter().flatten().flatten();
+        roots.extend(of_users.map(|entry| entry.path()).chain(packaged_agents_dir()));
+    }
+    roots.sort_unstable();
+    roots.dedup();
+    roots
 }
 
 /// Returns the data directory that the environment names.

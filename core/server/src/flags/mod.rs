@@ -22,7 +22,7 @@ mod zookeeper;
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::{Address, host};
+use cfgstore_client::{Address, Options, host};
 use clap::Parser;
 pub use logs::Logging;
 use values::{Switch, listed};
@@ -251,7 +251,13 @@ impl Flags {
         }
         let data_dir = match &self.data_dir {
             Some(data_dir) => data_dir.clone(),
-            None => host::agent_dir(&host::default_data_dir(), &members),
+            None => {
+                let of_clients = Options {
+                    address: Address::Agent(members.clone()),
+                    ..Options::default()
+                };
+                of_clients.host_paths().data_dir().to_owned()
+            }
         };
         let mut config = AgentConfig::new(data_dir, members);
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
