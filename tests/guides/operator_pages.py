@@ -166,17 +166,27 @@ def monitoring(hosts: Hosts) -> None:
 
 
 def single_host(hosts: Hosts) -> None:
-    """Installs as the README says, restores that store, and then gives it a user of its own."""
+    """Installs without packages, restores that store, and then gives it a user of its own."""
     source = f"cd {hosts.scratch}/source\n"
-    install = section("README.md", "Install it")[0]
-    hosts.run(source + install.replace("service php8.2-fpm restart", "systemctl restart php8.2-fpm"), on=SINGLE)
+    install = """
+        install build/cfgstored build/cfgctl /usr/bin/
+        install -m 644 build/cfgstore.so "$(php-config8.2 --extension-dir)"
+        install -d -m 700 -o www-data -g www-data /var/lib/cfgstore
+        echo extension=cfgstore.so >/etc/php/8.2/mods-available/cfgstore.ini
+        phpenmod cfgstore; systemctl restart php8.2-fpm"""
+    hosts.run(source + install, on=SINGLE)
     hosts.run("""runuser -u www-data cfgctl put /shop/currency '"EUR"'; cfgctl snapshot save backup.db""", on=SINGLE)
     wait_for_php(hosts, "EUR", SINGLE)
-    stop, service = section("docs/local-access.md", "A single host")
+    service, rules = section("docs/local-access.md", "A single host")
     restore = inline("docs/backup.md", "cfgctl snapshot restore backup.db --data-dir DIR")
-    hosts.run(f"{stop}\nmv /var/lib/cfgstore old\n{restore.replace('DIR', '/var/lib/cfgstore')}", on=SINGLE)
+    hosts.run(f"cfgctl stop; mv /var/lib/cfgstore old\n{restore.replace('DIR', '/var/lib/cfgstore')}", on=SINGLE)
+    hosts.run("chown -R www-data: /var/lib/cfgstore; cfgctl get /shop/currency", '"EUR"', on=SINGLE)
     hosts.run(source + service, on=SINGLE)
     wait_for_php(hosts, "EUR", SINGLE)
+    hosts.run(rules, on=SINGLE)
+    hosts.run("""cfgctl put /shop/currency '"CHF"'; cfgctl put /other 1""", on=SINGLE)
+    wait_for_php(hosts, "CHF", SINGLE)
+    hosts.run("runuser -u www-data cfgctl get /other 2>&1 | grep -c denied", "1", on=SINGLE)
 
 
 # Each step needs the state that the guide leaves. `host_list` comes before agents are replaced.

@@ -18,7 +18,8 @@ from pathlib import Path
 STATE = Path("/run/units")
 APPLIED = (
     "User Group EnvironmentFile ExecStart TimeoutStopSec UMask StateDirectory StateDirectoryMode RuntimeDirectory "
-    "RuntimeDirectoryMode NoNewPrivileges CapabilityBoundingSet ProtectSystem ProtectHome ReadWritePaths"
+    "RuntimeDirectoryMode RuntimeDirectoryPreserve NoNewPrivileges CapabilityBoundingSet ProtectSystem ProtectHome "
+    "ReadWritePaths ExecStartPre"
 )
 # A service that fails stays down. The others need seccomp, control groups or privileges that a container may lack.
 IGNORED = (
@@ -30,11 +31,13 @@ DIRECTORIES = {"StateDirectory": Path("/var/lib"), "RuntimeDirectory": Path("/ru
 
 
 def read_service(name: str) -> dict[str, str]:
-    parser = configparser.ConfigParser(interpolation=None)
+    parser = configparser.ConfigParser(interpolation=None, strict=False)
     parser.optionxform = str
-    if not any(parser.read(f"{place}/systemd/system/{name}.service") for place in ("/etc", "/lib")):
+    files = [Path(f"{place}/systemd/system/{name}.service") for place in ("/etc", "/lib")]
+    if not (file := next(filter(parser.read, files), None)):
         sys.exit(f"Unit {name}.service not found.")
     service = dict(parser["Service"])
+    service["ExecStartPre"] = "\n".join(re.findall(r"^ExecStartPre=(.*)$", file.read_text(), re.MULTILINE))
     if unknown := set(service) - set(f"{APPLIED} {IGNORED}".split()):
         sys.exit(f"{name}.service: the substitute for systemctl does not know {unknown}")
     return service
@@ -42,8 +45,10 @@ def read_service(name: str) -> dict[str, str]:
 
 def read_environment(service: dict[str, str]) -> dict[str, str]:
     environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"}
-    if "EnvironmentFile" in service:
-        for name, value in re.findall(r"^(\w+)=(.*)$", Path(service["EnvironmentFile"]).read_text(), re.MULTILINE):
+    setting = service.get("EnvironmentFile", "-")
+    file = Path(setting.removeprefix("-"))
+    if file.is_file() or not setting.startswith("-"):
+        for name, value in re.findall(r"^(\w+)=(.*)$", file.read_text(), re.MULTILINE):
             environment[name] = value.strip('"')
     return environment
 
@@ -60,14 +65,14 @@ def expand(line: str, environment: dict[str, str]) -> list[str]:
 
 
 def create_directories(service: dict[str, str]) -> list[str]:
-    """systemd would also correct the owner of an existing directory. The pages must not depend on that."""
+    """Like systemd, this changes the owner of the contents only if the directory itself has another."""
     paths = []
     for directive, parent in DIRECTORIES.items():
         if directive in service:
             path = parent / service[directive]
-            if not path.exists():
-                path.mkdir()
-                shutil.chown(path, service["User"], service["Group"])
+            path.mkdir(exist_ok=True)
+            if path.owner() != service["User"]:
+                subprocess.run(["chown", "-R", f"{service['User']}:{service['Group']}", path], check=True)
             path.chmod(int(service.get(f"{directive}Mode", "755"), 8))
             paths.append(str(path))
     return paths
@@ -104,6 +109,11 @@ def start(name: str) -> None:
     command = confine(service, create_directories(service)) + expand(service["ExecStart"], environment)
     STATE.mkdir(exist_ok=True)
     with (STATE / f"{name}.log").open("a") as log:
+        for line in service["ExecStartPre"].splitlines():
+            if not line.startswith("-+"):
+                sys.exit(f"{name}.service: the substitute for systemctl knows only ExecStartPre=-+")
+            words = shlex.split(line.removeprefix("-+").replace("$$", "$"))
+            subprocess.run(words, env=environment, stdout=log, stderr=log, check=False)
         process = subprocess.Popen(
             command,
             env=environment,
@@ -126,7 +136,7 @@ def stop(name: str) -> None:
         if time.monotonic() > deadline:
             sys.exit(f"{name}.service did not stop in time")
         time.sleep(0.05)
-    if "RuntimeDirectory" in service:
+    if "RuntimeDirectory" in service and service.get("RuntimeDirectoryPreserve") != "yes":
         shutil.rmtree(DIRECTORIES["RuntimeDirectory"] / service["RuntimeDirectory"], ignore_errors=True)
 
 
