@@ -1,0 +1,134 @@
+# shellcheck shell=sh
+# What the Debian package and the RPM of the server do to a host. scripts/package.py copies this file into their scripts,
+# which define WEB_USERS and the function service_do.
+
+STORE=/var/lib/cfgstore
+AGENTS=/var/lib/cfgstore-agents
+# The unit creates this directory. While it exists, no client starts a server in STORE.
+CLAIM=/run/cfgstored
+
+systemd_runs() { [ -d /run/systemd/system ]; }
+is_active() { systemd_runs && systemctl --quiet is-active "$1"; }
+
+# The variables of the administrator's shell must not select another store.
+control() { env -i PATH=/usr/sbin:/usr/bin cfgctl "$@"; }
+
+policy_allows() {
+    [ -x /usr/sbin/policy-rc.d ] || return 0
+    /usr/sbin/policy-rc.d cfgstored.service "$1" || [ $? -eq 104 ]
+}
+
+web_users() {
+    for name in $WEB_USERS; do
+        if getent passwd "$name" >/dev/null; then echo "$name"; fi
+    done
+}
+
+create_user() {
+    getent group cfgstore >/dev/null || groupadd --system cfgstore
+    getent passwd cfgstore >/dev/null ||
+        useradd --system --gid cfgstore --home-dir $STORE --no-create-home --shell /usr/sbin/nologin cfgstore
+}
+
+# Succeeds if the store's server has other arguments than the service would give it.
+server_has_flags() {
+    pid=$(head -c 10 $STORE/lock 2>/dev/null | tr -cd 0-9)
+    [ -n "$pid" ] && grep -qsx cfgstored "/proc/$pid/comm" &&
+        [ "$(tr '\0' ' ' <"/proc/$pid/cmdline" | cut -d' ' -f2-)" != "--data-dir $STORE " ]
+}
+
+# Succeeds if the store would refuse the members of its group. Its owner cannot have a rule, and would lose its access.
+restricts_access() {
+    grep -qs '^[[:space:]]*[^#[:space:]]' $STORE/local-access ||
+        { systemd_runs && control --data-dir $STORE --timeout 60 auth status 2>/dev/null | grep -q 'Status: true'; }
+}
+
+# Prints why the service and the group would break what this host runs, or widen its access. Prints nothing otherwise.
+own_setup() {
+    owner=$(stat -L -c %U $STORE 2>/dev/null || true)
+    if [ -s /etc/cfgstore/member.env ] || [ -e /etc/systemd/system/cfgstored.service ] || is_active cfgstored; then
+        echo "cfgstored.service is configured already"
+    elif [ -e /etc/cfgstore/agent.env ] || is_active cfgstore-agent; then
+        echo "cfgstore-agent.service is configured"
+    elif [ -z "$(ls -A $STORE/ 2>/dev/null)" ] || [ "$owner" = cfgstore ]; then
+        return
+    elif [ "$owner" != root ] && ! web_users | grep -qxF "$owner"; then
+        echo "$STORE belongs to $owner"
+    elif [ -n "$(find $STORE/ -maxdepth 1 -name 'agents*')" ]; then
+        echo "clients keep their agents in $STORE"
+    elif [ ! -e $STORE/autostart.lock ] || server_has_flags; then
+        echo "the server in $STORE has settings of its own"
+    elif [ "$owner" != root ] && restricts_access; then
+        echo "$owner would need a rule (see /usr/share/doc/cfgstore/docs/local-access.md)"
+    fi
+}
+
+# Prepares the host for both ways to run the store, because an image that is built without systemd may boot with it.
+# Fails on a host that must stay as it is.
+set_up() {
+    reason=$(own_setup)
+    if [ -n "$reason" ]; then
+        echo "cfgstore: $reason, so no service or permission was changed, and running servers were not restarted."
+        return 1
+    fi
+    install -d -m 755 $AGENTS
+    for name in root $(web_users); do
+        [ "$name" = root ] || usermod --append --groups cfgstore "$name"
+        install -d -m 700 -o "$name" -g "$(id -g "$name")" "$AGENTS/$(id -u "$name")"
+    done
+    name=$(web_users | head -n 1)
+    if [ -z "$(ls -A $STORE/ 2>/dev/null)" ]; then
+        install -d -m 700 -o "${name:-cfgstore}" -g "$(id -g "${name:-cfgstore}")" $STORE
+    elif ! systemd_runs && [ -n "$name" ] && [ "$(stat -L -c %U $STORE)" != "$name" ]; then
+        echo "cfgstore: $name cannot use the store in $STORE. To change that: cfgctl stop; chown -R $name: $STORE"
+    fi
+}
+
+start_service() {
+    { systemd_runs && systemctl --quiet is-enabled cfgstored.service && policy_allows start; } || return 0
+    (
+        # The unit would stop a client's server too, but only after that has lost its directory. Clients of every
+        # version wait for this lock before they start another.
+        if [ -f $STORE/autostart.lock ]; then
+            exec 9<$STORE/autostart.lock
+            flock --wait 60 9 && control stop --data-dir $STORE >/dev/null
+        fi
+        service_do start cfgstored.service
+    ) || echo "cfgstore: the service did not start; see journalctl -u cfgstored" >&2
+}
+
+# Stops the servers that clients have started. `cfgctl stop --all` would end the service too, which then stays down.
+stop_autostarted() {
+    find $STORE/ $AGENTS/ -maxdepth 3 -type d -path '*/agents*/*' -prune 2>/dev/null | while IFS= read -r directory; do
+        control stop --data-dir "$directory" >/dev/null || true
+    done
+    is_active cfgstored || control stop --data-dir $STORE >/dev/null || true
+}
+
+# After an upgrade, clients read from the mirror and their calls wait until the new server runs.
+restart_servers() {
+    if ! policy_allows restart; then
+        echo "cfgstore: policy-rc.d forbids a restart, so running servers keep their version until they stop."
+        return
+    fi
+    if is_active cfgstored; then
+        service_do try-restart cfgstored.service || true
+    elif [ ! -d $CLAIM ]; then
+        start_service
+    fi
+    if is_active cfgstore-agent; then
+        service_do try-restart cfgstore-agent.service || true
+    elif systemd_runs && systemctl --quiet is-enabled cfgstore-agent.service; then
+        service_do start cfgstore-agent.service || true
+    fi
+    stop_autostarted
+}
+
+# Before the files are removed.
+stop_servers() {
+    # A running client would start the program again at once.
+    chmod a-x /usr/bin/cfgstored || true
+    if systemd_runs; then service_do stop cfgstored.service cfgstore-agent.service || true; fi
+    stop_autostarted
+    is_active cfgstored || rm -rf $CLAIM
+}
