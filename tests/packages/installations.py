@@ -251,8 +251,8 @@ def rules(artefacts: Artefacts) -> str:
         for _ in "after the takeover", "after a restart":
             usage.php_example(machine)
             machine.run(read_by_rule, DATABASE)
-            secret = "try { echo $config->get('/secret'); } catch (Cfgstore\\AccessDeniedException) { echo 'denied'; }"
-            usage.expect(machine, f"{CLIENT} {secret}", "denied")
+            secret = "try { echo $config->get('/secret'); } catch (Exception $e) { echo $e::class; }"
+            usage.expect(machine, f"{CLIENT} {secret}", "Cfgstore\\Exception\\AccessDeniedException")
             machine.run("systemctl restart cfgstored")
     return "they apply before and after the service takes over"
 
