@@ -99,11 +99,15 @@ def check_compose():
         where = f"compose.yaml, {name}"
         check_command(service["command"], where, flags)
         check_variables(service["environment"], where, flags)
-        if service["healthcheck"]["test"][1] != "curl" or "http://127.0.0.1:2379/readyz" not in service["healthcheck"]["test"]:
-            raise Failed(f"{where}: the health check does not use /readyz")
+        # tests/packages/containers.py runs the check. The image has no other program that could do it.
+        if service["healthcheck"]["test"][:2] != ["CMD", "/usr/bin/cfgctl"]:
+            raise Failed(f"{where}: the health check does not use cfgctl")
         for volume in service["volumes"]:
-            if volume.split(":")[0] not in compose["volumes"]:
+            if volume["source"] not in compose["volumes"]:
                 raise Failed(f"{where}: no volume {volume}")
+    build = compose["services"]["a"]["build"]
+    if not (DEPLOY / build["context"] / build["dockerfile"]).is_file():
+        raise Failed(f"compose.yaml builds {build['dockerfile']}, which does not exist")
     return f"{len(compose['services'])} services"
 
 

@@ -1,0 +1,38 @@
+# The image of cfgstored and cfgctl (see docs/containers.md). Build it in the root of the source:
+#
+#   docker build -f deploy/Dockerfile --build-arg CFGSTORE_COMMIT="$(git rev-parse --short HEAD)" -t cfgstore .
+#
+# With `--build-context programs=DIR`, it takes both programs from DIR and compiles nothing.
+
+# The glibc of RUST_IMAGE must not be newer than that of BASE_IMAGE.
+ARG RUST_IMAGE=rust:1-bookworm
+ARG BASE_IMAGE=debian:bookworm-slim
+
+FROM ${RUST_IMAGE} AS compile
+WORKDIR /src
+COPY . .
+ARG CFGSTORE_COMMIT
+RUN scripts/build.sh /out --lto server
+
+FROM scratch AS programs
+COPY --from=compile /out/cfgstored /out/cfgctl /
+
+FROM ${BASE_IMAGE}
+# Webhooks, collectors and https:// members are verified with the system's certificate authorities.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/* \
+    && groupadd --gid 10001 cfgstore \
+    && useradd --uid 10001 --gid 10001 --home-dir /var/lib/cfgstore --shell /usr/sbin/nologin cfgstore \
+    && install -d -m 700 -o cfgstore -g cfgstore /var/lib/cfgstore
+COPY --from=programs /cfgstored /cfgctl /usr/bin/
+COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/cfgstore/
+
+# Kubernetes can only verify that a numeric user is not root.
+USER 10001:10001
+ENV CFGSTORE_DATA_DIR=/var/lib/cfgstore
+VOLUME /var/lib/cfgstore
+EXPOSE 2379 2380
+# The check uses the socket in the data directory, so it needs neither a certificate nor a password.
+HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["cfgctl", "--no-start", "endpoint", "health"]
+CMD ["cfgstored", "--listen-client-urls", "http://0.0.0.0:2379", "--auto-compaction-retention", "24h"]
