@@ -1,0 +1,132 @@
+# Builds the packages and the server's image for a tag, and attaches them to its release. It pushes to no registry.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+# An explicit bash also fails on an error within a pipeline.
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  source:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Compare the tag with the version
+        id: version
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version. Correct one of them."
+            exit 1
+          fi
+      - name: Archive the source
+        run: |
+          name=cfgstore-${GITHUB_REF_NAME#v}
+          git archive --prefix="$name/" --output="$name-source.tar.gz" HEAD
+      - uses: actions/upload-artifact@v5
+        with:
+          name: source
+          path: cfgstore-*-source.tar.gz
+          if-no-files-found: error
+
+  packages:
+    needs: source
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    # Debian 12 with Rust.
+    container: rust:1-bookworm
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the packages, with the extension for the PHP of Debian 12 and 13
+        env:
+          # git refuses a checkout that belongs to another user than the container's.
+          CFGSTORE_COMMIT: ${{ github.sha }}
+        run: |
+          php84=$(scripts/get-php.sh 8.4)
+          PHP_CONFIGS=$php84 make packages
+      - uses: actions/upload-artifact@v5
+        with:
+          name: packages-${{ matrix.runner }}
+          path: dist
+          if-no-files-found: error
+
+  image:
+    needs: packages
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          name: packages-${{ matrix.runner }}
+          path: dist
+      # Docker's default builder cannot write archives. This type of archive is an OCI layout that also has the
+      # manifest which `docker load` needs.
+      - name: Build the image from the packaged programs
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          dpkg-deb --extract dist/cfgstore_*.deb "$RUNNER_TEMP/package"
+          docker buildx build --builder "$(docker buildx create --driver docker-container)" --provenance=false \
+            --file deploy/Dockerfile --build-context "programs=$RUNNER_TEMP/package/usr/bin" --tag "cfgstore:$version" \
+            --output "type=docker,oci-mediatypes=true,dest=cfgstore-$version-image-$(uname -m).oci.tar" .
+      - name: Start the image
+        timeout-minutes: 5
+        run: |
+          docker load --input cfgstore-*.oci.tar
+          docker run --detach --name cfgstore --pull never "cfgstore:${GITHUB_REF_NAME#v}"
+          until [ "$(docker inspect --format '{{.State.Health.Status}}' cfgstore)" != starting ]; do sleep 1; done
+          docker exec cfgstore cfgctl --no-start put greeting '"hello"'
+      - uses: actions/upload-artifact@v5
+        with:
+          name: image-${{ matrix.runner }}
+          path: cfgstore-*.oci.tar
+          if-no-files-found: error
+
+  # Only this job may write, and it runs none of the repository's code.
+  attach:
+    needs: image
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          path: artifacts
+      # A release has no directories. ln fails if two files have the same name.
+      - name: Collect the files
+        id: collect
+        run: |
+          for directory in artifacts/packages-*; do (cd "$directory" && sha256sum --check --quiet SHA256SUMS); done
+          mkdir release
+          find artifacts -type f ! -name SHA256SUMS -print0 | xargs -0 ln --target-directory=release
+          cd release
+          sums=$(sha256sum -- *)
+          echo "$sums" >SHA256SUMS
+      - name: Attach them
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          if gh release view "$GITHUB_REF_NAME" >/dev/null; then
+            gh release upload --clobber "$GITHUB_REF_NAME" release/*
+          else
+            gh release create --verify-tag --generate-notes "$GITHUB_REF_NAME" release/*
+          fi
