@@ -39,6 +39,7 @@ fi
 [[ ${1:-} == @(test|test-packages) ]] && needed+=("systemd-nspawn:systemd-container" "pkg-config:pkgconf" "cmake:cmake" "pgrep:procps")
 [[ ${1:-} == @(packages|test-packages) ]] && needed+=("rpmbuild:rpm" "xz:xz-utils")
 [ "${1:-}" = test-packages ] && needed+=("mmdebstrap:mmdebstrap" "lintian:lintian")
+[ "${1:-}" = test-packages ] && needed+=("buildah:buildah" "bwrap:bubblewrap" "cgi-fcgi:libfcgi-bin" "ip:iproute2" "curl:curl" "openssl:openssl" "/usr/lib/python3/dist-packages/yaml:python3-yaml")
 [ "${1:-}" = php-debug ] && needed+=("php-cgi8.2:php8.2-cgi" "/usr/include/sodium.h:libsodium-dev" "pkg-config:pkg-config" "autoconf:autoconf")
 [ "${1:-}" = php-source ] && needed+=("pecl:php-pear" "make:make")
 [ "${1:-}" = bench-languages ] && needed+=("redis-server:redis-server")
