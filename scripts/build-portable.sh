@@ -27,7 +27,7 @@ configs=(/usr/bin/php-config8.[1-5] "${named[@]}")
 rm -rf "$out/php" "$out/wheel"
 for config in "${configs[@]}"; do
     # Every call names all parts, so that only the extension is compiled again.
-    PHP="" PHP_CONFIG=$config scripts/build.sh "$out"
+    PHP=$("$config" --php-binary) PHP_CONFIG=$config scripts/build.sh "$out"
     folder=$out/php/$("$("$config" --php-binary)" -n -r \
         'echo PHP_MAJOR_VERSION, ".", PHP_MINOR_VERSION, PHP_ZTS ? "-zts" : "";')
     mkdir -p "$folder"
@@ -35,5 +35,10 @@ for config in "${configs[@]}"; do
     sed -n 's/^#define ZEND_MODULE_API_NO //p' "$("$config" --include-dir)/Zend/zend_modules.h" >"$folder/api"
 done
 
-CFGSTORE_PROGRAMS=$out pip wheel --disable-pip-version-check --no-build-isolation --no-deps --wheel-dir "$out/wheel" \
+# maturin asks for the cdylib alone. Cargo would then apply link-time optimisation, and compile everything again for it.
+# shellcheck disable=SC2016
+printf '#!/usr/bin/env bash\nexec cargo "${@/#cdylib/cdylib,rlib}"\n' >"$tools/bin/cargo-for-maturin"
+chmod +x "$tools/bin/cargo-for-maturin"
+CARGO=$tools/bin/cargo-for-maturin CFGSTORE_PROGRAMS=$out \
+    pip wheel --disable-pip-version-check --no-build-isolation --no-deps --wheel-dir "$out/wheel" \
     --config-settings "maturin.build-args=--compatibility manylinux_${glibc/./_}" .
