@@ -299,6 +299,8 @@ def debian_documents(release: Release, package: Package, docs: Path) -> None:
 def write_deb(release: Release, package: Package) -> None:
     tree = stage(release, package, "deb")
     debian_documents(release, package, tree / "usr/share/doc" / package.deb)
+    if (overrides := SOURCE / f"{package.deb}.lintian-overrides").exists():
+        write(tree / "usr/share/lintian/overrides" / package.deb, overrides)
     files, control = files_in(tree), tree / "DEBIAN"
     depends = [package.deb_fields["Depends"]] if "Depends" in package.deb_fields else []
     if measured := [needs(file) for file in files if is_elf(file)]:
@@ -331,7 +333,7 @@ def write_deb(release: Release, package: Package) -> None:
     is_foreign = package.php and not Path("/usr/lib/php", package.php.api).is_dir()
     folder = release.out / "other-php" if is_foreign else release.out
     folder.mkdir(exist_ok=True)
-    compression = ["-Znone"] if release.is_fast else ["-Zxz", "-z3"]
+    compression = ["-Zgzip", "-z1"] if release.is_fast else ["-Zxz", "-z3"]
     name = f"{package.deb}_{release.full_version}_{architecture}.deb"
     run("dpkg-deb", "--root-owner-group", *compression, "--build", tree, folder / name)
 
@@ -408,7 +410,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("out", metavar="OUT", type=Path, help="earlier packages in it are removed")
     parser.add_argument("--max-glibc", metavar="VERSION", help="fail if a file needs a newer glibc")
     parser.add_argument("--only", action="append", choices=list(TOOLS), help="write only this; may be repeated")
-    parser.add_argument("--fast", action="store_true", help="compress little or not at all")
+    parser.add_argument("--fast", action="store_true", help="compress little")
     parser.add_argument("--revision", default="1", help="the number after the version (default: 1)")
     parser.add_argument("--maintainer", default="The cfgstore authors <cfgstore@example.org>", metavar="'NAME <MAIL>'")
     return parser.parse_args()
