@@ -106,6 +106,8 @@ check_php() {
     fi
     if [[ $(<"$headers/main/php_config.h") == *"#define ZTS 1"* ]]; then threads=1; fi
 
+    # build.sh makes the same choice.
+    if [[ -n ${PHP_CONFIG:-} && -z ${PHP:-} && -x $("$config" --php-binary) ]]; then php=$("$config" --php-binary); fi
     if ! answer=$("$php" -n -r 'echo PHP_VERSION_ID, " ", (int) PHP_ZTS;' 2>/dev/null); then
         missing_php "PHP's command line: $php was not found, or does not run." "$series"
     elif [ "$answer" != "$number $threads" ]; then

@@ -100,6 +100,7 @@ case_wrong_php() {
     done
     printf '#!/bin/sh\necho 80100 0\n' >"$scratch/php" && chmod +x "$scratch/php"
     fails_with "one installation" -- env PHP="$scratch/php" "$tools" php
+    PHP_CONFIG=$(command -v php-config) PATH=$scratch:$PATH "$tools" php
 }
 
 case_wrong_rust() {
