@@ -20,6 +20,8 @@ export PATH=$tools/bin:$PATH CC=$tools/bin/portable-cc
 printf '#!/bin/sh\nexec cargo-zigbuild zig cc -- -target %s "$@"\n' "$(uname -m)-linux-gnu.$glibc" >"$CC"
 chmod +x "$CC"
 export "CARGO_TARGET_$(uname -m | tr '[:lower:]' '[:upper:]')_UNKNOWN_LINUX_GNU_LINKER=$CC"
+# Zig removes all symbols when cargo asks it to remove the debug information. package.py separates them instead.
+export CARGO_PROFILE_RELEASE_STRIP=none
 
 read -ra named <<<"${PHP_CONFIGS:-}"
 configs=(/usr/bin/php-config8.[1-5] "${named[@]}")
@@ -32,6 +34,7 @@ for config in "${configs[@]}"; do
         'echo PHP_MAJOR_VERSION, ".", PHP_MINOR_VERSION, PHP_ZTS ? "-zts" : "";')
     mkdir -p "$folder"
     mv "$out/cfgstore.so" "$folder/"
+    "$config" --version >"$folder/version"
     sed -n 's/^#define ZEND_MODULE_API_NO //p' "$("$config" --include-dir)/Zend/zend_modules.h" >"$folder/api"
 done
 

@@ -53,7 +53,7 @@ server() {
         place 644 "$build/$file" "$prefix/$file"
     done < <(cd "$build" && find share -type f)
     if [ -z "$root" ] && [ -e /usr/bin/cfgstored ] && [ ! /usr/bin/cfgstored -ef "$prefix/bin/cfgstored" ]; then
-        echo "install: PHP and the systemd units will start /usr/bin/cfgstored; remove that, or install with PREFIX=/usr" >&2
+        echo "install: the systemd units start /usr/bin/cfgstored, and so may PHP; remove that, or install with PREFIX=/usr" >&2
     fi
 }
 
