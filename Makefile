@@ -53,6 +53,11 @@ install:
 uninstall:
 	@scripts/install.sh --remove $(BUILD) $(PARTS)
 
+packages:
+	@scripts/setup.sh packages
+	@scripts/build-portable.sh $(BUILD)/portable $(if $(filter no,$(LTO)),,--lto)
+	@scripts/package.py --max-glibc 2.28 $(BUILD)/portable dist
+
 demo:
 	@scripts/setup.sh demo
 	@scripts/build-demo.py $(BUILD)/demo
@@ -76,6 +81,14 @@ test:
 
 soak: setup-test
 	@scripts/soak.sh
+
+test-packages:
+	@scripts/setup.sh test-packages
+	@php=$$(scripts/get-php.sh 8.4) && PHP_CONFIGS="$$php $$PHP_CONFIGS" $(MAKE) --no-print-directory packages
+	@scripts/test-packages.py dist
+	@tests/packages/containers.py $(BUILD)/portable
+	@tests/packages/php_source.sh
+	@tests/packages/source_routes.sh
 
 test-php-debug: setup-test build
 	@scripts/test-php-debug.sh

@@ -102,6 +102,8 @@ step "data of earlier releases"    scripts/test-compat.sh stored
 step "checks of compatibility"     scripts/test-compat.sh checker
 step "remedies of the upgrade page" scripts/test-compat.sh remedies
 step "README and deployment guide" scripts/test-guides.py
+step "packages and make install"   scripts/test-packages.py --quick build
+step "extension from source"       tests/packages/php_source.sh --quick build
 step "demo"                        scripts/test-demo.sh
 step "demo against an etcd"        scripts/test-demo-endpoints.sh
 
