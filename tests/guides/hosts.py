@@ -35,7 +35,8 @@ class Hosts:
     def __init__(self, build: Path) -> None:
         self.scratch = scratch = Path(os.environ["CFGSTORE_TEST_ISOLATED"])
         system(f"mount -t tmpfs -o mode=755 none {scratch}; ip link add hub type bridge; ip link set hub up")
-        for name, path in {"build": build, "deploy": ROOT / "deploy", "guides": ROOT / "tests/guides"}.items():
+        folders = {"build": build, "deploy": ROOT / "deploy", "guides": ROOT / "tests/guides", "scripts": ROOT / "scripts"}
+        for name, path in folders.items():
             (scratch / "source" / name).mkdir(parents=True)
             subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)
         self.pids = {address: self._start(address) for address in ADDRESSES}

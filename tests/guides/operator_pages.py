@@ -168,12 +168,8 @@ def monitoring(hosts: Hosts) -> None:
 def single_host(hosts: Hosts) -> None:
     """Installs without packages, restores that store, and then gives it a user of its own."""
     source = f"cd {hosts.scratch}/source\n"
-    install = """
-        install build/cfgstored build/cfgctl /usr/bin/
-        install -m 644 build/cfgstore.so "$(php-config8.2 --extension-dir)"
-        install -d -m 700 -o www-data -g www-data /var/lib/cfgstore
-        echo extension=cfgstore.so >/etc/php/8.2/mods-available/cfgstore.ini
-        phpenmod cfgstore; systemctl restart php8.2-fpm"""
+    _, enable = section("docs/install.md", "make install")
+    install = f"PREFIX=/usr scripts/install.sh build server php\n{enable}"
     hosts.run(source + install, on=SINGLE)
     hosts.run("""runuser -u www-data cfgctl put /shop/currency '"EUR"'; cfgctl snapshot save backup.db""", on=SINGLE)
     wait_for_php(hosts, "EUR", SINGLE)

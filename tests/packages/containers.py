@@ -72,7 +72,8 @@ def rust_image():
         (cargo / "config.toml").write_text(settings.replace(str(context), "/usr"))
     else:
         (cargo / "finished").mkdir()
-        for source, name in ("cfgstored",) * 2, ("cfgctl",) * 2, ("cfgstore.so", "libcfgstore_php.so"):
+        extension = "php/8.2/cfgstore.so" if (ARGUMENTS.build / "php").is_dir() else "cfgstore.so"
+        for source, name in ("cfgstored",) * 2, ("cfgctl",) * 2, (extension, "libcfgstore_php.so"):
             shutil.copy(ARGUMENTS.build / source, cargo / "finished" / name)
         oldest = re.search(r'^rust-version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
         for program in "cargo", "rustc":
