@@ -59,8 +59,11 @@ def python(files: list[Path]) -> Iterator[Check]:
     yield Check("ruff", [tools / "ruff", "check", "--no-cache", "--config", HERE / "ruff.toml", *files])
     # Scripts of different directories may have the same name, which one run of mypy refuses.
     mypy: list[str | Path] = [tools / "mypy", "--strict", "--follow-imports=silent", "--cache-dir", TOOLS / "mypy"]
-    for directory in sorted({file.parent for file in source(files)}):
-        yield Check(f"mypy {directory}", [*mypy, *(file for file in source(files) if file.parent == directory)])
+    mypy.append("--follow-untyped-imports")
+    # A stub stands for its module.
+    typed = [file for file in source(files) if file.suffix == ".pyi" or not file.with_suffix(".pyi").exists()]
+    for directory in sorted({file.parent for file in typed}):
+        yield Check(f"mypy {directory}", [*mypy, *(file for file in typed if file.parent == directory)])
 
 
 def shell(files: list[Path]) -> Iterator[Check]:

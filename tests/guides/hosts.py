@@ -35,7 +35,7 @@ class Hosts:
     def __init__(self, build: Path) -> None:
         self.scratch = scratch = Path(os.environ["CFGSTORE_TEST_ISOLATED"])
         system(f"mount -t tmpfs -o mode=755 none {scratch}; ip link add hub type bridge; ip link set hub up")
-        folders = {"build": build, "deploy": ROOT / "deploy", "guides": ROOT / "tests/guides", "scripts": ROOT / "scripts"}
+        folders = {"build": build, "guides": ROOT / "tests/guides"} | {top: ROOT / top for top in ("deploy", "scripts")}
         for name, path in folders.items():
             (scratch / "source" / name).mkdir(parents=True)
             subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)

@@ -44,14 +44,14 @@ def build_wheel(
         run("install", "--strip", programs / name, SCRIPTS)
     settings = dict(config_settings or {})
     settings["maturin.build-args"] = f"--profile {PROFILE} {settings.get('maturin.build-args', '')}"
-    return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))
+    return maturin.build_wheel(wheel_directory, settings, metadata_directory)
 
 
 def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: dict[str, str] | None = None) -> str:
     prepare()
-    return str(maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings))
+    return maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings)
 
 
 def build_sdist(sdist_directory: str, config_settings: dict[str, str] | None = None) -> str:
     prepare()
-    return str(maturin.build_sdist(sdist_directory, config_settings))
+    return maturin.build_sdist(sdist_directory, config_settings)
