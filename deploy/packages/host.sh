@@ -97,7 +97,7 @@ start_service() {
     ) || echo "cfgstore: the service did not start; see journalctl -u cfgstored" >&2
 }
 
-# Stops the servers that clients have started. `cfgctl stop --all` would end the service too, which then stays down.
+# Stops the servers that clients have started. `cfgctl stop --all` would end a service from an earlier unit file too.
 stop_autostarted() {
     find $STORE/ $AGENTS/ -maxdepth 3 -type d -path '*/agents*/*' -prune 2>/dev/null | while IFS= read -r directory; do
         control stop --data-dir "$directory" >/dev/null || true

@@ -157,6 +157,10 @@ def systemd(artefacts: Artefacts) -> str:
         timing = first_value(artefacts, machine, "/packages/*.deb php8.2-fpm")
         is_service(machine)
         machine.run(f"systemctl restart php8.2-fpm; {SERVER_PID}", machine.run(SERVER_PID))
+        machine.run(f"cfgctl stop --all &>/dev/null; {SERVER_PID}", machine.run(SERVER_PID))
+        machine.run("systemctl stop cfgstored")
+        machine.refuse("cfgctl --timeout 1 put key 1", "systemctl status cfgstored")
+        machine.run("systemctl start cfgstored")
         machine.run("systemctl show -P After php8.2-fpm | grep -w cfgstored.service")
         machine.run("""cd /usr/share; ls man/man1/cfg{ctl,stored}.1.gz bash-completion/completions/cfgctl \
             zsh/vendor-completions/_cfgctl doc/cfgstore/{guide.md,examples/{member,agent}.env}""")

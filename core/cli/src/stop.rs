@@ -27,7 +27,12 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
     let store = connection.data_dir.clone().unwrap_or_else(host::default_data_dir);
     if stop.all {
         let mut failures = Failures::new();
-        for dir in agents_in(&store).chain([store.clone()]) {
+        let of_clients = (!HostPaths::new(&store).belongs_to_service()).then(|| store.clone());
+        if of_clients.is_none() {
+            // No client would start it again.
+            output.warn("the store runs as a service and is left alone; use `systemctl restart cfgstored`");
+        }
+        for dir in agents_in(&store).chain(of_clients) {
             if let Err(failure) = stop_in(&dir, None, limit, output).await {
                 failures.add(failure, output);
             }
