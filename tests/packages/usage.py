@@ -18,6 +18,8 @@ project(example C)
 find_package(cfgstore REQUIRED)
 add_executable(example example.c)
 target_link_libraries(example cfgstore::cfgstore)
+add_executable(static example.c)
+target_link_libraries(static cfgstore::static)
 """
 PYTHON_WATCH_AND_LOCK = """
 with config.lock("python"):
@@ -74,7 +76,7 @@ def python_example(machine: Machine, python: str, host: str = "db1") -> None:
 
 
 def c_example(machine: Machine, prefix: str | None = None) -> None:
-    """Builds /tmp/c/example with pkg-config, and another program with CMake."""
+    """Builds /tmp/c/example with pkg-config, and a shared and a static one with CMake."""
     machine.run("rm -rf c; mkdir c")
     machine.write("/tmp/c/example.c", example("c"))
     machine.write("/tmp/c/CMakeLists.txt", CMAKE)
@@ -85,8 +87,8 @@ def c_example(machine: Machine, prefix: str | None = None) -> None:
         cc -Wall -Werror example.c -o example $(pkg-config --cflags --libs cfgstore) \
             {f"-Wl,-rpath,{prefix}/lib" if prefix else ""}
         cmake -B build >/dev/null; cmake --build build >/dev/null
-        ./example; build/example""",
-        f"{DATABASE}\n{DATABASE}",
+        ./example; build/example; build/static""",
+        f"{DATABASE}\n{DATABASE}\n{DATABASE}",
     )
 
 
