@@ -30,16 +30,27 @@ create_user() {
         useradd --system --gid cfgstore --home-dir $STORE --no-create-home --shell /usr/sbin/nologin cfgstore
 }
 
-# Succeeds if the store's server has other arguments than the service would give it.
-server_has_flags() {
-    pid=$(head -c 10 $STORE/lock 2>/dev/null | tr -cd 0-9)
-    [ -n "$pid" ] && grep -qsx cfgstored "/proc/$pid/comm" &&
-        [ "$(tr '\0' ' ' <"/proc/$pid/cmdline" | cut -d' ' -f2-)" != "--data-dir $STORE " ]
+# Prints the arguments of the server in a directory, if one runs. The directory's owner may have put anything there.
+arguments_in() {
+    [ -f "$1/lock" ] && [ ! -L "$1/lock" ] || return 0
+    pid=$(timeout 5 head -c 10 "$1/lock" 2>/dev/null | tr -cd 0-9)
+    if [ -n "$pid" ] && grep -qsx cfgstored "/proc/$pid/comm"; then
+        tr '\0' ' ' <"/proc/$pid/cmdline" | cut -d' ' -f2-
+    fi
 }
+
+# Succeeds if a client would not start the store's server as it runs: with flags, or by something else.
+has_own_server() {
+    arguments=$(arguments_in $STORE)
+    [ ! -e $STORE/autostart.lock ] || { [ -n "$arguments" ] && [ "$arguments" != "--data-dir $STORE " ]; }
+}
+
+# The directory may be a new file system.
+is_empty() { [ -z "$(ls -A -I lost+found $STORE/ 2>/dev/null)" ]; }
 
 # Succeeds if the store would refuse the members of its group. Its owner cannot have a rule, and would lose its access.
 restricts_access() {
-    grep -qs '^[[:space:]]*[^#[:space:]]' $STORE/local-access ||
+    timeout 5 grep -qs '^[[:space:]]*[^#[:space:]]' $STORE/local-access ||
         { systemd_runs && control --data-dir $STORE --timeout 60 auth status 2>/dev/null | grep -q 'Status: true'; }
 }
 
@@ -50,13 +61,13 @@ own_setup() {
         echo "cfgstored.service is configured already"
     elif [ -e /etc/cfgstore/agent.env ] || is_active cfgstore-agent; then
         echo "cfgstore-agent.service is configured"
-    elif [ -z "$(ls -A $STORE/ 2>/dev/null)" ] || [ "$owner" = cfgstore ]; then
+    elif is_empty || [ "$owner" = cfgstore ]; then
         return
     elif [ "$owner" != root ] && ! web_users | grep -qxF "$owner"; then
         echo "$STORE belongs to $owner"
     elif [ -n "$(find $STORE/ -maxdepth 1 -name 'agents*')" ]; then
         echo "clients keep their agents in $STORE"
-    elif [ ! -e $STORE/autostart.lock ] || server_has_flags; then
+    elif has_own_server; then
         echo "the server in $STORE has settings of its own"
     elif [ "$owner" != root ] && restricts_access; then
         echo "$owner would need a rule (see /usr/share/doc/cfgstore/docs/local-access.md)"
@@ -77,7 +88,11 @@ set_up() {
         install -d -m 700 -o "$name" -g "$(id -g "$name")" "$AGENTS/$(id -u "$name")"
     done
     name=$(web_users | head -n 1)
-    if [ -z "$(ls -A $STORE/ 2>/dev/null)" ]; then
+    [ -e $STORE ] || getent passwd | cut -d: -f6 | sort -u | while IFS= read -r home; do
+        [ ! -e "$home/.local/share/cfgstore/identity" ] ||
+            echo "cfgstore: programs now use $STORE. To keep another store: CFGSTORE_DATA_DIR=$home/.local/share/cfgstore"
+    done
+    if is_empty; then
         install -d -m 700 -o "${name:-cfgstore}" -g "$(id -g "${name:-cfgstore}")" $STORE
     elif ! systemd_runs && [ -n "$name" ] && [ "$(stat -L -c %U $STORE)" != "$name" ]; then
         echo "cfgstore: $name cannot use the store in $STORE. To change that: cfgctl stop; chown -R $name: $STORE"
@@ -97,12 +112,23 @@ start_service() {
     ) || echo "cfgstore: the service did not start; see journalctl -u cfgstored" >&2
 }
 
-# Stops the servers that clients have started. `cfgctl stop --all` would end a service from an earlier unit file too.
+# Stops the servers that clients have started, and will start again. Nothing might start any other server again.
 stop_autostarted() {
-    find $STORE/ $AGENTS/ -maxdepth 3 -type d -path '*/agents*/*' -prune 2>/dev/null | while IFS= read -r directory; do
-        control stop --data-dir "$directory" >/dev/null || true
+    agent="\\($STORE\\|$AGENTS/[0-9]+\\)/agents[-0-9]*/[0-9a-f]+"
+    find $STORE/ $AGENTS/ -maxdepth 3 -type d -regex "$agent" 2>/dev/null | while read -r directory; do
+        case $(arguments_in "$directory") in
+            "") ;;
+            *" --give-up-after=5m "*) control stop --data-dir "$directory" >/dev/null || true ;;
+            *) echo "cfgstore: the agent in $directory is not a client's, and keeps running." ;;
+        esac
     done
-    is_active cfgstored || control stop --data-dir $STORE >/dev/null || true
+    if is_active cfgstored || [ -z "$(arguments_in $STORE)" ]; then
+        return 0
+    elif has_own_server; then
+        echo "cfgstore: the server in $STORE has settings of its own, and keeps running."
+    else
+        control stop --data-dir $STORE >/dev/null || true
+    fi
 }
 
 # After an upgrade, clients read from the mirror and their calls wait until the new server runs.
@@ -113,6 +139,10 @@ restart_servers() {
     fi
     if is_active cfgstored; then
         service_do try-restart cfgstored.service || true
+    elif systemd_runs && systemctl --quiet is-failed cfgstored.service; then
+        # This version may be the repair.
+        systemctl reset-failed cfgstored.service || true
+        start_service
     elif [ ! -d $CLAIM ]; then
         start_service
     fi

@@ -76,6 +76,9 @@ class Artefacts:
 def first_value(artefacts: Artefacts, machine: Machine, files: str) -> str:
     began = time.monotonic()
     artefacts.install(machine, files)
+    # A reload of php-fpm returns before it is complete.
+    while usage.request(machine, "<?php echo extension_loaded('cfgstore');") != "1" and time.monotonic() < began + 300:
+        time.sleep(0.05)
     usage.php_example(machine)
     return f"{time.monotonic() - began:.1f} s from the install command to the first value in php-fpm"
 
@@ -169,9 +172,10 @@ def systemd(artefacts: Artefacts) -> str:
 
 
 def autostart(artefacts: Artefacts) -> str:
-    """php-fpm runs already, without systemd."""
+    """php-fpm runs already, without systemd, and the data directory is a new file system."""
     with artefacts.machine() as machine:
         artefacts.start_php(machine)
+        machine.run("mkdir -p /var/lib/cfgstore/lost+found")
         timing = first_value(artefacts, machine, "/packages/*.deb")
         machine.run(f"stat -c %U /var/lib/cfgstore /proc/$({SERVER_PID})", "www-data\nwww-data")
         return f"{timing}; {life_cycle(artefacts, machine)}"
@@ -190,7 +194,11 @@ def image(artefacts: Artefacts) -> str:
         machine.run("systemctl stop cfgstored")
         artefacts.install(machine, "/upgrades/*.deb")
         machine.refuse("systemctl is-active cfgstored", "inactive")
-    return "the service took over at the boot, and an upgrade left it stopped"
+        machine.run("ln -sf /bin/false /usr/bin/cfgstored; systemctl start cfgstored || true")
+        machine.wait("systemctl is-failed cfgstored")
+        artefacts.install(machine, "--reinstall /upgrades/cfgstore_*.deb")
+        is_service(machine)
+    return "the service took over at the boot; an upgrade left it stopped, and started it after a failure"
 
 
 def policy(artefacts: Artefacts) -> str:
@@ -286,6 +294,9 @@ def undisturbed(artefacts: Artefacts) -> str:
             before = machine.run(state)
             artefacts.install(machine, "/packages/cfgstore_*.deb")
             machine.run(state, before)
+            if "setsid" in commands:
+                artefacts.install(machine, "/upgrades/cfgstore_*.deb")
+                machine.run(state, before)
     with artefacts.machine() as machine:
         machine.run("dpkg-deb --extract /packages/cfgstore_*.deb files; files/usr/bin/cfgctl put key 1")
         artefacts.install(machine, "/packages/cfgstore_*.deb")

@@ -53,6 +53,8 @@ def isolate() -> None:
     # systemd manages the control group in which it starts, so the machines get one of their own.
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     trees = [path for _, path, kind, options, *_ in mounts if kind == "cgroup2" or "name=systemd" in options]
+    if not trees or not all(os.access(tree, os.W_OK) for tree in trees):
+        sys.exit("test-packages: systemd-nspawn needs writable control groups, so run this in a virtual machine")
     groups = [Path(tree, f"cfgstore-packages-{os.getpid()}") for tree in trees]
     unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     try:
@@ -93,7 +95,7 @@ class Machine:
             group.mkdir()
         options = ["--quiet", "--register=no", "--keep-unit", "--private-network", "--link-journal=no"]
         options += ["--resolv-conf=off", "--timezone=off", "--console=pipe", "--machine=test", "-D", self.root]
-        options += [f"--bind-ro={folder}:{path}" for path, folder in self.shared.items()]
+        options += ["--bind-ro=" + str(folder).replace(":", r"\:") + f":{path}" for path, folder in self.shared.items()]
         first = ["--boot"] if systemd else ["--as-pid2", "sh", "-c", "touch /run/started; exec sleep infinity"]
         with (self.directory / "log").open("w") as log:
             self.nspawn = subprocess.Popen(

@@ -10,7 +10,7 @@ if [ "${1:-}" = --quick ]; then build=$(realpath "${2:?usage: php_source.sh --qu
 cd "$repository"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # All cases build at one path, so that cargo compiles only the extension again. pecl chooses the last name.
-source=$target/php-source/sources/cfgstore
+source=${CFGSTORE_TEST_SOURCES:-$target/php-source/sources}/cfgstore
 tools=$repository/scripts/check-tools.sh
 
 fail() { echo "FAILED: $*" && exit 1; }
@@ -219,6 +219,8 @@ fi
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# phpize refuses a path with a space, which that of the checkout may have.
+if [ -n "${build:-}" ]; then export CFGSTORE_TEST_SOURCES=$work/sources && source=$work/sources/cfgstore; fi
 mkdir -p "$work/scratch" "${source%/*}"
 passed=0 failed=0
 run() {

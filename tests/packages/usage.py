@@ -12,7 +12,7 @@ from machine import LIMIT_SECONDS, Machine
 from pages import Failed, blocks
 
 DATABASE = '{"host":"db1","port":5432}'
-CLIENT = "<?php $config = new Cfgstore\\Client();"
+CLIENT = "<?php $config = new Cfgstore\\Client(timeout: 60);"
 CMAKE = """cmake_minimum_required(VERSION 3.16)
 project(example C)
 find_package(cfgstore REQUIRED)
