@@ -49,7 +49,7 @@ as() { (cd / && setpriv --reuid "$1" --regid "$1" --clear-groups env -i PATH=/no
 # use USER PHP BINDIR: the installed extension must work, and start the installed server.
 use() {
     cd /
-    mount -t tmpfs tmpfs "$target/php-source"
+    mount -t tmpfs tmpfs "${source%/*/*}"
     local output
     # shellcheck disable=SC2016
     output=$(as "$1" "$2" -n -d extension=cfgstore -d cfgstore.timeout=60 -r '
@@ -68,7 +68,7 @@ use() {
     [ "$(readlink "/proc/$(pgrep -x cfgstored)/exe")" = "$3/cfgstored" ] || fail "another server runs"
     as root "$3/cfgctl" get /shop/database | grep db1
     as root "$3/cfgctl" stop
-    umount "$target/php-source"
+    umount "${source%/*/*}"
 }
 
 # Runs the command that the installation has printed for the web server's user.
@@ -220,7 +220,7 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # phpize refuses a path with a space, which that of the checkout may have.
-if [ -n "${build:-}" ]; then export CFGSTORE_TEST_SOURCES=$work/sources && source=$work/sources/cfgstore; fi
+if [ -n "${build:-}" ]; then export CFGSTORE_TEST_SOURCES=$work/all/sources && source=$work/all/sources/cfgstore; fi
 mkdir -p "$work/scratch" "${source%/*}"
 passed=0 failed=0
 run() {
