@@ -21,7 +21,7 @@ const PATH_WITHOUT_ENVIRONMENT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin
 /// 3. the directory of the shared object or program that contains this code, its parent, and `bin` in that
 ///    parent;
 /// 4. `bin` beside a `lib` or `lib64` above it, as in a virtual environment of Python;
-/// 5. the same places for the running program, and then `$PATH`.
+/// 5. the same places for the running program, and then `$PATH` and `/usr/local/bin`.
 ///
 /// # Errors
 /// Returns [`ErrorKind::Unavailable`] if no binary is found. The message lists the searched directories.
@@ -47,6 +47,8 @@ pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
             .filter(|dir| dir.is_absolute())
             .map(|dir| dir.join(NAME)),
     );
+    // `make install` puts it there, and the PATH of cron lacks that directory.
+    tried.push(Path::new("/usr/local/bin").join(NAME));
     match tried.iter().find(|path| is_program(path)) {
         Some(found) => Ok(found.clone()),
         None => {
