@@ -70,12 +70,11 @@ c-dev() {
     template "$libdir/pkgconfig/cfgstore.pc"
     template "$libdir/cmake/cfgstore/cfgstoreConfig.cmake"
     template "$libdir/cmake/cfgstore/cfgstoreConfigVersion.cmake"
+    [ -z "$remove" ] || rmdir "$root$libdir/cmake/cfgstore" 2>/dev/null || true
 }
 
 php() {
-    local folder
-    folder=$("${PHP_CONFIG:-php-config}" --extension-dir) || fail "set PHP_CONFIG to the php-config of your PHP"
-    place 644 "$build/cfgstore.so" "$folder/cfgstore.so"
+    place 644 "$build/cfgstore.so" "$extensions/cfgstore.so"
 }
 
 [[ $prefix == /* && $libdir == /* ]] || fail "PREFIX and LIBDIR must be absolute paths"
@@ -88,6 +87,10 @@ elif [ $# -eq 0 ]; then
     [ ! -e "$build/libcfgstore.so.0" ] || set -- "$@" c
     [ ! -e "$build/cfgstore.so" ] || set -- "$@" php
     [ $# -gt 0 ] || fail "$build has no build; run \`make build\` first"
+fi
+if [[ " $* " == *" php "* ]] && ! extensions=$("${PHP_CONFIG:-php-config}" --extension-dir 2>/dev/null); then
+    fail "nothing was changed, because ${PHP_CONFIG:-php-config} does not run. Install PHP's development files (php-dev)," \
+        'set PHP_CONFIG, or leave out the extension with PARTS="server c"'
 fi
 for part; do
     case $part in
