@@ -17,11 +17,14 @@ tools=$CARGO_TARGET_DIR/tools
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
 "$tools/bin/pip" install --quiet --disable-pip-version-check -r scripts/portable-requirements.txt
 export PATH=$tools/bin:$PATH CC=$tools/bin/portable-cc
-printf '#!/bin/sh\nexec cargo-zigbuild zig cc -- -target %s "$@"\n' "$(uname -m)-linux-gnu.$glibc" >"$CC"
+# Zig would remove all symbols where rustc asks it to remove the debug information. package.py separates them instead.
+cat >"$CC" <<END
+#!/usr/bin/env bash
+for flag; do [ "\$flag" = -Wl,--strip-debug ] || flags+=("\$flag"); done
+exec cargo-zigbuild zig cc -- -target $(uname -m)-linux-gnu.$glibc "\${flags[@]}"
+END
 chmod +x "$CC"
 export "CARGO_TARGET_$(uname -m | tr '[:lower:]' '[:upper:]')_UNKNOWN_LINUX_GNU_LINKER=$CC"
-# Zig removes all symbols when cargo asks it to remove the debug information. package.py separates them instead.
-export CARGO_PROFILE_RELEASE_STRIP=none
 
 read -ra named <<<"${PHP_CONFIGS:-}"
 configs=(/usr/bin/php-config8.[1-5] "${named[@]}")
