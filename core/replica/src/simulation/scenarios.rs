@@ -99,7 +99,8 @@ fn a_killed_leader_is_replaced_without_an_election_timeout() {
             });
             world.run(world.now_ms + 1_000);
         }
-        check_failovers(world, 100, World::kill);
+        // The limit is half of the shortest election timeout.
+        check_failovers(world, 500, World::kill);
     });
 }
 

@@ -215,17 +215,16 @@ impl Cluster {
         self.leader_except(None).await
     }
 
-    /// Waits until all running members have the same applied index.
+    /// Waits until all running members have the same applied index and revision. One look must show both, because a
+    /// write may still be on its way.
     pub(super) async fn agree(&self) {
         wait_for("members to agree", || async {
-            let mut applied = self.running().map(|(_, member)| member.status().applied_index);
+            let progress = |member: &Member| (member.status().applied_index, member.state().revision());
+            let mut applied = self.running().map(|(_, member)| progress(member));
             let first = applied.next()?;
-            applied.all(|index| index == first).then_some(())
+            applied.all(|other| other == first).then_some(())
         })
         .await;
-        let mut states = self.running().map(|(_, member)| member.state());
-        let first = states.next().unwrap();
-        assert!(states.all(|state| state.revision() == first.revision()));
     }
 
     pub(super) async fn shutdown(mut self) {
