@@ -26,6 +26,150 @@ namespace {
 namespace Cfgstore {
 
     /**
+     * What Client and View have in common. Client documents the methods.
+     *
+     * The four interfaces exist so that an application can use the Composer package's fake, or a mock, in place of the
+     * extension. Later releases may add methods and optional parameters, so do not implement them by hand.
+     */
+    interface ReaderInterface
+    {
+        public function get(string $key, #[\SensitiveParameter] mixed $default = UNKNOWN): mixed;
+
+        /** @return ($default is null ? int|null : int) */
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = UNKNOWN): ?int;
+
+        /** @return ($default is null ? float|null : float) */
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = UNKNOWN): ?float;
+
+        /** @return ($default is null ? bool|null : bool) */
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = UNKNOWN): ?bool;
+
+        /** @return ($default is null ? string|null : string) */
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string;
+
+        /** @return ($default is null ? array|null : array) */
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = UNKNOWN): ?array;
+
+        public function has(string $key): bool;
+
+        public function all(string $prefix = ''): array;
+
+        public function tree(string $prefix = ''): array;
+
+        public function entry(string $key): Entry;
+
+        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string;
+
+        public function revision(): int;
+    }
+
+    /**
+     * The calls of an application: Client without history, schemas, notifications and status.
+     */
+    interface ClientInterface extends ReaderInterface, \ArrayAccess
+    {
+        public function withPrefix(string $prefix): ClientInterface;
+
+        public function view(): ReaderInterface;
+
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int;
+
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int;
+
+        public function delete(string $key, ?int $ifRevision = null, string $comment = ''): int;
+
+        public function set(string $path, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = ''): int;
+
+        public function remove(string $path, ?int $ifRevision = null, string $comment = ''): int;
+
+        public function expire(string $key, float $ttl, ?int $ifRevision = null): int;
+
+        public function ttl(string $key): ?float;
+
+        public function transaction(): TransactionInterface;
+
+        /** @return \Iterator<int, Change> */
+        public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): \Iterator;
+
+        /** @return Subscription Or an object with the same methods. */
+        public function subscribe(string $prefix = '', ?int $fromRevision = null): object;
+
+        public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): LockInterface;
+
+        public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): LockInterface;
+
+        public function writeLock(string $name, float $ttl = 10.0, float $wait = 0.0): LockInterface;
+
+        public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): LockInterface;
+
+        /** @return LeaderLatch Or an object with the same methods. */
+        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): object;
+
+        public function leader(string $name): ?string;
+
+        /** @return DoubleBarrier Or an object with the same methods. */
+        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): object;
+
+        public function putJob(string $queue, #[\SensitiveParameter] mixed $value): string;
+
+        /** @return ?Job Or an object with the same methods. */
+        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?object;
+
+        public function countJobs(string $queue): int;
+
+        public function refresh(): int;
+
+        public function sync(): int;
+
+        public function pin(): int;
+
+        public function unpin(): void;
+
+        public function beginRequest(): void;
+
+        public function endRequest(bool $failed = false): void;
+    }
+
+    /**
+     * See Lock.
+     *
+     * @property-read int    $token
+     * @property-read string $key
+     */
+    interface LockInterface
+    {
+        public function isHeld(): bool;
+
+        public function release(): void;
+
+        public function upgrade(float $wait = 0.0): void;
+
+        public function downgrade(): void;
+    }
+
+    /** See Transaction. */
+    interface TransactionInterface
+    {
+        public function ifRevision(string $key, int $revision): static;
+
+        public function ifExists(string $key): static;
+
+        public function ifAbsent(string $key): static;
+
+        public function ifHeld(LockInterface $lock): static;
+
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static;
+
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static;
+
+        public function delete(string $key): static;
+
+        public function comment(string $text): static;
+
+        public function commit(): int;
+    }
+
+    /**
      * A client of the configuration store.
      *
      * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
@@ -53,7 +197,7 @@ namespace Cfgstore {
      * Values are stored as JSON. Arrays, strings, integers, floats, booleans and null are returned unchanged, and
      * objects are returned as arrays. Stored bytes that are not JSON are returned as a string.
      */
-    final class Client implements \ArrayAccess
+    final class Client implements ClientInterface
     {
         /**
          * Creates a client. It connects on first use.
@@ -78,8 +222,14 @@ namespace Cfgstore {
          * @param string|null $certFile     The client certificate.
          * @param string|null $keyFile      The private key of the client certificate.
          * @param string|null $serverName   The name that the members' certificates must have, in place of their hosts.
+         * @param list<string>|null $layers 1 to 8 prefixes in place of `$prefix`, such as `['/shop/prod/', '/shop/base/']`.
+         *                                  A read takes the first that has the key, and a watch covers all. Everything
+         *                                  else, including entry() and getBytes(), uses the first. See docs/layers.md.
+         * @param bool $merge               Whether a document is applied to those of later layers as a JSON merge
+         *                                  patch (RFC 7396), instead of hiding them.
          *
-         * @throws Exception\InvalidArgumentException  An endpoint is malformed, or a password or a private key is missing.
+         * @throws Exception\InvalidArgumentException  An endpoint is malformed, a password or a private key is missing,
+         *                                             or one layer begins with another.
          * @throws Exception\AccessDeniedException     A file is outside `open_basedir`, or the keyring names a program.
          */
         public function __construct(
@@ -94,6 +244,8 @@ namespace Cfgstore {
             ?string $certFile = null,
             ?string $keyFile = null,
             ?string $serverName = null,
+            ?array $layers = null,
+            bool $merge = false,
         ) {}
 
         /**
@@ -124,8 +276,10 @@ namespace Cfgstore {
          *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
          * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? int|null : int) With the default null, a stored null is returned too.
          */
-        public function getInt(string $key, #[\SensitiveParameter] int $default = UNKNOWN): int {}
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = UNKNOWN): ?int {}
 
         /**
          * Returns the float at a key or path. An int is converted, as under strict types; other types are not.
@@ -134,8 +288,10 @@ namespace Cfgstore {
          *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
          * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? float|null : float) With the default null, a stored null is returned too.
          */
-        public function getFloat(string $key, #[\SensitiveParameter] float $default = UNKNOWN): float {}
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = UNKNOWN): ?float {}
 
         /**
          * Returns the bool at a key or path. Other types are not converted.
@@ -144,8 +300,10 @@ namespace Cfgstore {
          *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
          * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? bool|null : bool) With the default null, a stored null is returned too.
          */
-        public function getBool(string $key, #[\SensitiveParameter] bool $default = UNKNOWN): bool {}
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = UNKNOWN): ?bool {}
 
         /**
          * Returns the string at a key or path. Other types are not converted.
@@ -154,8 +312,10 @@ namespace Cfgstore {
          *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
          * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? string|null : string) With the default null, a stored null is returned too.
          */
-        public function getString(string $key, #[\SensitiveParameter] string $default = UNKNOWN): string {}
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
 
         /**
          * Returns the array at a key or path.
@@ -164,8 +324,10 @@ namespace Cfgstore {
          *                                             path and both types, but never the value.
          * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
          * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? array|null : array) With the default null, a stored null is returned too.
          */
-        public function getArray(string $key, #[\SensitiveParameter] array $default = UNKNOWN): array {}
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = UNKNOWN): ?array {}
 
         /**
          * Returns whether a key or path exists, even if its value is null. Like get(), it throws for a sealed value
@@ -186,6 +348,26 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
          */
         public function all(string $prefix = ''): array {}
+
+        /**
+         * Returns the keys that begin with $prefix as one nested array. The rest of each key is split at its slashes,
+         * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped,
+         * and so is a key that has no other. A key replaces what a shorter key has at its place.
+         *
+         * @return array<mixed>
+         *
+         * @throws Exception\TooLargeException   A key has more than 64 parts.
+         * @throws Exception\ExceptionInterface  See all().
+         */
+        public function tree(string $prefix = ''): array {}
+
+        /**
+         * Returns a read-only view of the revision that reads see now. Nothing moves it, not even the caller's own
+         * writes and locks, so each Fiber or coroutine can have its own. It keeps that copy of the mirror in memory.
+         *
+         * @throws Exception\ExceptionInterface  See revision().
+         */
+        public function view(): View {}
 
         /**
          * Returns a key with its value and revisions. The mirror does not contain the author, time or comment; use
@@ -218,6 +400,9 @@ namespace Cfgstore {
          * @param int|null $ifRevision Write only if the key was last changed at this revision. 0 means that the key
          *                             must not exist.
          * @param string   $comment    Comment for the history: one line of UTF-8, at most 1,024 bytes. etcd ignores it.
+         * @param float|null $ttl      Seconds after which the store deletes the key, even if this process has ended:
+         *                             more than 0 and at most ten years. Without it, the key no longer expires. See
+         *                             docs/expiring-keys.md.
          *
          * @return int The revision of the write.
          *
@@ -227,7 +412,7 @@ namespace Cfgstore {
          * @throws Exception\TooLargeException          The key with its prefix exceeds 65,536 bytes, or the request
          *                                              (key and value) exceeds the members' --max-request-bytes
          *                                              (default 1.5 MiB).
-         * @throws Exception\InvalidArgumentException   The key is empty.
+         * @throws Exception\InvalidArgumentException   The key is empty, or $ttl is out of range.
          * @throws Exception\UnavailableException       No server could be reached or started. For this and the
          *                                              following exceptions, mayHaveHappened() reports whether the
          *                                              write may have been applied.
@@ -235,7 +420,7 @@ namespace Cfgstore {
          * @throws Exception\AccessDeniedException      This process may not use the socket.
          * @throws Exception\ExhaustedException         The store's quota (2 GiB, history included) or the disk is full.
          */
-        public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = ''): int {}
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
          * Writes raw bytes without encoding them.
@@ -244,7 +429,7 @@ namespace Cfgstore {
          *
          * @throws Exception\ExceptionInterface  See put().
          */
-        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = ''): int {}
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
          * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist.
@@ -257,6 +442,48 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface  See put().
          */
         public function delete(string $key, ?int $ifRevision = null, string $comment = ''): int {}
+
+        /**
+         * Writes a value at a path, such as `database.port`, and leaves every other byte of the document alone.
+         *
+         * The name is resolved as in get(). Missing objects on the way are created, and an empty list counts as an
+         * object. The index after a list's last item appends. A name that is a key, or that has no dot, is written
+         * whole. The write is atomic beside other writers, and a key that expires keeps its time.
+         *
+         * @param int|null $ifRevision Write only if the document was last changed at this revision.
+         *
+         * @return int The revision of the write.
+         *
+         * @throws Exception\KeyNotFoundException      No key matches the start of the path.
+         * @throws Exception\InvalidArgumentException  The path has an empty part, or leads through a scalar or beyond a
+         *                                             list, or the key's value is not JSON.
+         * @throws Exception\ExceptionInterface        See put() and get().
+         */
+        public function set(string $path, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = ''): int {}
+
+        /**
+         * Removes the member or list item at a path. A name that is a key deletes it. See set().
+         *
+         * @throws Exception\KeyNotFoundException  There is nothing at the path.
+         * @throws Exception\ExceptionInterface    See set().
+         */
+        public function remove(string $path, ?int $ifRevision = null, string $comment = ''): int {}
+
+        /**
+         * Lets a key expire $ttl seconds from now, and keeps its value. This is a write, so it changes the key's revision.
+         *
+         * @throws Exception\KeyNotFoundException  The key does not exist, and there is no $ifRevision.
+         * @throws Exception\ExceptionInterface    See put().
+         */
+        public function expire(string $key, float $ttl, ?int $ifRevision = null): int {}
+
+        /**
+         * Asks the store in how many seconds a key expires. Returns null if it does not.
+         *
+         * @throws Exception\KeyNotFoundException  The key does not exist.
+         * @throws Exception\ExceptionInterface    The store could not be asked.
+         */
+        public function ttl(string $key): ?float {}
 
         /**
          * Binds a JSON Schema (2020-12) to keys. The store then rejects values that violate it, from every client.
@@ -552,7 +779,8 @@ namespace Cfgstore {
          * @param float  $ttl  Seconds until the lock expires if its host fails. Rounded up; the minimum is 2.
          * @param float  $wait Seconds to wait while the lock is held. 0.0 does not wait; INF waits forever.
          *
-         * @throws Exception\TimeoutException          Another client holds the lock.
+         * @throws Exception\LockBusyException         Another client holds the lock.
+         * @throws Exception\TimeoutException          The store did not respond.
          * @throws Exception\InvalidArgumentException  The name is empty, or a duration is negative.
          * @throws Exception\UnsupportedException      The endpoints have no agent to keep the lock alive.
          * @throws Exception\UnavailableException      No server could be reached or started.
@@ -617,6 +845,30 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface  See revision().
          */
         public function refresh(): int {}
+
+        /**
+         * Like refresh(), but later reads include every write that had completed on any host. It costs one request.
+         *
+         * @throws Exception\ExceptionInterface  The store could not be asked.
+         */
+        public function sync(): int {}
+
+        /**
+         * Begins a unit of work, such as a job or a worker's request, and ends the previous one. It is treated like
+         * a request of php-fpm: all clients stay at the revision of their first read, which tags the trace, and the
+         * pool's metrics count it. The call reads nothing, and works without a store.
+         *
+         * Under php-fpm and other web servers, the request is the unit already, and this call and endRequest() do
+         * nothing. See docs/workers.md.
+         */
+        public function beginRequest(): void {}
+
+        /**
+         * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
+         *
+         * @param bool $failed Whether the metrics count it as failed.
+         */
+        public function endRequest(bool $failed = false): void {}
 
         /**
          * Pins reads to the current revision, and returns it. The pin lasts until unpin() or the end of the request.
@@ -926,7 +1178,7 @@ namespace Cfgstore {
      * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
      * does not hold its parent's lock and cannot release it.
      */
-    final class Lock
+    final class Lock implements LockInterface
     {
         /**
          * Fencing token, greater than that of every earlier holder. Pass it to the protected resource, which should
@@ -953,6 +1205,24 @@ namespace Cfgstore {
          *                                      protected resource. Transaction::ifHeld() detects this before a write.
          */
         public function release(): void {}
+
+        /**
+         * Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
+         * keeps its token. A write lock stays as it is.
+         *
+         * @throws Exception\LockBusyException         Other readers remain after $wait seconds, or one of them waits
+         *                                             for this holder. The read lock is still held.
+         * @throws Exception\InvalidArgumentException  The lock is not from readLock() or writeLock().
+         * @throws Exception\LockLostException         The lock is no longer held.
+         */
+        public function upgrade(float $wait = 0.0): void {}
+
+        /**
+         * Turns a write lock into a read lock, without letting another writer in between.
+         *
+         * @throws Exception\ExceptionInterface  See upgrade().
+         */
+        public function downgrade(): void {}
     }
 
     /** A candidacy in an election. It ends like a Lock. */
@@ -1019,7 +1289,7 @@ namespace Cfgstore {
      * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
      * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
      */
-    final class Transaction
+    final class Transaction implements TransactionInterface
     {
         private function __construct() {}
 
@@ -1036,17 +1306,17 @@ namespace Cfgstore {
          * Requires that the lock is still held. The store checks this; if it fails, commit() throws a
          * LockLostException.
          */
-        public function ifHeld(Lock $lock): static {}
+        public function ifHeld(LockInterface $lock): static {}
 
         /**
          * Writes a value; see Client::put().
          *
          * @throws Exception\EncodingException  The value cannot be encoded as JSON.
          */
-        public function put(string $key, #[\SensitiveParameter] mixed $value): static {}
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static {}
 
         /** Writes raw bytes without encoding them. */
-        public function putBytes(string $key, #[\SensitiveParameter] string $bytes): static {}
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static {}
 
         /** Deletes a key, if it exists. */
         public function delete(string $key): static {}
@@ -1110,6 +1380,44 @@ namespace Cfgstore {
 
         private function __construct() {}
     }
+
+    /**
+     * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
+     * of this process is withdrawn, they throw AccessDeniedException.
+     */
+    final class View implements ReaderInterface
+    {
+        private function __construct() {}
+
+        public function get(string $key, #[\SensitiveParameter] mixed $default = UNKNOWN): mixed {}
+
+        /** @return ($default is null ? int|null : int) */
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = UNKNOWN): ?int {}
+
+        /** @return ($default is null ? float|null : float) */
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = UNKNOWN): ?float {}
+
+        /** @return ($default is null ? bool|null : bool) */
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = UNKNOWN): ?bool {}
+
+        /** @return ($default is null ? string|null : string) */
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
+
+        /** @return ($default is null ? array|null : array) */
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = UNKNOWN): ?array {}
+
+        public function has(string $key): bool {}
+
+        public function all(string $prefix = ''): array {}
+
+        public function tree(string $prefix = ''): array {}
+
+        public function entry(string $key): Entry {}
+
+        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
+
+        public function revision(): int {}
+    }
 }
 
 namespace Cfgstore\Exception {
@@ -1153,6 +1461,9 @@ namespace Cfgstore\Exception {
 
     /** The call timed out. */
     class TimeoutException extends StoreException {}
+
+    /** The store works, but another client holds the lock or all permits. */
+    class LockBusyException extends TimeoutException {}
 
     /** This process lacks the required permission. */
     class AccessDeniedException extends StoreException {}
