@@ -1,0 +1,12 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace Cfgstore;
+
+enum ChangeType: string
+{
+    case Put = 'put';
+    case Delete = 'delete';
+}

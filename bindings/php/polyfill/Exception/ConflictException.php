@@ -1,0 +1,9 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace Cfgstore\Exception;
+
+/** A key is not at the expected revision. Read it again before you retry. */
+class ConflictException extends StoreException {}

@@ -1,0 +1,9 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace Cfgstore\Exception;
+
+/** A quota, memory or disk is full. */
+class ExhaustedException extends StoreException {}

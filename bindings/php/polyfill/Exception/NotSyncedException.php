@@ -1,0 +1,9 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace Cfgstore\Exception;
+
+/** This host has no copy of the configuration yet. */
+class NotSyncedException extends StoreException {}

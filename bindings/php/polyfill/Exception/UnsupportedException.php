@@ -1,0 +1,9 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace Cfgstore\Exception;
+
+/** The server or this version does not support the operation. */
+class UnsupportedException extends StoreException {}

@@ -1,0 +1,1228 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace {
+
+    /**
+     * Returns the value of a key. Equivalent to `(new Cfgstore\Client())->get(...)`, but creates no object.
+     *
+     * @param string $key     Key, relative to `cfgstore.prefix`.
+     * @param mixed  $default Returned if the key does not exist. If omitted, a missing key throws.
+     *
+     * @throws Cfgstore\Exception\KeyNotFoundException  The key does not exist and there is no default.
+     * @throws Cfgstore\Exception\ExceptionInterface    See Cfgstore\Client::get().
+     */
+    function cfgstore_get(string $key, #[\SensitiveParameter] mixed $default = null): mixed {}
+}
+
+namespace Cfgstore {
+
+    /**
+     * A client of the configuration store.
+     *
+     * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
+     * request stays at the revision of its first read. In a script, each read sees the newest revision.
+     * `cfgstore.consistency` overrides this. A request always sees its own writes: after put(), delete(), commit() and
+     * refresh(), all its reads move to a revision that includes them. Clients with the same endpoints share one view.
+     *
+     * Writes, locks and watches use the host agent's unix socket. With default settings, the first call starts the
+     * store. With pcntl_async_signals(true), signal handlers run while a call waits, and abort the call if they throw.
+     *
+     * `$client['key']` reads a key, `isset()` tests it (false for null, as with arrays), assignment writes it, and
+     * `unset()` deletes it. Stored values cannot be changed in place: `$client['a']['b'] = 1` throws an Error.
+     *
+     * While the store is down or restarting, reads return the last known values. An interrupted write reports whether
+     * it may have been applied. Watches resume automatically without a gap. Locks are lost when their agent exits. A
+     * forked child may use its parent's objects: it reads the same memory and opens its own connections. Locks stay
+     * with the parent.
+     *
+     * Keys are byte strings of 1 to 65,536 bytes, including the prefix. They need not be UTF-8.
+     *
+     * get(), the typed getters, has() and `[]` treat a dotted name as a path if no key has that name:
+     * `database.replicas.0` is item 0 of the list `replicas` in the value of `database`. The name is split at each of
+     * its last 16 dots, and the longest existing key is used. In a path, `\.` is a literal dot and `\\` a backslash.
+     *
+     * Values are stored as JSON. Arrays, strings, integers, floats, booleans and null are returned unchanged, and
+     * objects are returned as arrays. Stored bytes that are not JSON are returned as a string.
+     */
+    final class Client implements ClientInterface
+    {
+        /**
+         * Creates a client. It connects on first use.
+         *
+         * @param string|null                $prefix    Prepended to every key, for example `/shop/prod/`. Default:
+         *                                              `cfgstore.prefix`.
+         * @param string|array<string>|null  $endpoints `unix:///path` of an agent, or `http[s]://host:port` of cfgstore or
+         *                                              etcd members, for which an agent is started on this host.
+         *                                              Default: `cfgstore.endpoints`, or this host's embedded store if
+         *                                              that is empty.
+         * @param float|null                 $timeout   Timeout of each call in seconds. Default: `cfgstore.timeout`.
+         * @param string|null                $keyring   Keyring that seals the values matching its patterns and opens
+         *                                              sealed values: an absolute path, `env:NAME`, or an empty string
+         *                                              for no keyring. Default: `cfgstore.keyring`, which may also name
+         *                                              a program.
+         * @param string|null $user         The user to log in as, or an empty string for no login. This and the following
+         *                                  parameters default to their settings, such as `cfgstore.password_file`, and
+         *                                  then to the environment. Paths must be absolute.
+         * @param string|null $password     The user's password.
+         * @param string|null $passwordFile A file whose first line is the password, in place of `$password`.
+         * @param string|null $caFile       The authorities that sign the members' certificates, in place of the system's.
+         * @param string|null $certFile     The client certificate.
+         * @param string|null $keyFile      The private key of the client certificate.
+         * @param string|null $serverName   The name that the members' certificates must have, in place of their hosts.
+         * @param list<string>|null $layers 1 to 8 prefixes in place of `$prefix`, such as `['/shop/prod/', '/shop/base/']`.
+         *                                  A read takes the first that has the key, and a watch covers all. Everything
+         *                                  else, including entry() and getBytes(), uses the first. See docs/layers.md.
+         * @param bool $merge               Whether a document is applied to those of later layers as a JSON merge
+         *                                  patch (RFC 7396), instead of hiding them.
+         *
+         * @throws Exception\InvalidArgumentException  An endpoint is malformed, a password or a private key is missing,
+         *                                             or one layer begins with another.
+         * @throws Exception\AccessDeniedException     A file is outside `open_basedir`, or the keyring names a program.
+         */
+        public function __construct(
+            ?string $prefix = null,
+            array|string|null $endpoints = null,
+            ?float $timeout = null,
+            ?string $keyring = null,
+            ?string $user = null,
+            #[\SensitiveParameter] ?string $password = null,
+            ?string $passwordFile = null,
+            ?string $caFile = null,
+            ?string $certFile = null,
+            ?string $keyFile = null,
+            ?string $serverName = null,
+            ?array $layers = null,
+            bool $merge = false,
+        ) {}
+
+        /**
+         * Returns the value of a key, or the value at a path inside it.
+         *
+         * @param mixed $default Returned if the key or path does not exist; may be null. If omitted, a missing key
+         *                       throws.
+         *
+         * @throws Exception\KeyNotFoundException      The key does not exist and there is no default.
+         * @throws Exception\InvalidArgumentException  The key is empty.
+         * @throws Exception\NotSyncedException        This host has no copy of the configuration yet.
+         * @throws Exception\UnavailableException      The store could not be reached or started, or the copy was last known to be
+         *                                             current `cfgstore.stale_after` seconds ago and `cfgstore.on_stale` is `throw`.
+         * @throws Exception\AccessDeniedException     This process may not read the mirror.
+         * @throws Exception\CorruptException          The mirror is damaged.
+         * @throws Exception\TimeoutException          The mirror did not show this request's own write in time, or
+         *                                             cannot be published. Thrown once; later reads use the mirror as
+         *                                             it is.
+         * @throws Exception\SealedException           The value is sealed and cannot be opened. Other keys stay
+         *                                             readable.
+         */
+        public function get(string $key, #[\SensitiveParameter] mixed $default = null): mixed {}
+
+        /**
+         * Returns the int at a key or path. Other types are not converted.
+         *
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
+         * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
+         * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? int|null : int) With the default null, a stored null is returned too.
+         */
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = null): ?int {}
+
+        /**
+         * Returns the float at a key or path. An int is converted, as under strict types; other types are not.
+         *
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
+         * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
+         * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? float|null : float) With the default null, a stored null is returned too.
+         */
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = null): ?float {}
+
+        /**
+         * Returns the bool at a key or path. Other types are not converted.
+         *
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
+         * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
+         * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? bool|null : bool) With the default null, a stored null is returned too.
+         */
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = null): ?bool {}
+
+        /**
+         * Returns the string at a key or path. Other types are not converted.
+         *
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
+         * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
+         * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? string|null : string) With the default null, a stored null is returned too.
+         */
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
+
+        /**
+         * Returns the array at a key or path.
+         *
+         * @throws Exception\TypeException             The value has a different type. The message names the key, the
+         *                                             path and both types, but never the value.
+         * @throws Exception\KeyNotFoundException      There is no such key or path and no default.
+         * @throws Exception\ExceptionInterface        See get().
+         *
+         * @return ($default is null ? array|null : array) With the default null, a stored null is returned too.
+         */
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = null): ?array {}
+
+        /**
+         * Returns whether a key or path exists, even if its value is null. Like get(), it throws for a sealed value
+         * that cannot be opened.
+         *
+         * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
+         */
+        public function has(string $key): bool {}
+
+        /**
+         * Returns all keys that begin with $prefix and their values, in byte order of the keys.
+         *
+         * The call fails if any sealed value cannot be opened, because omitting the key would suggest that it is
+         * absent.
+         *
+         * @return array<string, mixed> Keys without the client's own prefix. Numeric keys are integers, as in any array.
+         *
+         * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
+         */
+        public function all(string $prefix = ''): array {}
+
+        /**
+         * Returns the keys that begin with $prefix as one nested array. The rest of each key is split at its slashes,
+         * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped,
+         * and so is a key that has no other. A key replaces what a shorter key has at its place.
+         *
+         * @return array<mixed>
+         *
+         * @throws Exception\TooLargeException   A key has more than 64 parts.
+         * @throws Exception\ExceptionInterface  See all().
+         */
+        public function tree(string $prefix = ''): array {}
+
+        /**
+         * Returns a read-only view of the revision that reads see now. Nothing moves it, not even the caller's own
+         * writes and locks, so each Fiber or coroutine can have its own. It keeps that copy of the mirror in memory.
+         *
+         * @throws Exception\ExceptionInterface  See revision().
+         */
+        public function view(): View {}
+
+        /**
+         * Returns a key with its value and revisions. The mirror does not contain the author, time or comment; use
+         * `history($key, limit: 1)` for those.
+         *
+         * @throws Exception\ExceptionInterface  See get().
+         */
+        public function entry(string $key): Entry {}
+
+        /**
+         * Returns the stored bytes of a key without decoding them. For a sealed value, returns the plaintext.
+         *
+         * @throws Exception\ExceptionInterface  See get().
+         */
+        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
+
+        /**
+         * Returns a client whose prefix is this client's prefix followed by $prefix. Everything else is shared.
+         *
+         * @param string $prefix For example `payment/`.
+         */
+        public function withPrefix(string $prefix): Client {}
+
+        /**
+         * Writes a value, as JSON. Returns once a majority of the members has it on disk.
+         *
+         * @param mixed    $value      An array, scalar, null or object, at most 512 levels deep. Objects are encoded
+         *                             with jsonSerialize() if they are JsonSerializable, otherwise by their public
+         *                             properties.
+         * @param int|null $ifRevision Write only if the key was last changed at this revision. 0 means that the key
+         *                             must not exist.
+         * @param string   $comment    Comment for the history: one line of UTF-8, at most 1,024 bytes. etcd ignores it.
+         * @param float|null $ttl      Seconds after which the store deletes the key, even if this process has ended:
+         *                             more than 0 and at most ten years. Without it, the key no longer expires. See
+         *                             docs/expiring-keys.md.
+         *
+         * @return int The revision of the write.
+         *
+         * @throws Exception\EncodingException          The value cannot be encoded as JSON. The message names the path.
+         * @throws Exception\ConflictException          The key is not at $ifRevision.
+         * @throws Exception\SchemaException            The value violates a schema that is bound to the key.
+         * @throws Exception\TooLargeException          The key with its prefix exceeds 65,536 bytes, or the request
+         *                                              (key and value) exceeds the members' --max-request-bytes
+         *                                              (default 1.5 MiB).
+         * @throws Exception\InvalidArgumentException   The key is empty, or $ttl is out of range.
+         * @throws Exception\UnavailableException       No server could be reached or started. For this and the
+         *                                              following exceptions, mayHaveHappened() reports whether the
+         *                                              write may have been applied.
+         * @throws Exception\TimeoutException           No response arrived in time.
+         * @throws Exception\AccessDeniedException      This process may not use the socket.
+         * @throws Exception\ExhaustedException         The store's quota (2 GiB, history included) or the disk is full.
+         */
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
+
+        /**
+         * Writes raw bytes without encoding them.
+         *
+         * @return int The revision of the write.
+         *
+         * @throws Exception\ExceptionInterface  See put().
+         */
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
+
+        /**
+         * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist.
+         *
+         * @param int|null $ifRevision See put().
+         * @param string   $comment    See put().
+         *
+         * @return int A revision at which the key does not exist.
+         *
+         * @throws Exception\ExceptionInterface  See put().
+         */
+        public function delete(string $key, ?int $ifRevision = null, string $comment = ''): int {}
+
+        /**
+         * Writes a value at a path, such as `database.port`, and leaves every other byte of the document alone.
+         *
+         * The name is resolved as in get(). Missing objects on the way are created, and an empty list counts as an
+         * object. The index after a list's last item appends. A name that is a key, or that has no dot, is written
+         * whole. The write is atomic beside other writers, and a key that expires keeps its time.
+         *
+         * @param int|null $ifRevision Write only if the document was last changed at this revision.
+         *
+         * @return int The revision of the write.
+         *
+         * @throws Exception\KeyNotFoundException      No key matches the start of the path.
+         * @throws Exception\InvalidArgumentException  The path has an empty part, or leads through a scalar or beyond a
+         *                                             list, or the key's value is not JSON.
+         * @throws Exception\ExceptionInterface        See put() and get().
+         */
+        public function set(string $path, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = ''): int {}
+
+        /**
+         * Removes the member or list item at a path. A name that is a key deletes it. See set().
+         *
+         * @throws Exception\KeyNotFoundException  There is nothing at the path.
+         * @throws Exception\ExceptionInterface    See set().
+         */
+        public function remove(string $path, ?int $ifRevision = null, string $comment = ''): int {}
+
+        /**
+         * Lets a key expire $ttl seconds from now, and keeps its value. This is a write, so it changes the key's revision.
+         *
+         * @throws Exception\KeyNotFoundException  The key does not exist, and there is no $ifRevision.
+         * @throws Exception\ExceptionInterface    See put().
+         */
+        public function expire(string $key, float $ttl, ?int $ifRevision = null): int {}
+
+        /**
+         * Asks the store in how many seconds a key expires. Returns null if it does not.
+         *
+         * @throws Exception\KeyNotFoundException  The key does not exist.
+         * @throws Exception\ExceptionInterface    The store could not be asked.
+         */
+        public function ttl(string $key): ?float {}
+
+        /**
+         * Binds a JSON Schema (2020-12) to keys. The store then rejects values that violate it, from every client.
+         * Replaces any schema bound to the same pattern.
+         *
+         * @param string $pattern A key, or a prefix followed by "*", below the client's prefix.
+         * @param array  $schema  The schema. Write an empty object as `(object) []`, because `[]` is a list.
+         *
+         * @throws Exception\SchemaException           Existing values violate it, and nothing was bound; violations() names them.
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
+         *                                             names the location.
+         * @throws Exception\ExceptionInterface        See put().
+         */
+        public function bindSchema(string $pattern, array $schema): void {}
+
+        /**
+         * Requires sealed values for the keys of a pattern, instead of a schema. This prevents a client without a
+         * keyring from storing plaintext there.
+         *
+         * @param string $pattern  See bindSchema().
+         *
+         * @throws Exception\SchemaException       Existing values are not sealed, and nothing was bound; violations() names them.
+         * @throws Exception\ExceptionInterface    See bindSchema().
+         */
+        public function bindSealed(string $pattern): void {}
+
+        /**
+         * Removes the binding that bindSchema() or bindSealed() created for a pattern.
+         *
+         * @throws Exception\KeyNotFoundException  The pattern has no binding.
+         * @throws Exception\ExceptionInterface    See put().
+         */
+        public function unbindSchema(string $pattern): void {}
+
+        /**
+         * Returns the schemas bound below the client's prefix, sorted by pattern. Schemas of wider patterns also apply,
+         * but are not listed.
+         *
+         * @return list<Schema>
+         *
+         * @throws Exception\UnsupportedException  The server is etcd.
+         * @throws Exception\UnavailableException  No server could be reached or started.
+         * @throws Exception\TimeoutException      No response arrived in time.
+         */
+        public function schemas(): array {}
+
+        /**
+         * Validates the existing values against a schema, without binding it.
+         *
+         * @return list<array{key: string, path: string, message: string}> See SchemaException::violations(). Empty if
+         *     the schema can be bound.
+         *
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
+         *                                             names the location.
+         * @throws Exception\EncodingException         The schema cannot be encoded as JSON.
+         * @throws Exception\ExceptionInterface        See schemas().
+         */
+        public function checkSchema(string $pattern, array $schema): array {}
+
+        /**
+         * Validates a value against the schemas of a key, without writing it.
+         *
+         * @return list<array{key: string, path: string, message: string}> The first 100 violations; see
+         *     SchemaException::violations(). Empty if the value is valid.
+         *
+         * @throws Exception\InvalidArgumentException  The key is empty.
+         * @throws Exception\EncodingException         The value cannot be encoded as JSON.
+         * @throws Exception\ExceptionInterface        See schemas().
+         */
+        public function checkValue(string $key, #[\SensitiveParameter] mixed $value): array {}
+
+        /**
+         * Returns the retained changes of a key, newest first. By default the store retains the last 100 changes per
+         * key, within 32 MiB for all keys; see docs/history.md. This call queries the store. etcd has no such history.
+         *
+         * `history('', prefix: true)` returns the change log of all keys. A change must match all the given filters.
+         *
+         * @param string     $key      The key, which may have been deleted.
+         * @param int        $limit    Maximum number of changes, or 0 for all.
+         * @param bool       $prefix   Whether $key is a prefix. A prefix may be empty.
+         * @param float|null $fromTime Earliest Unix time in seconds, inclusive (see HistoryEntry::$time), or null.
+         * @param float|null $toTime   Latest Unix time in seconds, inclusive, or null.
+         * @param string     $author   Name of a user or of an unauthenticated client. Empty matches every author.
+         *
+         * @return list<HistoryEntry> Empty if the key never existed or no change of it is retained.
+         *
+         * @throws Exception\UnsupportedException       The server is etcd.
+         * @throws Exception\InvalidArgumentException   The key is empty, the limit negative, or a time not finite.
+         * @throws Exception\UnavailableException       No server could be reached or started.
+         * @throws Exception\TimeoutException           No response arrived in time.
+         */
+        public function history(string $key, int $limit = 0, bool $prefix = false, ?float $fromTime = null, ?float $toTime = null, string $author = ''): array {}
+
+        /**
+         * Restores a key to its state at a revision, as a new change. A key that did not exist then is deleted. Nothing
+         * is written if the key is already in that state. Later reads of this request see the result.
+         *
+         * @param int    $revision Any revision of the store, not only one that changed the key.
+         * @param string $comment  See put().
+         * @param bool   $prefix   Whether $key is a prefix, which may be empty. All its keys are restored in one
+         *                         revision, and keys created after $revision are deleted.
+         *
+         * @return int The new revision, or the current one if nothing changed.
+         *
+         * @throws Exception\CompactedException    That state is no longer retained. The message names the oldest
+         *                                         available revision.
+         * @throws Exception\UnsupportedException  The server is etcd.
+         * @throws Exception\ExceptionInterface    See put().
+         */
+        public function rollback(string $key, int $revision, string $comment = '', bool $prefix = false): int {}
+
+        /**
+         * Returns the changes that rollback() would make, without applying them.
+         *
+         * @return list<Difference> Differences from the current state to the restored state. Empty if they are equal.
+         *
+         * @throws Exception\SchemaException     The rollback would fail, because a restored value violates a current
+         *                                       schema.
+         * @throws Exception\ExceptionInterface  See rollback().
+         */
+        public function previewRollback(string $key, int $revision, bool $prefix = false): array {}
+
+        /**
+         * Returns the differences between two revisions. An added or deleted key is one difference; a changed document
+         * is compared path by path. Formatting differences and keys attached to a lease are ignored.
+         *
+         * @param int      $from   A revision of the store, as in rollback().
+         * @param int|null $to     The second revision, which may be earlier than $from, or null for the current one.
+         * @param bool     $prefix Whether $key is a prefix. A prefix may be empty.
+         *
+         * @return list<Difference> Ordered by key, then by position in the document. Empty if nothing differs.
+         *
+         * @throws Exception\CompactedException        That state is no longer retained. The message names the oldest
+         *                                             available revision.
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\InvalidArgumentException  The key is empty, or there is no such revision.
+         * @throws Exception\UnavailableException      No server could be reached or started.
+         * @throws Exception\TimeoutException          No response arrived in time.
+         */
+        public function diff(string $key, int $from, ?int $to = null, bool $prefix = false): array {}
+
+        /**
+         * Returns the change that last set each value in a key's document. List items are identified by their index.
+         *
+         * @return list<BlamedValue> One entry per leaf (any value except a non-empty array), in document order.
+         *
+         * @throws Exception\KeyNotFoundException      The key does not exist.
+         * @throws Exception\CompactedException        No history of the key is kept.
+         * @throws Exception\InvalidArgumentException  The key is empty, or its value neither JSON nor text.
+         * @throws Exception\SealedException           The value is sealed and cannot be opened.
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\UnavailableException      No server could be reached or started.
+         * @throws Exception\TimeoutException          No response arrived in time.
+         */
+        public function blame(string $key): array {}
+
+        /**
+         * Sets how much history is retained for the keys of a prefix, and discards any excess immediately. Without a
+         * rule, the last 100 changes of each key are retained.
+         *
+         * @param string $prefix Key prefix, relative to the client's prefix. The rule with the longest matching prefix
+         *                       applies.
+         * @param int    $count  Maximum number of changes per key. 0 disables the history.
+         * @param int    $maxAge Maximum age of a change in seconds, or 0 for no limit.
+         *
+         * @throws Exception\InvalidArgumentException  A number is out of range.
+         * @throws Exception\ExhaustedException        There are too many rules.
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\ExceptionInterface        See put().
+         */
+        public function setRetention(string $prefix, int $count, int $maxAge = 0): void {}
+
+        /**
+         * Removes the retention rule of a prefix. The rule of the next shorter prefix then applies.
+         *
+         * @throws Exception\KeyNotFoundException   The prefix has no rule.
+         * @throws Exception\UnsupportedException   The server is etcd.
+         * @throws Exception\ExceptionInterface     See put().
+         */
+        public function removeRetention(string $prefix): void {}
+
+        /**
+         * Returns the retention rules below the client's prefix, sorted by prefix.
+         *
+         * @return list<Retention>
+         *
+         * @throws Exception\UnsupportedException   The server is etcd.
+         * @throws Exception\UnavailableException   No server could be reached or started.
+         * @throws Exception\TimeoutException       No response arrived in time.
+         */
+        public function retention(): array {}
+
+        /**
+         * Creates or replaces a notification rule. The cluster delivers changes at least once and in order. A new rule
+         * starts with the next change; a replaced rule keeps its position. See docs/notifications.md.
+         *
+         * @param string $name   Up to 64 letters, digits, `-`, `_` and `.`. Names are cluster-wide and ignore the
+         *                       client's prefix.
+         * @param array  $target One of `['webhook' => ['url', 'secret']]`, `['slack' => ['url', 'channel']]`, `['dogstatsd' => []]` and
+         *                       `['email' => ['server', 'from', 'to', 'user', 'password']]`, where `to` is a list of addresses and
+         *                       the others are strings; `secret`, `channel`, `user` and `password` may be left out. `secret`,
+         *                       `password` and Slack's `url` name the secret's location on each member: `env:NAME` or `file:PATH`.
+         * @param string $prefix Key prefix, relative to the client's prefix.
+         * @param list<ChangeType> $kinds Kinds of change to report. Empty means all.
+         * @param bool   $values Whether to include the old and new values. Sealed values are never included.
+         *
+         * @throws Exception\InvalidArgumentException  The rule is invalid. The message names the field and quotes no
+         *                                             secret.
+         * @throws Exception\EncodingException         A string of the target is not UTF-8.
+         * @throws Exception\ExhaustedException        The limit of 100 rules has been reached.
+         * @throws Exception\UnsupportedException      The server is etcd.
+         * @throws Exception\ExceptionInterface        See put().
+         */
+        public function setNotification(string $name, #[\SensitiveParameter] array $target, string $prefix = '', array $kinds = [], bool $values = false): void {}
+
+        /**
+         * Removes a notification rule and its dead letters. Pending notifications are discarded.
+         *
+         * @throws Exception\KeyNotFoundException  No rule has this name.
+         * @throws Exception\ExceptionInterface    See setNotification().
+         */
+        public function removeNotification(string $name): void {}
+
+        /**
+         * Returns all notification rules of the cluster and their progress, sorted by name. Queries the members.
+         *
+         * @return list<Notification>
+         *
+         * @throws Exception\UnsupportedException  The server is etcd.
+         * @throws Exception\UnavailableException  No server could be reached or started.
+         * @throws Exception\TimeoutException      No response arrived in time.
+         */
+        public function notifications(): array {}
+
+        /**
+         * Returns the undeliverable notifications, oldest first. Each rule retains its last 1,000. Queries the members.
+         *
+         * @param string $name Name of a rule, or empty for all rules.
+         *
+         * @return list<DeadLetter>
+         *
+         * @throws Exception\KeyNotFoundException  No rule has this name.
+         * @throws Exception\ExceptionInterface    See notifications().
+         */
+        public function deadLetters(string $name = ''): array {}
+
+        /**
+         * Rebuilds a rule's dead letters from the history, sends them again, and removes those that are accepted. The
+         * call stops after three seconds or at the first failed delivery; call it again for the rest.
+         *
+         * @param list<int> $ids    Ids of the dead letters, or empty for all.
+         * @param bool      $forget If true, discards the dead letters without sending them.
+         *
+         * @return int The number of dead letters delivered.
+         *
+         * @throws Exception\InvalidArgumentException  An element of $ids is not an id.
+         * @throws Exception\KeyNotFoundException      No rule has this name.
+         * @throws Exception\ExceptionInterface        See put(). If mayHaveHappened() is true, some may have been sent.
+         */
+        public function retryDeadLetters(string $name, array $ids = [], bool $forget = false): int {}
+
+        /**
+         * Watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
+         * agent restarts. If reads follow the newest revision, a read after a change sees that change or a later one.
+         *
+         * @param float|null $timeout      Seconds after which a loop over the watch ends, or null for no limit.
+         * @param int|null   $fromRevision First revision to report. By default the watch starts after the revision that
+         *                                 this request or script last read, so no change is missed between a read and
+         *                                 the watch.
+         *
+         * @throws Exception\ExceptionInterface  Without $fromRevision, see get(). Iteration throws CompactedException
+         *                                       if the revision was compacted or the store was replaced: read again,
+         *                                       then watch. (An embedded store retains 10,000 revisions, fewer with
+         *                                       large values.) It throws UnavailableException if no server was ever
+         *                                       reached, and also any other error that the server returns.
+         */
+        public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): Watch {}
+
+        /**
+         * Like watch(), but for event loops and select().
+         *
+         * @throws Exception\ExceptionInterface  See watch().
+         */
+        public function subscribe(string $prefix = '', ?int $fromRevision = null): Subscription {}
+
+        /**
+         * Acquires an exclusive lock.
+         *
+         * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
+         * the request, or when the process exits for any reason. Later reads include everything that earlier holders wrote.
+         *
+         * @param string $name Name, relative to the client's prefix. Locks do not appear among the configuration keys.
+         * @param float  $ttl  Seconds until the lock expires if its host fails. Rounded up; the minimum is 2.
+         * @param float  $wait Seconds to wait while the lock is held. 0.0 does not wait; INF waits forever.
+         *
+         * @throws Exception\LockBusyException         Another client holds the lock.
+         * @throws Exception\TimeoutException          The store did not respond.
+         * @throws Exception\InvalidArgumentException  The name is empty, or a duration is negative.
+         * @throws Exception\UnsupportedException      The endpoints have no agent to keep the lock alive.
+         * @throws Exception\UnavailableException      No server could be reached or started.
+         */
+        public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /**
+         * Acquires a reader-writer lock together with other readers, after the writers that arrived earlier.
+         *
+         * This method and the following recipes share the parameters, exceptions and lifetime of lock(). Once a recipe
+         * has admitted the caller, reads include everything that was written before. See docs/recipes.md.
+         */
+        public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /** Acquires a reader-writer lock exclusively, after all readers and writers that arrived earlier. */
+        public function writeLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /** Acquires one of the permits of a semaphore, in order of arrival. All callers should pass the same number. */
+        public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): Lock {}
+
+        /** Becomes a candidate in an election, without waiting. While the candidate leads, leader() returns $id. */
+        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): LeaderLatch {}
+
+        /** Returns the id of an election's leader, or null if it has no candidate. */
+        public function leader(string $name): ?string {}
+
+        /**
+         * Enters a barrier once $parties callers wait for it, or at once while another party is at work.
+         *
+         * @throws Exception\TimeoutException  Too few parties arrived.
+         */
+        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrier {}
+
+        /**
+         * Appends a job to a queue and returns its id. The value is encoded as in put().
+         *
+         * @throws Exception\ExceptionInterface  See put().
+         */
+        public function putJob(string $queue, #[\SensitiveParameter] mixed $value): string {}
+
+        /** Takes the oldest available job of a queue, or returns null after $wait seconds. */
+        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?Job {}
+
+        /** Returns the number of jobs that are not completed, including those that workers hold. */
+        public function countJobs(string $queue): int {}
+
+        /**
+         * Starts a transaction: conditions and writes that are applied atomically in one revision.
+         */
+        public function transaction(): Transaction {}
+
+        /**
+         * Returns the revision that reads currently see.
+         *
+         * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
+         */
+        public function revision(): int {}
+
+        /**
+         * Moves the reads of this process to the newest revision on this host, and returns it.
+         *
+         * @throws Exception\ExceptionInterface  See revision().
+         */
+        public function refresh(): int {}
+
+        /**
+         * Like refresh(), but later reads include every write that had completed on any host. It costs one request.
+         *
+         * @throws Exception\ExceptionInterface  The store could not be asked.
+         */
+        public function sync(): int {}
+
+        /**
+         * Begins a unit of work, such as a job or a worker's request, and ends the previous one. It is treated like
+         * a request of php-fpm: all clients stay at the revision of their first read, which tags the trace, and the
+         * pool's metrics count it. The call reads nothing, and works without a store.
+         *
+         * Under php-fpm and other web servers, the request is the unit already, and this call and endRequest() do
+         * nothing. See docs/workers.md.
+         */
+        public function beginRequest(): void {}
+
+        /**
+         * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
+         *
+         * @param bool $failed Whether the metrics count it as failed.
+         */
+        public function endRequest(bool $failed = false): void {}
+
+        /**
+         * Pins reads to the current revision, and returns it. The pin lasts until unpin() or the end of the request.
+         * refresh(), acquiring a lock, a conflict and the request's own writes move the pinned revision forward.
+         *
+         * @throws Exception\ExceptionInterface  See revision().
+         */
+        public function pin(): int {}
+
+        /**
+         * Undoes pin(). Reads see the newest revision again.
+         */
+        public function unpin(): void {}
+
+        /**
+         * Returns the state of this host's mirror as last read, and whether its agent is alive. Contacts only that
+         * agent, waits at most half a second, and starts no process.
+         */
+        public function status(): Status {}
+
+        /**
+         * Like get() without a default. Use `$client['key']`.
+         *
+         * @param string|int $offset
+         */
+        public function offsetGet(mixed $offset): mixed {}
+
+        /**
+         * Returns whether the key exists and its value is not null. Use `isset($client['key'])`.
+         *
+         * @param string|int $offset
+         */
+        public function offsetExists(mixed $offset): bool {}
+
+        /**
+         * Like put(). Use `$client['key'] = $value`.
+         *
+         * @param string|int $offset
+         */
+        public function offsetSet(mixed $offset, #[\SensitiveParameter] mixed $value): void {}
+
+        /**
+         * Like delete(). Use `unset($client['key'])`.
+         *
+         * @param string|int $offset
+         */
+        public function offsetUnset(mixed $offset): void {}
+    }
+
+    /**
+     * One change of one key, as recorded in the history.
+     */
+    final class HistoryEntry
+    {
+        public readonly ChangeType $type;
+        /** The key, without the client's prefix. */
+        public readonly string $key;
+        /** The new value; null for a delete. Not initialised if $error is set. */
+        public readonly mixed $value;
+        /** The previous value. Null if it did not exist, is no longer retained, or is sealed with an unknown key. */
+        public readonly mixed $previous;
+        public readonly int $revision;
+        /** The error if the value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+        /** Unix time in seconds, with millisecond precision. It never decreases from one revision to the next. */
+        public readonly float $time;
+        /** The authenticated user, or else the name that the client sent. May be empty. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. If false, the name was not checked. */
+        public readonly bool $verified;
+        /** The name that the client sent (`cfgstore.client_name` in PHP). May be empty. */
+        public readonly string $client;
+        /** The client's address, or `unix:uid=33` for a process on the member's host. May be empty. */
+        public readonly string $address;
+        /** The author's comment. May be empty. */
+        public readonly string $comment;
+
+        private function __construct() {}
+    }
+
+    enum DifferenceType: string
+    {
+        case Added = 'added';
+        case Changed = 'changed';
+        case Deleted = 'deleted';
+    }
+
+    /**
+     * One difference between two revisions.
+     */
+    final class Difference
+    {
+        public readonly DifferenceType $type;
+        /** The key, without the client's prefix. */
+        public readonly string $key;
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
+        public readonly string $path;
+        /** The old value, or null if it was absent. Not initialised if $error is set. */
+        public readonly mixed $before;
+        /**
+         * The new value, or null if it is absent. Not initialised if $error is set. Two arrays may differ only in
+         * order.
+         */
+        public readonly mixed $after;
+        /** The error if a value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A value in a document, with the change that set it.
+     */
+    final class BlamedValue
+    {
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
+        public readonly string $path;
+        public readonly mixed $value;
+        /** The change that set the value, or null if it is no longer retained or cannot be opened. */
+        public readonly ?HistoryEntry $change;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A history retention rule.
+     */
+    final class Retention
+    {
+        /** Key prefix, without the client's prefix. Empty matches all keys. The longest matching prefix applies. */
+        public readonly string $prefix;
+        /** Maximum number of changes per key. 0 disables the history. */
+        public readonly int $count;
+        /** Maximum age of a change in seconds, or 0 for no limit. */
+        public readonly int $maxAge;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A schema that is bound to a pattern.
+     */
+    final class Schema
+    {
+        /** A key, or a prefix followed by "*", without the client's prefix. */
+        public readonly string $pattern;
+        /** The schema, decoded like a value, so an empty object is `[]`. Null if $sealed is true. */
+        public readonly array|bool|null $schema;
+        /** Whether the binding requires sealed values instead of a schema. */
+        public readonly bool $sealed;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A notification rule and its progress.
+     */
+    final class Notification
+    {
+        public readonly string $name;
+        /**
+         * The target, in the form that Client::setNotification() takes. Slack URLs and webhook query strings are
+         * hidden. Null if a newer version wrote the rule and this one cannot read it; $prefix, $kinds and $values are
+         * then meaningless.
+         */
+        public readonly ?array $target;
+        /** The full key prefix, including the client's prefix. Empty matches all keys. */
+        public readonly string $prefix;
+        /** @var list<ChangeType> Empty means all kinds. */
+        public readonly array $kinds;
+        public readonly bool $values;
+        /** Every change up to this revision has been delivered, or has become a dead letter. */
+        public readonly int $doneThroughRevision;
+        /** Number of retained dead letters. */
+        public readonly int $deadLetters;
+        /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
+        public readonly ?string $lastError;
+        /** Another name for `$lastError`. */
+        public readonly ?string $trouble;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A notification that could not be delivered.
+     */
+    final class DeadLetter
+    {
+        /** Id, unique within the rule. */
+        public readonly int $id;
+        /** Name of the rule. */
+        public readonly string $name;
+        /** First revision that the notification covers. */
+        public readonly int $fromRevision;
+        /** Last revision that the notification covers. */
+        public readonly int $toRevision;
+        /** Why it could not be delivered. */
+        public readonly string $reason;
+        /** Unix time in seconds at which delivery was abandoned, with millisecond precision. */
+        public readonly float $time;
+
+        private function __construct() {}
+    }
+
+    /**
+     * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
+     *
+     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
+     * pcntl_async_signals(true), signal handlers run while it waits.
+     */
+    final class Watch implements \Iterator
+    {
+        private function __construct() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        public function current(): ?Change {}
+
+        /** Returns the revision of the current change. */
+        public function key(): ?int {}
+
+        /**
+         * Returns the `fromRevision` with which another watch can resume this one. No change is skipped. Only changes
+         * of that revision itself can be repeated.
+         */
+        public function position(): int {}
+    }
+
+    /**
+     * A source of changes for event loops.
+     */
+    final class Subscription
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the next change, or null on timeout.
+         *
+         * @param float $timeout Seconds to wait. With 0.0, only a change that has already arrived is returned.
+         *
+         * @throws Exception\ExceptionInterface  The same errors as iterating over Client::watch().
+         */
+        public function next(float $timeout = 0.0): ?Change {}
+
+        /**
+         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it becomes readable, call next() until
+         * that returns null. The stream carries no data. After a fork, the child must call this method again.
+         *
+         * @return resource
+         *
+         * @throws Exception\UnavailableException  No file descriptor is available.
+         */
+        public function stream() {}
+
+        /** See Watch::position(). */
+        public function position(): int {}
+    }
+
+    /**
+     * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
+     * does not hold its parent's lock and cannot release it.
+     */
+    final class Lock implements LockInterface
+    {
+        /**
+         * Fencing token, greater than that of every earlier holder. Pass it to the protected resource, which should
+         * reject smaller tokens.
+         */
+        public readonly int $token;
+        /** The full key that exists while the lock is held. */
+        public readonly string $key;
+
+        private function __construct() {}
+
+        /**
+         * Returns whether the lock is still held. Returns false, for good, before its lease can have expired.
+         *
+         * If the agent was restarted, this call hands the lock to the new one, so make it at least once per `ttl`.
+         * It then waits for the agent, as it does after a long pause between calls, for at most the client's timeout.
+         */
+        public function isHeld(): bool {}
+
+        /**
+         * Releases the lock and waits for the release to complete. Further calls do nothing.
+         *
+         * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
+         *                                      protected resource. Transaction::ifHeld() detects this before a write.
+         */
+        public function release(): void {}
+
+        /**
+         * Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
+         * keeps its token. A write lock stays as it is.
+         *
+         * @throws Exception\LockBusyException         Other readers remain after $wait seconds, or one of them waits
+         *                                             for this holder. The read lock is still held.
+         * @throws Exception\InvalidArgumentException  The lock is not from readLock() or writeLock().
+         * @throws Exception\LockLostException         The lock is no longer held.
+         */
+        public function upgrade(float $wait = 0.0): void {}
+
+        /**
+         * Turns a write lock into a read lock, without letting another writer in between.
+         *
+         * @throws Exception\ExceptionInterface  See upgrade().
+         */
+        public function downgrade(): void {}
+    }
+
+    /** A candidacy in an election. It ends like a Lock. */
+    final class LeaderLatch
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
+         * keeps its position. Releasing the lock closes the latch.
+         *
+         * @throws Exception\LockLostException  The candidacy has ended.
+         */
+        public function awaitLeadership(float $wait = 0.0): ?Lock {}
+
+        /** Ends the candidacy, and with it the leadership. See Lock::release(). */
+        public function close(): void {}
+    }
+
+    /** A party that has entered a barrier. */
+    final class DoubleBarrier
+    {
+        /** If this lock ends before leave(), the others do not wait for this party. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /**
+         * Waits until all parties have finished, and ends the lock.
+         *
+         * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
+         * @throws Exception\LockLostException  The others may not have waited for this party.
+         */
+        public function leave(float $wait = 60.0): void {}
+    }
+
+    /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
+    final class Job
+    {
+        /** The id that Client::putJob() returned. */
+        public readonly string $id;
+        /** How often the job has been taken, including this time. */
+        public readonly int $attempts;
+        /** The lock on this job. Its token is greater than that of every earlier attempt. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /** Returns the payload. Like Client::get(), it throws if a sealed value cannot be opened. */
+        public function value(): mixed {}
+
+        /**
+         * Removes the job from its queue and ends the lock. The call can be repeated after a timeout or an outage.
+         *
+         * @throws Exception\LockLostException  This worker no longer holds the job.
+         */
+        public function complete(): void {}
+
+        /** Returns the job to its queue, unless it is completed. See Lock::release(). */
+        public function release(): void {}
+    }
+
+    /**
+     * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
+     * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
+     */
+    final class Transaction implements TransactionInterface
+    {
+        private function __construct() {}
+
+        /** Requires that the key was last changed at this revision. */
+        public function ifRevision(string $key, int $revision): static {}
+
+        /** Requires that the key exists. */
+        public function ifExists(string $key): static {}
+
+        /** Requires that the key does not exist. */
+        public function ifAbsent(string $key): static {}
+
+        /**
+         * Requires that the lock is still held. The store checks this; if it fails, commit() throws a
+         * LockLostException.
+         */
+        public function ifHeld(LockInterface $lock): static {}
+
+        /**
+         * Writes a value; see Client::put().
+         *
+         * @throws Exception\EncodingException  The value cannot be encoded as JSON.
+         */
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static {}
+
+        /** Writes raw bytes without encoding them. */
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static {}
+
+        /** Deletes a key, if it exists. */
+        public function delete(string $key): static {}
+
+        /**
+         * Sets the comment for the history, replacing any earlier one. See Client::put().
+         *
+         * @throws Exception\InvalidArgumentException  The text is longer than 1,024 bytes, or not one line of UTF-8.
+         */
+        public function comment(string $text): static {}
+
+        /**
+         * Commits the transaction. It can be committed only once.
+         *
+         * @return int The revision of its writes.
+         *
+         * @throws Exception\ConflictException   A condition does not hold: nothing was written.
+         * @throws Exception\LockLostException   The lock of ifHeld() is lost: nothing was written.
+         * @throws Exception\ExceptionInterface  See Client::put().
+         */
+        public function commit(): int {}
+    }
+
+    /**
+     * The state of this host's mirror and agent.
+     */
+    final class Status
+    {
+        /** Whether this host has a copy of the configuration. If false, the numbers below are 0. */
+        public readonly bool $synced;
+        /** Revision that reads see. */
+        public readonly int $revision;
+        /** Generation of the mirror. It increases with every publish on this host. */
+        public readonly int $generation;
+        /** Number of keys in the mirror, across all prefixes. */
+        public readonly int $keys;
+        /** Whether the data comes from the last copy on disk or from a seed, and no member has confirmed it yet. */
+        public readonly bool $restored;
+        /**
+         * Whether the agent sent a heartbeat in the last three seconds. A live agent may still be unable to update the
+         * mirror; see `$lastError`.
+         */
+        public readonly bool $agentAlive;
+        /** The process id that the agent reports, or 0 if unknown. */
+        public readonly int $agentPid;
+        /** Seconds since the agent's last heartbeat, or null if it has sent no heartbeat. */
+        public readonly ?float $silentSeconds;
+        public readonly string $dataDir;
+        public readonly ?string $mirrorDir;
+        /** `immutable` or `refcounted`. */
+        public readonly string $valueMode;
+        /** `request` or `latest`. */
+        public readonly string $consistency;
+        /**
+         * Why reads do not see the newest data (for example, the mirror's file system is full), or why the agent could
+         * not be restarted. Null if there is no error.
+         */
+        public readonly ?string $lastError;
+        /** Another name for `$lastError`. */
+        public readonly ?string $trouble;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
+     * of this process is withdrawn, they throw AccessDeniedException.
+     */
+    final class View implements ReaderInterface
+    {
+        private function __construct() {}
+
+        public function get(string $key, #[\SensitiveParameter] mixed $default = null): mixed {}
+
+        /** @return ($default is null ? int|null : int) */
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = null): ?int {}
+
+        /** @return ($default is null ? float|null : float) */
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = null): ?float {}
+
+        /** @return ($default is null ? bool|null : bool) */
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = null): ?bool {}
+
+        /** @return ($default is null ? string|null : string) */
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
+
+        /** @return ($default is null ? array|null : array) */
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = null): ?array {}
+
+        public function has(string $key): bool {}
+
+        public function all(string $prefix = ''): array {}
+
+        public function tree(string $prefix = ''): array {}
+
+        public function entry(string $key): Entry {}
+
+        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
+
+        public function revision(): int {}
+    }
+}
