@@ -13,33 +13,22 @@ name=$1 version=${1%-zts}
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}")/php-versions/$name
 declare -A debian_suites=([8.2]=bookworm [8.4]=trixie)
 
-# use_debian TYPE: makes the array `apt` an apt-get for the version's suite, with its state in $work. TYPE is deb or deb-src.
-use_debian() {
-    local repository
-    mkdir -p "$work"/{lists/partial,archives/partial,parts}
-    apt-get -qq update
-    # shellcheck disable=SC2016 # apt expands it
-    repository=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
-    echo "$1 [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $repository ${debian_suites[$version]} main" >"$work/parts/php.list"
-    touch "$work/status"
-    apt=(apt-get -qq -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$work/parts" -o "Dir::State=$work"
-        -o "Dir::State::status=$work/status" -o "Dir::Cache=$work" -o APT::Sandbox::User=root)
-    "${apt[@]}" update
-}
+# shellcheck source=scripts/debian-suite.sh
+. scripts/debian-suite.sh
 
 # Unpacks PHP with its libraries, and writes wrappers that run it with that suite's C library.
 # shellcheck disable=SC2016 # the wrappers expand these
 from_debian() {
     local root=$prefix/root libraries package program
-    use_debian deb
-    "${apt[@]}" install --download-only --no-install-recommends "php$version"-{cli,cgi,apcu}
+    use_debian deb "${debian_suites[$version]}" "$work"
+    "${apt[@]}" install --download-only --no-install-recommends "php$version"-{cli,cgi,fpm,apcu,mbstring,xml,sqlite3,mysql}
     (cd "$work/archives" && "${apt[@]}" download "php$version-dev")
     mkdir -p "$root" "$prefix/bin"
     for package in "$work"/archives/*.deb; do dpkg-deb -x "$package" "$root"; done
     libraries=$root/usr/lib/$(uname -m)-linux-gnu
-    for program in php php-cgi; do
+    for program in bin/php bin/php-cgi sbin/php-fpm; do
         printf '#!/bin/sh\nexec "%s" --argv0 "$0" --library-path "%s" "%s" -d "extension_dir=%s" "$@"\n' "$libraries"/ld-linux* \
-            "$libraries" "$root/usr/bin/$program$version" "$root"/usr/lib/php/20* >"$prefix/bin/$program"
+            "$libraries" "$root/usr/$program$version" "$root"/usr/lib/php/20* >"$prefix/bin/${program#*/}"
     done
     printf '#!/bin/sh\n[ "$1" != --php-binary ] || exec echo "%s"\n"%s" "$@" | sed "s|/usr|%s|g"\n' \
         "$prefix/bin/php" "$root/usr/bin/php-config$version" "$root/usr" >"$prefix/bin/php-config"
@@ -51,7 +40,7 @@ from_debian() {
 # Neither Debian nor conda-forge has a thread-safe PHP.
 from_source() {
     echo "get-php: compiling PHP $name, which takes a few minutes"
-    use_debian deb-src
+    use_debian deb-src "${debian_suites[$version]}" "$work"
     cd "$work"
     "${apt[@]}" source --download-only --tar-only "php$version"
     mkdir php && tar xf php*.orig.tar.?z -C php --strip-components=1 && cd php

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
 # On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [build PART… | demo | packages | test | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
+# usage: setup.sh [build PART… | demo | packages | test | test-frameworks | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -31,6 +31,13 @@ fi
     "/usr/lib/python3/dist-packages/yaml:python3-yaml" "systemd-analyze:systemd" "ip:iproute2" "openssl:openssl"
     "/usr/share/php/Amp/autoload.php:php-amphp-amp" "/usr/lib/python3/dist-packages/gevent:python3-gevent"
     "/usr/lib/apache2/modules/libphp8.2.so:libapache2-mod-php8.2"
+)
+# mariadb-server-core is only the program: it has no service and creates no database.
+[[ ${1:-} == @(test|test-frameworks) ]] && needed+=(
+    "phpunit:phpunit" "composer:composer" "php-fpm8.2:php8.2-fpm" "mariadbd:mariadb-server-core"
+    "/usr/lib/php/20220829/mbstring.so:php8.2-mbstring" "/usr/lib/php/20220829/dom.so:php8.2-xml"
+    "/usr/lib/php/20220829/pdo_sqlite.so:php8.2-sqlite3" "/usr/lib/php/20220829/mysqli.so:php8.2-mysql"
+    "/usr/share/php/Psr/SimpleCache:php-psr-simple-cache" "/usr/share/php/Monolog:php-monolog"
 )
 [[ ${1:-} == @(test|lint) ]] && needed+=(
     "shellcheck:shellcheck" "phpcs:php-codesniffer" "cppcheck:cppcheck" "npm:npm" "go:golang-go"
