@@ -1,0 +1,279 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Fake;
+
+use Cfgstore\ClientInterface;
+use Cfgstore\Exception\InvalidArgumentException;
+use Cfgstore\Fake\Internal\Check;
+use Cfgstore\Fake\Internal\Directory;
+use Cfgstore\Fake\Internal\Json;
+use Cfgstore\Fake\Internal\JsonText;
+use Cfgstore\Fake\Internal\Layers;
+use Cfgstore\Fake\Internal\Path;
+use Cfgstore\Fake\Internal\Reads;
+use Cfgstore\Fake\Internal\Recipes;
+use Cfgstore\Fake\Internal\State;
+
+/** A client in plain PHP, for tests and development. Cfgstore\Client documents the methods. */
+final class FakeClient implements ClientInterface
+{
+    use Reads;
+    use Recipes;
+
+    /**
+     * @param array<mixed>      $values Keys and their values, which are written below the (first) prefix.
+     * @param list<string>|null $layers
+     * @param Store|null        $store  Pass one store to clients that must see each other's keys and locks.
+     */
+    public function __construct(
+        #[\SensitiveParameter] array $values = [],
+        ?string $prefix = null,
+        ?array $layers = null,
+        bool $merge = false,
+        ?Store $store = null,
+    ) {
+        Check::that($prefix === null || $layers === null, 'pass either a prefix or layers');
+        Check::layers($layers ??= [$prefix ?? '']);
+        $this->layers = new Layers(array_values($layers), $merge);
+        $this->prefix = $this->layers->prefixes[0];
+        $this->store = $store ?? new Store();
+        $this->load(array_map(Json::encode(...), $values));
+    }
+
+    /**
+     * Loads the JSON and PHP files of a directory, with the keys that `cfgctl apply -f` gives them.
+     *
+     * @param list<string>|null $layers
+     *
+     * @throws InvalidArgumentException A file is invalid, or has a format that only cfgctl reads.
+     */
+    public static function fromDirectory(
+        string $directory,
+        ?string $prefix = null,
+        ?array $layers = null,
+        bool $merge = false,
+        ?Store $store = null,
+    ): self {
+        $client = new self([], $prefix, $layers, $merge, $store);
+        $client->load(Directory::read($directory));
+        return $client;
+    }
+
+    /** Moves the store's clock forward, so that keys expire. */
+    public function advance(float $seconds): void
+    {
+        $this->store->advance($seconds);
+    }
+
+    public function withPrefix(string $prefix): self
+    {
+        $layers = array_map(static fn (string $layer): string => $layer . $prefix, $this->layers->prefixes);
+        return new self([], null, $layers, $this->layers->merge, $this->store);
+    }
+
+    public function view(): FakeView
+    {
+        return new FakeView($this->snapshot(), $this->layers);
+    }
+
+    public function put(
+        string $key,
+        #[\SensitiveParameter] mixed $value,
+        ?int $ifRevision = null,
+        string $comment = '',
+        ?float $ttl = null,
+    ): int {
+        return $this->putBytes($key, Json::encode($value), $ifRevision, $comment, $ttl);
+    }
+
+    public function putBytes(
+        string $key,
+        #[\SensitiveParameter] string $bytes,
+        ?int $ifRevision = null,
+        string $comment = '',
+        ?float $ttl = null,
+    ): int {
+        return $this->guarded($key, $ifRevision, $comment)->putBytes($key, $bytes, $ttl)->commit();
+    }
+
+    public function delete(string $key, ?int $ifRevision = null, string $comment = ''): int
+    {
+        return $this->guarded($key, $ifRevision, $comment)->delete($key)->commit();
+    }
+
+    public function set(
+        string $path,
+        #[\SensitiveParameter] mixed $value,
+        ?int $ifRevision = null,
+        string $comment = '',
+    ): int {
+        return $this->edit($path, Json::encode($value), $ifRevision, $comment);
+    }
+
+    public function remove(string $path, ?int $ifRevision = null, string $comment = ''): int
+    {
+        return $this->edit($path, null, $ifRevision, $comment);
+    }
+
+    public function expire(string $key, float $ttl, ?int $ifRevision = null): int
+    {
+        Check::ttl($ttl);
+        return $this->store->write(function (State $state) use ($key, $ttl, $ifRevision): int {
+            $bytes = $state->records[Check::key($this->prefix, $key)]->bytes ?? null;
+            if ($bytes === null && !$ifRevision) {
+                throw $this->notFound($key);
+            }
+            return $this->guarded($key, $ifRevision)->putBytes($key, $bytes ?? '', $ttl)->commitTo($state);
+        });
+    }
+
+    public function ttl(string $key): ?float
+    {
+        $full = Check::key($this->prefix, $key);
+        return $this->store->access(fn (State $state): ?float => match (true) {
+            isset($state->deadlines[$full]) => max(0.0, $state->deadlines[$full] - $state->now()),
+            isset($state->records[$full]) => null,
+            default => throw $this->notFound($key),
+        });
+    }
+
+    public function transaction(): FakeTransaction
+    {
+        return new FakeTransaction($this->store, $this->prefix);
+    }
+
+    public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): FakeWatch
+    {
+        return new FakeWatch($this->subscribe($prefix, $fromRevision), $timeout ?? INF);
+    }
+
+    public function subscribe(string $prefix = '', ?int $fromRevision = null): FakeSubscription
+    {
+        return new FakeSubscription($this->store, $this->layers, $prefix, $fromRevision ?? $this->store->lastRead() + 1);
+    }
+
+    public function refresh(): int
+    {
+        $this->store->refresh();
+        return $this->revision();
+    }
+
+    public function sync(): int
+    {
+        return $this->refresh();
+    }
+
+    public function pin(): int
+    {
+        $this->store->setPinned(true);
+        return $this->revision();
+    }
+
+    public function unpin(): void
+    {
+        $this->store->setPinned(false);
+    }
+
+    public function beginRequest(): void
+    {
+        $this->store->beginUnit();
+    }
+
+    public function endRequest(bool $failed = false): void
+    {
+        $this->store->endUnit();
+    }
+
+    public function offsetGet(mixed $offset): mixed
+    {
+        return $this->get(self::keyOf($offset));
+    }
+
+    public function offsetExists(mixed $offset): bool
+    {
+        return $this->get(self::keyOf($offset), null) !== null;
+    }
+
+    public function offsetSet(mixed $offset, #[\SensitiveParameter] mixed $value): void
+    {
+        $this->put(self::keyOf($offset), $value);
+    }
+
+    public function offsetUnset(mixed $offset): void
+    {
+        $this->delete(self::keyOf($offset));
+    }
+
+    private static function keyOf(string|int $offset): string
+    {
+        return (string) $offset;
+    }
+
+    private function snapshot(): State
+    {
+        return $this->store->snapshot();
+    }
+
+    /**
+     * Like `cfgctl apply`, this writes the keys that differ in one revision.
+     *
+     * @param array<string> $documents
+     */
+    private function load(#[\SensitiveParameter] array $documents): void
+    {
+        if ($documents === []) {
+            return;
+        }
+        $this->store->write(function (State $state) use ($documents): void {
+            $writes = [];
+            foreach ($documents as $key => $bytes) {
+                $full = Check::key($this->prefix, (string) $key);
+                Check::size("key \"$full\" with its value", strlen($full . $bytes), Check::MAX_REQUEST_BYTES);
+                if (($state->records[$full]->bytes ?? null) !== $bytes) {
+                    $writes[$full] = [$bytes, null];
+                }
+            }
+            $state->apply($writes);
+        });
+    }
+
+    private function guarded(string $key, ?int $ifRevision, string $comment = ''): FakeTransaction
+    {
+        $transaction = $this->transaction()->comment($comment);
+        return match ($ifRevision) {
+            null => $transaction,
+            0 => $transaction->ifAbsent($key),
+            default => $transaction->ifRevision($key, $ifRevision),
+        };
+    }
+
+    /** @param string|null $json Null removes what is at the path. */
+    private function edit(string $name, #[\SensitiveParameter] ?string $json, ?int $ifRevision, string $comment): int
+    {
+        Check::key($this->prefix, $name);
+        return $this->store->write(function (State $state) use ($name, $json, $ifRevision, $comment): int {
+            $path = Path::resolve($name, fn (string $key): bool => isset($state->records[$this->prefix . $key]));
+            if ($path === null && ($json === null || count(Path::split($name)) > 1)) {
+                throw $this->notFound($name);
+            }
+            $key = $path->key ?? $name;
+            if ($path !== null && $path->parts !== []) {
+                Check::that(!in_array('', $path->parts, true), "the path \"$name\" has an empty part");
+                try {
+                    $text = new JsonText($state->records[$this->prefix . $key]->bytes);
+                } catch (\JsonException) {
+                    throw new InvalidArgumentException("the value of key \"$key\" is not JSON; use put()");
+                }
+                $json = $json === null
+                    ? $text->without($path->parts) ?? throw $this->notFound($name)
+                    : $text->with($path->parts, $json);
+            }
+            $write = $this->guarded($key, $ifRevision, $comment);
+            return $json === null
+                ? $write->delete($key)->commitTo($state)
+                : $write->putBytes($key, $json)->commitTo($state, keepsDeadlines: true);
+        });
+    }
+}

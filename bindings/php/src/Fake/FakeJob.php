@@ -1,0 +1,42 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Fake;
+
+use Cfgstore\Fake\Internal\Json;
+use Cfgstore\Fake\Internal\Line;
+
+/** See Cfgstore\Job. */
+final class FakeJob
+{
+    private bool $isCompleted = false;
+
+    /** @internal */
+    public function __construct(
+        public readonly FakeLock $lock,
+        public readonly string $id,
+        private readonly string $bytes,
+        public readonly int $attempts,
+    ) {
+    }
+
+    public function value(): mixed
+    {
+        return Json::decode($this->bytes);
+    }
+
+    public function complete(): void
+    {
+        $this->isCompleted = $this->isCompleted || $this->lock->await(0.0, function (Line $line): bool {
+            unset($line->jobs[$this->id]);
+            return true;
+        });
+        $this->lock->release();
+    }
+
+    public function release(): void
+    {
+        $this->lock->release();
+    }
+}

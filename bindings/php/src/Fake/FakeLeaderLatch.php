@@ -1,0 +1,28 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Fake;
+
+use Cfgstore\Fake\Internal\Line;
+
+/** See Cfgstore\LeaderLatch. */
+final class FakeLeaderLatch
+{
+    /** @internal */
+    public function __construct(private readonly FakeLock $lock)
+    {
+    }
+
+    public function awaitLeadership(float $wait = 0.0): ?FakeLock
+    {
+        return $this->lock->await($wait, static fn (Line $line, int $id): bool => $line->admit($id))
+            ? $this->lock
+            : null;
+    }
+
+    public function close(): void
+    {
+        $this->lock->release();
+    }
+}

@@ -1,0 +1,86 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Fake\Internal;
+
+use Cfgstore\Exception\InvalidArgumentException;
+
+/**
+ * Reads a directory by the rules of `cfgctl apply`, which docs/documents.md states.
+ *
+ * @internal
+ */
+final class Directory
+{
+    private const MAX_DOCUMENTS = 10_000;
+    private const OTHER_FORMATS = ['yaml', 'yml', 'ini', 'env'];
+
+    /** @var array<string> */
+    private array $documents = [];
+
+    /** @param string $root The real path, with a final separator. */
+    private function __construct(private readonly string $root)
+    {
+    }
+
+    /** @return array<string> The JSON of each key. */
+    public static function read(string $path): array
+    {
+        self::check(is_dir($path), $path, 'this is not a directory');
+        $directory = new self(rtrim((string) realpath($path), DIRECTORY_SEPARATOR) . DIRECTORY_SEPARATOR);
+        $directory->scan($path, '');
+        return $directory->documents;
+    }
+
+    private function scan(string $directory, string $prefix): void
+    {
+        $names = @scandir($directory);
+        self::check($names !== false, $directory, 'the directory cannot be read');
+        foreach ($names as $name) {
+            if ($name[0] === '.' && $name !== '.env') {
+                continue;
+            }
+            $path = "$directory/$name";
+            if (is_link($path)) {
+                $isInside = is_file($path) && str_starts_with((string) realpath($path), $this->root);
+                self::check($isInside, $path, 'a link must lead to a file inside the directory; copy its target');
+            }
+            if (is_dir($path)) {
+                $this->scan($path, "$prefix$name/");
+                continue;
+            }
+            ['filename' => $stem, 'extension' => $format] = pathinfo($name) + ['extension' => ''];
+            self::check(
+                !in_array($format, self::OTHER_FORMATS, true),
+                $path,
+                'the fake reads only JSON and PHP files; convert it, for example with `cfgctl export --format json`',
+            );
+            if ($format === 'json' || $format === 'php') {
+                $this->add($prefix . $stem, $path, $format);
+            }
+        }
+    }
+
+    private function add(string $key, string $path, string $format): void
+    {
+        self::check(!isset($this->documents[$key]), $path, "another file also maps to the key \"$key\"; keep one");
+        self::check(count($this->documents) < self::MAX_DOCUMENTS, $path, 'a directory may have 10000 documents');
+        self::check(is_file($path) && filesize($path) <= 16 << 20, $path, 'this is not a file of at most 16 MiB');
+        $text = @file_get_contents($path);
+        self::check($text !== false, $path, 'the file cannot be read');
+        self::check(preg_match('//u', $text) === 1, $path, 'the file is not UTF-8; save it in that encoding');
+        // Editors and git on Windows add both, and the application must see the values that Linux hosts get.
+        $text = str_replace("\r\n", "\n", str_starts_with($text, "\u{feff}") ? substr($text, 3) : $text);
+        try {
+            $this->documents[$key] = $format === 'json' ? (new JsonText($text))->compact() : PhpFile::toJson($text);
+        } catch (\JsonException | InvalidArgumentException $error) {
+            self::check(false, $path, 'invalid ' . strtoupper($format) . ": {$error->getMessage()}");
+        }
+    }
+
+    private static function check(bool $isValid, string $path, string $message): void
+    {
+        Check::that($isValid, "$path: $message");
+    }
+}
