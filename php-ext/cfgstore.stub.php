@@ -170,6 +170,44 @@ namespace Cfgstore {
     }
 
     /**
+     * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
+     * of this process is withdrawn, they throw AccessDeniedException.
+     */
+    final class View implements ReaderInterface
+    {
+        private function __construct() {}
+
+        public function get(string $key, #[\SensitiveParameter] mixed $default = UNKNOWN): mixed {}
+
+        /** @return ($default is null ? int|null : int) */
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = UNKNOWN): ?int {}
+
+        /** @return ($default is null ? float|null : float) */
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = UNKNOWN): ?float {}
+
+        /** @return ($default is null ? bool|null : bool) */
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = UNKNOWN): ?bool {}
+
+        /** @return ($default is null ? string|null : string) */
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
+
+        /** @return ($default is null ? array|null : array) */
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = UNKNOWN): ?array {}
+
+        public function has(string $key): bool {}
+
+        public function all(string $prefix = ''): array {}
+
+        public function tree(string $prefix = ''): array {}
+
+        public function entry(string $key): Entry {}
+
+        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
+
+        public function revision(): int {}
+    }
+
+    /**
      * A client of the configuration store.
      *
      * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
@@ -957,6 +995,11 @@ namespace Cfgstore {
         public readonly int $revision;
         /** The error if the new value is sealed and cannot be opened, otherwise null. */
         public readonly ?Exception\SealedException $error;
+        /**
+         * The position of the changed key's layer, or 0 without layers. The values are those of that layer, which an
+         * earlier one may hide; read the key to get what applies.
+         */
+        public readonly int $layer;
 
         private function __construct() {}
     }
@@ -1379,44 +1422,6 @@ namespace Cfgstore {
         public readonly ?string $trouble;
 
         private function __construct() {}
-    }
-
-    /**
-     * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
-     * of this process is withdrawn, they throw AccessDeniedException.
-     */
-    final class View implements ReaderInterface
-    {
-        private function __construct() {}
-
-        public function get(string $key, #[\SensitiveParameter] mixed $default = UNKNOWN): mixed {}
-
-        /** @return ($default is null ? int|null : int) */
-        public function getInt(string $key, #[\SensitiveParameter] ?int $default = UNKNOWN): ?int {}
-
-        /** @return ($default is null ? float|null : float) */
-        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = UNKNOWN): ?float {}
-
-        /** @return ($default is null ? bool|null : bool) */
-        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = UNKNOWN): ?bool {}
-
-        /** @return ($default is null ? string|null : string) */
-        public function getString(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
-
-        /** @return ($default is null ? array|null : array) */
-        public function getArray(string $key, #[\SensitiveParameter] ?array $default = UNKNOWN): ?array {}
-
-        public function has(string $key): bool {}
-
-        public function all(string $prefix = ''): array {}
-
-        public function tree(string $prefix = ''): array {}
-
-        public function entry(string $key): Entry {}
-
-        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string {}
-
-        public function revision(): int {}
     }
 }
 

@@ -2,7 +2,7 @@
 
 // Runs the commands of the conformance table with the PHP extension. README.md describes the protocol.
 
-$state = (object) ['client' => null, 'changes' => null, 'locks' => [], 'recipes' => []];
+$state = (object) ['client' => null, 'changes' => null, 'locks' => [], 'recipes' => [], 'views' => []];
 $json = fn ($text) => json_decode($text, flags: JSON_THROW_ON_ERROR);
 $keep = fn ($name, $lock) => $lock !== null && $state->locks[$name] = $lock;
 
@@ -12,7 +12,34 @@ $operations = [
         ini_set('cfgstore.stale_after', $maxStaleness);
         ini_set('cfgstore.on_stale', 'throw');
         $state->client = new Cfgstore\Client($prefix, $address);
+        [$state->prefix, $state->address] = [$prefix, $address];
     },
+    'layers' => function ($merge, ...$names) use ($state) {
+        $layers = array_map(fn ($name) => $state->prefix . $name, $names);
+        $state->client = new Cfgstore\Client(endpoints: $state->address, layers: $layers, merge: $merge === 'true');
+    },
+    'get_path' => fn ($name) => $state->client->get($name),
+    'get_int' => fn ($name, ...$default) => $state->client->getInt($name, ...array_map($json, $default)),
+    'get_text' => fn ($key) => $state->client->getBytes($key),
+    'tree' => fn ($prefix) => (object) $state->client->tree($prefix),
+    'put_text' => fn ($key, $text) => $state->client->putBytes($key, $text),
+    'put_comment' => fn ($key, $value, $comment) => $state->client->put($key, $json($value), comment: $comment),
+    'put_ttl' => fn ($key, $value, $ttl, $ifRevision = null) =>
+        $state->client->put($key, $json($value), $ifRevision, ttl: $ttl),
+    'put_two_ttl' => fn ($first, $second, $ttl) =>
+        $state->client->transaction()->put($first, 1, $ttl)->put($second, 2, $ttl)->commit(),
+    'expire' => fn ($key, $ttl, $ifRevision = null) => $state->client->expire($key, $ttl, $ifRevision),
+    'ttl' => fn ($key) => $state->client->ttl($key),
+    'set' => fn ($name, $value, $ifRevision = null) => $state->client->set($name, $json($value), $ifRevision),
+    'remove' => fn ($name) => $state->client->remove($name),
+    'history' => fn ($key) => array_map(fn ($entry) => [$entry->value, $entry->comment], $state->client->history($key)),
+    'rollback' => fn ($key, $revision, $comment) => $state->client->rollback($key, $revision, $comment),
+    'begin' => fn () => $state->client->beginRequest(),
+    'end' => fn () => $state->client->endRequest(),
+    'view' => function ($name) use ($state) {
+        $state->views[$name] = $state->client->view();
+    },
+    'view_get' => fn ($name, $path) => $state->views[$name]->get($path),
     'get' => fn ($key) => $state->client->get($key),
     'get_bytes' => fn ($key) => bin2hex($state->client->getBytes($key)),
     'has' => fn ($key) => $state->client->has($key),
@@ -39,6 +66,16 @@ $operations = [
     'lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->lock($name, $ttl, $wait)),
     'read_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->readLock($name, $ttl, $wait)),
     'write_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->writeLock($name, $ttl, $wait)),
+    'try_read' => function ($name) use ($state) {
+        try {
+            $state->client->readLock($name, 60)->release();
+            return true;
+        } catch (Cfgstore\Exception\LockBusyException) {
+            return false;
+        }
+    },
+    'upgrade' => fn ($name, $wait) => $state->locks[$name]->upgrade($wait),
+    'downgrade' => fn ($name) => $state->locks[$name]->downgrade(),
     'semaphore' => fn ($name, $ttl, $wait, $permits = 1) =>
         $keep($name, $state->client->semaphore($name, $permits, $ttl, $wait)),
     'lead' => function ($name, $ttl, $wait, $identity = '') use ($state, $keep) {

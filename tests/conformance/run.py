@@ -127,7 +127,8 @@ class Lane:
 
 def run(case: table.Case, setup: str, chosen: list[Language]) -> list[bool]:
     """Runs all lanes side by side. Each fault waits until every lane has reached it."""
-    combinations = itertools.product([one for one in chosen if setup not in one.missing_setups], case.variants)
+    able = [one for one in chosen if setup not in one.missing_setups and one.name not in case.without]
+    combinations = itertools.product(able, case.variants)
     lanes = [Lane(case, language, variant, f"/{index}/") for index, (language, variant) in enumerate(combinations)]
     if not lanes:
         return []

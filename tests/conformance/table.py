@@ -22,6 +22,7 @@ class Line:
 class Case:
     name: str
     setups: list[str] = field(default_factory=lambda: ["embedded"])
+    without: list[str] = field(default_factory=list)
     options: dict[str, str] = field(default_factory=dict)
     variants: list[dict[str, str]] = field(default_factory=lambda: [{}])
     lines: list[Line] = field(default_factory=list)
@@ -55,6 +56,8 @@ def read(path: Path) -> list[Case]:
             cases.append(Case(rest))
         elif word == "on":
             cases[-1].setups = rest.split()
+        elif word == "without":
+            cases[-1].without = rest.split()
         elif word == "options":
             cases[-1].options = pairs(rest)
         elif word == "each":

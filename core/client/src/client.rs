@@ -265,12 +265,18 @@ impl Client {
         options: &PutOptions,
     ) -> Result<i64> {
         let key = key.as_ref();
-        if let Some(if_revision) = options.if_revision {
-            let txn = Txn::new()
-                .if_revision(key, if_revision)
-                .put_with_lease(key, value, options.lease)
-                .comment(&options.comment);
-            return Ok(self.commit("put", key, txn).await?.revision);
+        if options.if_revision.is_some() || options.ttl.is_some() {
+            let mut txn = match options.ttl {
+                None => Txn::new().put_with_lease(key, value, options.lease),
+                ttl => Txn::new().put_expiring(key, value, ttl),
+            };
+            if let Some(if_revision) = options.if_revision {
+                txn = txn.if_revision(key, if_revision);
+            }
+            return Ok(self
+                .commit("put", key, txn.comment(&options.comment))
+                .await?
+                .revision);
         }
         let whole_key = self.keyspace().key(key)?;
         let request = pb::PutRequest {
@@ -329,18 +335,30 @@ impl Client {
         self.commit("transaction", b"", txn).await
     }
 
-    async fn commit(&self, name: &str, about: &[u8], txn: Txn) -> Result<TxnOutcome> {
+    pub(crate) async fn commit(&self, name: &str, about: &[u8], txn: Txn) -> Result<TxnOutcome> {
         let writes = txn.writes();
-        let request = txn.to_wire(self.keyspace())?;
+        let mut request = txn.to_wire(self.keyspace())?;
         let call = Call { name, about, writes };
         let comment = Comment::new(txn.reason())?;
-        let attempt = |connection: Connection| {
-            let request = comment.on(request.clone());
-            async move { on!(KvClient, connection).txn(request).await }
-        };
-        let response = self.call(call, attempt).await?;
-        self.record_cluster_id(response.header.as_ref());
-        txn.outcome(response)
+        let mut leases = Vec::new();
+        let outcome = async {
+            if txn.expiring().next().is_some() {
+                // The box keeps the futures of other writes small.
+                Box::pin(self.attach_leases(&txn, &mut request, &mut leases)).await?;
+            }
+            let attempt = |connection: Connection| {
+                let request = comment.on(request.clone());
+                async move { on!(KvClient, connection).txn(request).await }
+            };
+            let response = self.call(call, attempt).await?;
+            self.record_cluster_id(response.header.as_ref());
+            txn.outcome(response)
+        }
+        .await;
+        if leases.is_empty() {
+            return outcome;
+        }
+        Box::pin(self.settle_leases(&leases, outcome)).await
     }
 
     /// Watches keys. Connects at the first [`Watch::next`].
@@ -354,6 +372,7 @@ impl Client {
     /// Revisions that changed only other keys arrive as empty batches: twice a second, and without delay
     /// after `catch_up` is notified.
     pub fn watch_ranges(&self, pairs: Vec<(Bytes, Bytes)>, catch_up: Arc<Notify>) -> Result<Watch> {
+        let catch_up = Some(catch_up);
         Watch::of_ranges(self.clone(), Ranges { pairs, catch_up })
     }
 

@@ -133,6 +133,8 @@ pub struct Error {
     pub message: String,
     /// Only for writes: the write may have happened, or may still happen. Read before sending it again.
     pub maybe_committed: bool,
+    /// For [`ErrorKind::Timeout`]: the store responded, but other clients hold the lock or all permits.
+    pub is_busy: bool,
     /// For [`ErrorKind::Conflict`]: the keys that were not at the wanted revision.
     pub conflicts: Vec<RevisionConflict>,
     /// For [`ErrorKind::SchemaViolation`]: the violations found.
@@ -149,6 +151,7 @@ impl Error {
             kind,
             message: message.into(),
             maybe_committed: false,
+            is_busy: false,
             conflicts: Vec::new(),
             violations: Violations::default(),
         }
@@ -162,6 +165,16 @@ impl Error {
 
     pub(crate) fn with_unknown_effect(mut self) -> Error {
         self.maybe_committed = true;
+        self
+    }
+
+    pub(crate) fn without_effect(mut self) -> Error {
+        self.maybe_committed = false;
+        self
+    }
+
+    pub(crate) fn busy(mut self) -> Error {
+        self.is_busy = true;
         self
     }
 
@@ -185,6 +198,18 @@ impl Error {
 impl From<cfgstore_seal::SealError> for Error {
     fn from(error: cfgstore_seal::SealError) -> Error {
         Error::new(ErrorKind::Sealed, error.to_string())
+    }
+}
+
+impl From<cfgstore_paths::LayersError> for Error {
+    fn from(error: cfgstore_paths::LayersError) -> Error {
+        Error::invalid(error.to_string())
+    }
+}
+
+impl From<cfgstore_paths::tree::TooManyParts> for Error {
+    fn from(error: cfgstore_paths::tree::TooManyParts) -> Error {
+        Error::new(ErrorKind::TooLarge, error.to_string())
     }
 }
 

@@ -23,6 +23,8 @@ const LOCKS: &[u8] = b"lock/";
 #[derive(Debug, Clone)]
 pub(crate) struct Keyspace {
     prefix: Bytes,
+    /// The prefixes of a watch's further layers.
+    later_layers: Vec<Bytes>,
     keyring: Option<Arc<LiveKeyring>>,
 }
 
@@ -42,12 +44,32 @@ impl Keyspace {
         }
         Ok(Keyspace {
             prefix: prefix.into(),
+            later_layers: Vec::new(),
             keyring: None,
         })
     }
 
     pub fn with_keyring(self, keyring: Option<Arc<LiveKeyring>>) -> Keyspace {
         Keyspace { keyring, ..self }
+    }
+
+    /// Returns the key space of the first of these prefixes, which also strips the others from keys.
+    pub fn of_layers(&self, prefixes: &[Vec<u8>]) -> Keyspace {
+        let mut prefixes = prefixes.iter().cloned().map(Bytes::from);
+        Keyspace {
+            prefix: prefixes.next().unwrap_or_default(),
+            later_layers: prefixes.collect(),
+            keyring: self.keyring.clone(),
+        }
+    }
+
+    /// Returns the position of the layer that has this full key.
+    pub fn layer_of(&self, key: &[u8]) -> Option<usize> {
+        self.layers().position(|prefix| key.starts_with(prefix))
+    }
+
+    fn layers(&self) -> impl Iterator<Item = &Bytes> {
+        std::iter::once(&self.prefix).chain(&self.later_layers)
     }
 
     /// Seals `value` if the keyring requires it. `key` includes the prefix.
@@ -116,10 +138,9 @@ impl Keyspace {
 
     /// Removes the prefix from `key`, if present.
     pub fn strip(&self, key: Bytes) -> Bytes {
-        if key.starts_with(&self.prefix) {
-            key.slice(self.prefix.len()..)
-        } else {
-            key
+        match self.layers().find(|prefix| key.starts_with(prefix)) {
+            Some(prefix) => key.slice(prefix.len()..),
+            None => key,
         }
     }
 

@@ -1,5 +1,7 @@
 //! Keys, values and the requests on them.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use cfgstore_proto::{etcdserverpb as pb, mvccpb};
 
@@ -62,6 +64,9 @@ pub struct PutOptions {
     pub if_revision: Option<i64>,
     /// Id of the lease to attach the key to, or 0 for none.
     pub lease: i64,
+    /// The time after which the store deletes the key, in place of `lease`. See
+    /// [`checked_ttl`](crate::checked_ttl).
+    pub ttl: Option<Duration>,
     /// Optional reason for the change, recorded in the history: one line of UTF-8 of at most
     /// [`MAX_COMMENT_BYTES`](crate::MAX_COMMENT_BYTES). etcd ignores it.
     pub comment: String,

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
-use crate::recipes::check_outside_recipes;
+use crate::recipes::{ReadWrite, check_outside_recipes};
 use agent::AgentHold;
 use lease::LeaseHold;
 
@@ -46,6 +46,8 @@ pub struct Lock {
     token: i64,
     hold: Option<Hold>,
     lost: Option<String>,
+    /// Set for a reader-writer lock.
+    pub(crate) read_write: Option<Box<ReadWrite>>,
 }
 
 enum Hold {
@@ -141,6 +143,7 @@ impl Lock {
             token,
             hold: Some(hold),
             lost: None,
+            read_write: None,
         }
     }
 
@@ -294,7 +297,7 @@ fn no_response(name: &str) -> Error {
 
 fn wait_timed_out(name: &str, wait: Duration) -> Error {
     let message = format!("lock {name} is held by another client; {}", waited(wait));
-    Error::new(ErrorKind::Timeout, message)
+    Error::new(ErrorKind::Timeout, message).busy()
 }
 
 /// Describes a wait for an error message.

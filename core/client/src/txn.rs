@@ -1,5 +1,7 @@
 //! Transactions: conditions, then one of two lists of writes, in one revision.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -8,6 +10,7 @@ use cfgstore_proto::etcdserverpb::response_op::Response;
 
 use crate::client::revision;
 use crate::error::{Error, ErrorKind, Result, RevisionConflict};
+use crate::expiring::checked_ttl;
 use crate::keyspace::{Keyspace, printable};
 use crate::lock::lost;
 
@@ -31,8 +34,20 @@ struct Condition {
 
 #[derive(Debug, Clone)]
 enum Write {
-    Put { key: Vec<u8>, value: Bytes, lease: i64 },
-    Delete { key: Vec<u8> },
+    Put {
+        key: Vec<u8>,
+        value: Bytes,
+        lease: i64,
+    },
+    /// Without a value, the key keeps its own.
+    Expiring {
+        key: Vec<u8>,
+        value: Option<Bytes>,
+        ttl: Duration,
+    },
+    Delete {
+        key: Vec<u8>,
+    },
 }
 
 /// Result of a transaction.
@@ -109,6 +124,42 @@ impl Txn {
             lease,
         });
         self
+    }
+
+    /// Writes a value. With a `ttl`, the store deletes the key after that time.
+    pub fn put_expiring(
+        mut self,
+        key: impl AsRef<[u8]>,
+        value: impl Into<Bytes>,
+        ttl: Option<Duration>,
+    ) -> Txn {
+        let Some(ttl) = ttl else {
+            return self.put(key, value);
+        };
+        let (key, value) = (key.as_ref().to_vec(), Some(value.into()));
+        self.then.push(Write::Expiring { key, value, ttl });
+        self
+    }
+
+    pub(crate) fn expire(mut self, key: &[u8], ttl: Duration) -> Txn {
+        let key = key.to_vec();
+        self.then.push(Write::Expiring {
+            key,
+            value: None,
+            ttl,
+        });
+        self
+    }
+
+    /// Returns the position and the time to live of each write that still needs a lease.
+    pub(crate) fn expiring(&self) -> impl Iterator<Item = (usize, Duration)> {
+        self.then
+            .iter()
+            .enumerate()
+            .filter_map(|(position, write)| match write {
+                Write::Expiring { ttl, .. } => Some((position, *ttl)),
+                _ => None,
+            })
     }
 
     /// Deletes a key, if it exists.
@@ -251,6 +302,17 @@ impl Write {
                     value: keyspace.seal(&key, value.clone())?,
                     key,
                     lease: *lease,
+                    ..Default::default()
+                })
+            }
+            Write::Expiring { key, value, ttl } => {
+                checked_ttl(ttl.as_secs_f64())?;
+                let key = keyspace.key(key)?;
+                let sealed = value.clone().map(|value| keyspace.seal(&key, value));
+                Request::RequestPut(pb::PutRequest {
+                    value: sealed.transpose()?.unwrap_or_default(),
+                    ignore_value: value.is_none(),
+                    key,
                     ..Default::default()
                 })
             }

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_paths::Layers;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_client::WatchClient;
 use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -40,6 +41,7 @@ const BACKOFF_LAST: Duration = Duration::from_secs(1);
 /// It buffers up to 1,024 revisions or about 8 MiB, and then applies backpressure to the server.
 pub struct Watch {
     client: Client,
+    keyspace: Keyspace,
     span: Span,
     /// If set, these ranges are watched instead of `span`.
     ranges: Option<Ranges>,
@@ -98,22 +100,40 @@ impl Watch {
             );
             return Err(Error::invalid(message));
         }
-        let span = if options.single {
-            let key = client.keyspace().key(&options.start)?;
-            Span {
-                key,
-                range_end: Bytes::new(),
-                hides_reserved: false,
+        let span_in = |keyspace: &Keyspace| -> Result<Span> {
+            if options.single {
+                return Ok(Span {
+                    key: keyspace.key(&options.start)?,
+                    range_end: Bytes::new(),
+                    hides_reserved: false,
+                });
             }
-        } else {
-            let mut span = client.keyspace().below(&options.start)?;
+            let mut span = keyspace.below(&options.start)?;
             span.hides_reserved &= !options.with_reserved;
-            span
+            Ok(span)
         };
+        let keyspace = match &options.layers {
+            Some(layers) => client.keyspace().of_layers(layers.prefixes()),
+            None => client.keyspace().clone(),
+        };
+        let (mut span, mut ranges) = (span_in(&keyspace)?, None);
+        if let Some(prefixes @ [_, _, ..]) = options.layers.as_ref().map(Layers::prefixes) {
+            let mut pairs = Vec::new();
+            for prefix in prefixes.chunks(1) {
+                let layer = span_in(&keyspace.of_layers(prefix))?;
+                span.hides_reserved |= layer.hides_reserved;
+                pairs.push((layer.key, layer.range_end));
+            }
+            ranges = Some(Ranges {
+                pairs,
+                catch_up: None,
+            });
+        }
         Ok(Watch {
             client,
+            keyspace,
             span,
-            ranges: None,
+            ranges,
             with_previous: options.with_previous,
             verifies_continuity: false,
             what: format!("watch of {}", printable(&options.start)),
@@ -230,7 +250,7 @@ impl Watch {
     }
 
     pub(crate) fn keyspace(&self) -> &Keyspace {
-        self.client.keyspace()
+        &self.keyspace
     }
 
     /// Returns the id of the watched cluster, or 0 if it is not known yet.
@@ -318,6 +338,8 @@ impl Watch {
             State::Waiting(sleep) => Some(sleep.deadline().saturating_duration_since(Instant::now())),
             State::Connecting(_) => Some(Duration::from_millis(10)),
             State::Requesting(..) | State::Comparing(..) => Some(Duration::from_millis(100)),
+            // The server may ignore the request that releases the events of several ranges.
+            State::Open(_) if self.ranges.is_some() => Some(merge::MAX_INTERVAL),
             // Polling sends the pings that detect a dead peer.
             State::Open(stream) => {
                 (!stream.connection.endpoint().is_unix()).then_some(Duration::from_secs(5))
@@ -408,9 +430,10 @@ impl Watch {
             ..Default::default()
         };
         let (ranges, start) = (self.ranges.clone(), self.next_revision);
-        let creates = ranges
-            .as_ref()
-            .map_or(vec![create], |ranges| ranges.requests(start));
+        let creates = match &ranges {
+            Some(ranges) => ranges.requests(&create),
+            None => vec![create],
+        };
         let deadline = self.client.deadline();
         let context = self.trace.clone().filter(|_| self.times_opened == 0);
         Box::pin(async move {
@@ -474,7 +497,11 @@ impl Watch {
             }
         } else if response.events.is_empty() {
             // A progress report: everything up to its revision has been delivered.
-            if self.ranges.is_some() && current >= self.next_revision {
+            let reports_progress = self
+                .ranges
+                .as_ref()
+                .is_some_and(|ranges| ranges.catch_up.is_some());
+            if reports_progress && current >= self.next_revision {
                 self.queue.add_empty(current);
             }
             self.next_revision = self.next_revision.max(current + 1);

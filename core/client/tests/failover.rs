@@ -17,6 +17,7 @@ use tokio::net::TcpListener;
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
     lease: 0,
+    ttl: None,
     comment: String::new(),
 };
 

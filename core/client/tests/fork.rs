@@ -19,6 +19,7 @@ use support::{Etcd, TIMEOUT, options_for, socket_in, wait_until, worker};
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
     lease: 0,
+    ttl: None,
     comment: String::new(),
 };
 

@@ -12,6 +12,7 @@ use support::Etcd;
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
     lease: 0,
+    ttl: None,
     comment: String::new(),
 };
 

@@ -18,6 +18,7 @@ use support::{Etcd, TIMEOUT, options_for, socket_in};
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,
     lease: 0,
+    ttl: None,
     comment: String::new(),
 };
 const MODES: [Mode; 2] = [Mode::NoThread, Mode::BackgroundThread];

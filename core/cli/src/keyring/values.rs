@@ -146,6 +146,7 @@ async fn reseal_one(
         let options = PutOptions {
             if_revision: Some(kv.mod_revision),
             lease: kv.lease,
+            ttl: None,
             comment: "sealed with another key".to_owned(),
         };
         match client.put(&kv.key, sealed, &options).await {

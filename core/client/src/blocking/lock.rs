@@ -79,6 +79,18 @@ impl Lock {
         driver.block_on(inner.release())
     }
 
+    /// See [`crate::Lock::upgrade`].
+    pub fn upgrade(&mut self, wait: Duration) -> Result<()> {
+        let driver = self.driver.clone();
+        driver.block_on(self.own()?.upgrade(wait))
+    }
+
+    /// See [`crate::Lock::downgrade`].
+    pub fn downgrade(&mut self) -> Result<()> {
+        let driver = self.driver.clone();
+        driver.block_on(self.own()?.downgrade())
+    }
+
     fn own(&mut self) -> Result<&mut lock::Lock> {
         match &mut self.inner {
             Some(inner) if self.owner == Identity::current() => Ok(inner),

@@ -23,6 +23,7 @@ pub use watch::Watch;
 use crate::apply::Applied;
 use crate::blame::Blame;
 use crate::blocking::driver::Driver;
+use crate::by_path::PathOptions;
 use crate::difference::Diff;
 use crate::error::{Error, ErrorKind, Result};
 use crate::history::{HistoryChange, HistoryQuery, Retention};
@@ -134,6 +135,28 @@ impl Client {
     /// See [`crate::Client::delete`].
     pub fn delete(&self, key: impl AsRef<[u8]>, options: &DeleteOptions) -> Result<Deleted> {
         self.driver.run(async |client| client.delete(key, options).await)
+    }
+
+    /// See [`crate::Client::set`].
+    pub fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
+        self.driver
+            .run(async |client| client.set(name, json, options).await)
+    }
+
+    /// See [`crate::Client::remove`].
+    pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
+        self.driver.run(async |client| client.remove(name, options).await)
+    }
+
+    /// See [`crate::Client::expire`].
+    pub fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
+        self.driver
+            .run(async |client| client.expire(key, ttl, if_revision).await)
+    }
+
+    /// See [`crate::Client::ttl`].
+    pub fn ttl(&self, key: &[u8]) -> Result<Option<Duration>> {
+        self.driver.run(async |client| client.ttl(key).await)
     }
 
     /// See [`crate::Client::txn`].

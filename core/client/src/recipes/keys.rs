@@ -113,13 +113,15 @@ pub(crate) fn check_outside_recipes(lock: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Returns 16 random hexadecimal digits. They come from the kernel, so forked processes get different ones.
+/// Returns 16 random hexadecimal digits.
 pub(super) fn random_name() -> Result<String> {
-    match getrandom::u64() {
-        Ok(number) => Ok(format!("{number:016x}")),
-        Err(error) => Err(Error::new(
-            ErrorKind::Internal,
-            format!("cannot get a random number from the system: {error}"),
-        )),
-    }
+    Ok(format!("{:016x}", random()?))
+}
+
+/// Returns a number from the kernel, so forked processes get different ones.
+pub(crate) fn random() -> Result<u64> {
+    getrandom::u64().map_err(|error| {
+        let message = format!("cannot get a random number from the system: {error}");
+        Error::new(ErrorKind::Internal, message)
+    })
 }

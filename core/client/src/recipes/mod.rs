@@ -19,6 +19,7 @@ mod semaphore;
 mod waiter;
 
 pub use barrier::DoubleBarrier;
-pub(crate) use keys::check_outside_recipes;
+pub(crate) use keys::{check_outside_recipes, random};
 pub use latch::LeaderLatch;
 pub use queue::Job;
+pub(crate) use read_write::ReadWrite;

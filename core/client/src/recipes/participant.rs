@@ -31,7 +31,8 @@ pub(super) struct Participant {
 }
 
 impl Participant {
-    /// Joins [`PARTICIPANTS`] with `value`, and `sets` in the same revision. The lock's token is the ticket.
+    /// Joins [`PARTICIPANTS`] with `value`, and `sets` in the same revision. The lock's token is the ticket. A
+    /// failure ends the participant, and with it the effects of its writes.
     pub async fn join(
         client: &Client,
         keys: Keys,
@@ -42,7 +43,7 @@ impl Participant {
         let hold = keys.entry(HOLDS, random_name()?);
         // The box keeps the futures of all recipes small.
         let lock = Box::pin(Lock::for_lease(client, keys.label(), hold, ttl)).await;
-        let mut lock = lock.map_err(undone)?;
+        let mut lock = lock.map_err(Error::without_effect)?;
         let mut me = Participant {
             keys,
             lease: lock.lease(),
@@ -58,7 +59,7 @@ impl Participant {
             writes,
             reads: vec![single(key.clone())],
         };
-        let found = me.send(client, step).await.map_err(undone)?;
+        let found = me.send(client, step).await.map_err(Error::without_effect)?;
         me.ticket = found.first(0).ok_or_else(|| me.gone())?.create_revision;
         lock.set_fence(key, me.ticket);
         Ok((lock, me))
@@ -127,20 +128,12 @@ pub(super) async fn admitted<T>(
     admission: BoxFuture<'_, Result<Option<T>>>,
 ) -> Result<Option<(Lock, T)>> {
     let outcome = tokio::select! {
-        outcome = admission => outcome.map_err(undone)?,
+        outcome = admission => outcome.map_err(Error::without_effect)?,
         error = lock.lost() => return Err(error),
     };
     let Some(outcome) = outcome else {
-        return lock.release().await.map(|()| None).map_err(undone);
+        return lock.release().await.map(|()| None).map_err(Error::without_effect);
     };
     lock.confirm().await?;
     Ok(Some((lock, outcome)))
-}
-
-/// Adapts an error that ends the participant, and with it the effects of its writes.
-fn undone(error: Error) -> Error {
-    Error {
-        maybe_committed: false,
-        ..error
-    }
 }

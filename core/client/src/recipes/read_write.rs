@@ -1,10 +1,17 @@
 //! The reader-writer lock. A reader waits for all older writers, and a writer for all older participants.
+//!
+//! A reader becomes a writer by joining the writers later, which stops the readers that arrive after that. It then
+//! waits for the readers that came before. Waiting writers need no attention, because they wait for it already.
+
+use std::collections::HashMap;
+use std::time::Duration;
 
 use super::keys::{Keys, PARTICIPANTS};
 use super::participant::{Participant, admitted};
+use super::requests::{Step, delete, put, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lock::{Lock, LockOptions};
 
 const WRITERS: &str = "writers/";
@@ -33,7 +40,107 @@ async fn acquire(
     let (lock, me) = Participant::join(client, keys, options.ttl, joins, b"").await?;
     let turn = Waiter::new(client, &me, options.wait).none_ahead(waits_for);
     match admitted(lock, Box::pin(turn)).await? {
-        Some((lock, ())) => Ok(lock),
-        None => Err(me.timed_out("another client holds it or is ahead", options.wait)),
+        Some((mut lock, ())) => {
+            let client = client.clone();
+            lock.read_write = Some(Box::new(ReadWrite { client, me }));
+            Ok(lock)
+        }
+        None => Err(me
+            .timed_out("another client holds it or is ahead", options.wait)
+            .busy()),
+    }
+}
+
+impl Lock {
+    /// Turns a read lock into a write lock once the other readers have left. It goes ahead of waiting writers and
+    /// keeps its token. If it fails with [`Error::is_busy`], the read lock is still held.
+    pub async fn upgrade(&mut self, wait: Duration) -> Result<()> {
+        self.confirm().await?;
+        let holder = self.holder()?;
+        if let Err(error) = Box::pin(holder.exclude_readers(wait)).await {
+            // After another error, the caller may be a writer already. Later readers then wait, which is safe.
+            if error.is_busy {
+                Box::pin(holder.leave_writers()).await?;
+            }
+            return Err(error);
+        }
+        self.confirm().await
+    }
+
+    /// Turns a write lock into a read lock, without letting another writer in between.
+    pub async fn downgrade(&mut self) -> Result<()> {
+        self.confirm().await?;
+        Box::pin(self.holder()?.leave_writers()).await
+    }
+
+    fn holder(&self) -> Result<&ReadWrite> {
+        self.read_write.as_deref().ok_or_else(|| {
+            let name = self.name();
+            Error::invalid(format!(
+                "lock {name} is not a reader-writer lock; acquire a read or write lock"
+            ))
+        })
+    }
+}
+
+/// The holder of a reader-writer lock.
+pub(crate) struct ReadWrite {
+    client: Client,
+    me: Participant,
+}
+
+impl ReadWrite {
+    async fn exclude_readers(&self, wait: Duration) -> Result<()> {
+        let (me, entry) = (&self.me, self.me.entry(WRITERS));
+        let join = Step {
+            conditions: vec![written_at(entry.clone(), 0)],
+            writes: vec![put(entry.clone(), "", me.lease)],
+            reads: vec![single(entry)],
+        };
+        let joined = me.send(&self.client, join).await?;
+        let since = joined.first(0).ok_or_else(|| me.gone())?.create_revision;
+        let mut waiter = Waiter::new(&self.client, me, wait);
+        loop {
+            let [all, writers] = waiter
+                .read([me.keys.all(PARTICIPANTS), me.keys.all(WRITERS)])
+                .await?;
+            let writing_since: HashMap<_, _> = writers
+                .kvs
+                .iter()
+                .map(|kv| (kv.lease, kv.create_revision))
+                .collect();
+            let earlier = all
+                .kvs
+                .iter()
+                .filter(|kv| kv.lease != me.lease && kv.create_revision < since);
+            let (waiting_writers, readers): (Vec<_>, Vec<_>) =
+                earlier.partition(|kv| writing_since.get(&kv.lease) == Some(&kv.create_revision));
+            // A reader behind a waiting writer counts too, because it is admitted if that writer gives up.
+            let Some(last_reader) = readers.iter().max_by_key(|kv| kv.create_revision) else {
+                return Ok(());
+            };
+            let is_behind_writer = waiting_writers
+                .iter()
+                .any(|kv| kv.create_revision < last_reader.create_revision);
+            let has_rival = readers
+                .iter()
+                .any(|kv| writing_since.get(&kv.lease).is_some_and(|&other| other < since));
+            if is_behind_writer || has_rival {
+                let obstacle =
+                    "another reader waits for this one, so release the lock and acquire a write lock";
+                return Err(me.timed_out(obstacle, Duration::ZERO).busy());
+            }
+            if !waiter.changed(single(last_reader.key.clone())).await? {
+                return Err(me.timed_out("other readers hold it", wait).busy());
+            }
+        }
+    }
+
+    async fn leave_writers(&self) -> Result<()> {
+        let step = Step {
+            writes: vec![delete(single(self.me.entry(WRITERS)))],
+            ..Step::default()
+        };
+        self.me.send(&self.client, step).await.map(drop)
     }
 }

@@ -109,6 +109,7 @@ fn change(event: mvccpb::Event, keyspace: &Keyspace) -> Option<Change> {
     };
     Some(Change {
         kind,
+        layer: keyspace.layer_of(&kv.key).unwrap_or(0),
         key: keyspace.strip(kv.key),
         value,
         unopened,

@@ -20,26 +20,27 @@ use tonic::Status;
 
 /// Bounds of the interval between progress requests. A server ignores them while a watch is catching up.
 const MIN_INTERVAL: Duration = Duration::from_millis(2);
-const MAX_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const MAX_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum size of the events that are held back.
 const MAX_HELD_BYTES: usize = 64 << 20;
 
 pub(super) type Responses = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
-/// The arguments of [`Client::watch_ranges`](crate::Client::watch_ranges).
+/// The arguments of [`Client::watch_ranges`](crate::Client::watch_ranges), or the ranges of layers.
 #[derive(Clone)]
 pub(crate) struct Ranges {
     pub pairs: Vec<(Bytes, Bytes)>,
-    pub catch_up: Arc<Notify>,
+    /// Set if the caller wants to know of revisions that changed only other keys.
+    pub catch_up: Option<Arc<Notify>>,
 }
 
 impl Ranges {
-    pub(super) fn requests(&self, start_revision: i64) -> Vec<pb::WatchCreateRequest> {
+    pub(super) fn requests(&self, template: &pb::WatchCreateRequest) -> Vec<pb::WatchCreateRequest> {
         let create = |(key, range_end)| pb::WatchCreateRequest {
             key,
             range_end,
-            start_revision,
-            ..Default::default()
+            progress_notify: false,
+            ..template.clone()
         };
         self.pairs.iter().cloned().map(create).collect()
     }
@@ -54,7 +55,7 @@ impl Ranges {
             order: Order::new(self.pairs.len(), start_revision),
             requests,
             responses,
-            catch_up: self.catch_up,
+            catch_up: self.catch_up.unwrap_or_default(),
             is_catching_up: false,
             interval: MAX_INTERVAL,
             asked_at: Instant::now(),

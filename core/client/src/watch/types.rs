@@ -1,6 +1,7 @@
 //! Watch options and change events.
 
 use bytes::Bytes;
+use cfgstore_paths::Layers;
 
 use crate::error::Error;
 use crate::kv::KeyValue;
@@ -14,6 +15,7 @@ pub struct WatchOptions {
     pub(super) cluster_id: u64,
     pub(super) with_previous: bool,
     pub(super) with_reserved: bool,
+    pub(super) layers: Option<Layers>,
 }
 
 impl WatchOptions {
@@ -27,6 +29,7 @@ impl WatchOptions {
             cluster_id: 0,
             with_previous: false,
             with_reserved: false,
+            layers: None,
         }
     }
 
@@ -50,6 +53,13 @@ impl WatchOptions {
     /// at an earlier revision.
     pub fn of_cluster(mut self, cluster_id: u64) -> WatchOptions {
         self.cluster_id = cluster_id;
+        self
+    }
+
+    /// Watches the keys in each of these layers, whose prefixes take the place of the client's. With several
+    /// layers, each change costs one more round trip.
+    pub fn in_layers(mut self, layers: &Layers) -> WatchOptions {
+        self.layers = Some(layers.clone());
         self
     }
 
@@ -82,6 +92,8 @@ pub struct Change {
     pub kind: ChangeKind,
     /// The key, without the client's prefix.
     pub key: Bytes,
+    /// The position of the key's layer in [`WatchOptions::in_layers`], or 0.
+    pub layer: usize,
     /// The new value, decrypted if sealed. Empty for a delete.
     pub value: Bytes,
     /// Set if a sealed value could not be decrypted. `value` then holds the stored bytes.

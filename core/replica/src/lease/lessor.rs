@@ -11,7 +11,7 @@ use std::collections::{BinaryHeap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cfgstore_common::IgnorePoison;
+use cfgstore_common::{IgnorePoison, is_key_lease};
 use cfgstore_store::State;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -37,20 +37,21 @@ struct Deadlines {
     /// Whether the leader lacks a quorum.
     suspended: bool,
     by_id: HashMap<i64, Deadline>,
+    /// The number of leases in `by_id` that belong to one expiring key.
+    key_leases: usize,
     /// Deadlines, earliest first. An element that differs from `by_id` is stale.
     heap: BinaryHeap<Reverse<(Instant, i64)>>,
 }
 
 impl Deadlines {
     fn set(&mut self, id: i64, ttl_secs: i64, at: Instant) {
-        self.by_id.insert(
-            id,
-            Deadline {
-                at,
-                ttl_secs,
-                revoking: false,
-            },
-        );
+        let deadline = Deadline {
+            at,
+            ttl_secs,
+            revoking: false,
+        };
+        let is_new = self.by_id.insert(id, deadline).is_none();
+        self.key_leases += usize::from(is_new && is_key_lease(id));
         self.heap.push(Reverse((at, id)));
         // Renewals leave stale elements behind. Rebuild the heap when they dominate.
         if self.heap.len() > 64 + 4 * self.by_id.len() {
@@ -163,7 +164,35 @@ impl Lessor {
 
     /// Removes the deadline of a revoked lease.
     pub(crate) fn revoked(&self, id: i64) {
-        self.lock().by_id.remove(&id);
+        let mut deadlines = self.lock();
+        let was_known = deadlines.by_id.remove(&id).is_some();
+        deadlines.key_leases -= usize::from(was_known && is_key_lease(id));
+    }
+
+    /// Lets the lease of an expiring key end at once if that key was replaced or deleted after `revision`. Other
+    /// leases may get new keys, and so may one that has had none yet.
+    pub(crate) fn end_abandoned(&self, revision: i64, state: impl FnOnce() -> State) {
+        if self.lock().key_leases == 0 {
+            return;
+        }
+        let state = state();
+        // After a compaction in the same entry, the leases last until their deadlines.
+        let events = state.events(revision + 1).into_iter().flatten();
+        let left = events
+            .filter_map(|event| Some(event.prev?.lease()))
+            .filter(|&id| is_key_lease(id));
+        for id in left.filter(|&id| state.lease(id).is_some_and(|lease| lease.key_count() == 0)) {
+            let mut deadlines = self.lock();
+            if let Some(deadline) = deadlines
+                .by_id
+                .get(&id)
+                .copied()
+                .filter(|deadline| !deadline.revoking)
+            {
+                deadlines.set(id, deadline.ttl_secs, Instant::now());
+                self.changed.notify_one();
+            }
+        }
     }
 
     /// Renews a lease and returns its TTL, or `None` if the lease is unknown or being revoked.

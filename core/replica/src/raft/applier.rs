@@ -207,7 +207,7 @@ impl Applying {
     fn apply_and_publish(&mut self, entries: &[Entry]) {
         let Some(last) = entries.last() else { return };
         let started = Instant::now();
-        let mut finished = started;
+        let (mut finished, revision) = (started, self.store.revision());
         let (mut replies, mut effects) = (Vec::new(), Effects::default());
         for entry in entries {
             self.begin_entry(entry);
@@ -224,6 +224,9 @@ impl Applying {
         // The lessor is updated before the state is published, so that every visible lease has a deadline.
         // The state is published before clients get responses, so that they can read their writes.
         self.update_lessor(leader_of(last), &effects.leases);
+        self.observers
+            .lessor
+            .end_abandoned(revision, || self.store.state());
         self.plan_relocation(&effects.compacted);
         let published = &self.observers.published;
         let replaced = (!effects.compacted.is_empty()).then(|| (published.state(), effects.compacted));

@@ -1,0 +1,151 @@
+//! Writes by path.
+//!
+//! The client reads the document, changes its text, and writes it back unless somebody else has written it
+//! meanwhile. So schemas and history see an ordinary put, a sealed value is opened only here, and etcd works too.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_paths::edit::{self, EditError};
+use cfgstore_paths::path;
+use tokio::time::{Instant, sleep};
+
+use crate::client::Client;
+use crate::connection::jittered;
+use crate::error::{Error, ErrorKind, Result, RevisionConflict};
+use crate::keyspace::printable;
+use crate::kv::KeyValue;
+use crate::txn::Txn;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const LONGEST_PAUSE: Duration = Duration::from_millis(50);
+
+/// Options for a write by path.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PathOptions {
+    /// Writes only if the document was last changed at this revision.
+    pub if_revision: Option<i64>,
+    /// See [`PutOptions::comment`](crate::PutOptions::comment).
+    pub comment: String,
+}
+
+/// What a name refers to.
+struct Resolved<'a> {
+    /// The longest key at the start of the name that exists. The path is `None` if that is the name itself.
+    found: Option<(KeyValue, Option<&'a [u8]>)>,
+    /// The conditions under which this is still so.
+    unchanged: Txn,
+}
+
+impl Client {
+    /// Writes JSON text at a path, such as `database.port`, and returns the new revision. A name that is a key, or
+    /// has no dot, is written whole. The key keeps its lease.
+    pub async fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
+        self.write_by_path("set", name, Some(&json), options).await
+    }
+
+    /// Removes the member or item at a path, or the key of that name, and returns the new revision.
+    pub async fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
+        self.write_by_path("remove", name, None, options).await
+    }
+
+    async fn write_by_path(
+        &self,
+        what: &str,
+        name: &[u8],
+        json: Option<&[u8]>,
+        options: &PathOptions,
+    ) -> Result<i64> {
+        if let Some(wanted @ ..0) = options.if_revision {
+            return Err(Error::invalid(format!(
+                "revision {wanted} is negative; revisions begin at 1"
+            )));
+        }
+        let (deadline, mut pause) = (self.deadline(), FIRST_PAUSE);
+        loop {
+            let Resolved { found, unchanged } = self.resolve(name).await?;
+            let (key, current) = found
+                .as_ref()
+                .map_or((name, 0), |(kv, _)| (&kv.key, kv.mod_revision));
+            if let Some(wanted) = options.if_revision.filter(|&wanted| wanted != current) {
+                let key = key.to_vec();
+                return Err(Error::conflict(vec![RevisionConflict { key, wanted, current }]));
+            }
+            let txn = changed(unchanged.comment(&options.comment), name, found, json)?;
+            match self.commit(what, name, txn).await {
+                Err(error) if error.kind == ErrorKind::Conflict => {}
+                outcome => return Ok(outcome?.revision),
+            }
+            if Instant::now() + pause >= deadline {
+                let message = format!(
+                    "{what} of {}: other clients kept changing the document until the timeout; try again",
+                    printable(name)
+                );
+                return Err(Error::new(ErrorKind::Timeout, message));
+            }
+            sleep(jittered(pause)).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+
+    /// As for reads, a key that the caller may not read does not count, unless it may read none.
+    async fn resolve<'a>(&self, name: &'a [u8]) -> Result<Resolved<'a>> {
+        let (mut unchanged, mut denial) = (Txn::new(), None);
+        let documents = path::documents(name).map(|(key, path)| (key, Some(path)));
+        for (key, path) in std::iter::once((name, None)).chain(documents) {
+            match self.get(key).await {
+                Ok(Some(kv)) => {
+                    unchanged = unchanged.if_revision(key, kv.mod_revision);
+                    let found = Some((kv, path));
+                    return Ok(Resolved { found, unchanged });
+                }
+                Ok(None) => unchanged = unchanged.if_absent(key),
+                Err(error) if error.kind == ErrorKind::Denied => denial = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        match denial {
+            Some(error) if unchanged.is_empty() => Err(error),
+            _ => Ok(Resolved {
+                found: None,
+                unchanged,
+            }),
+        }
+    }
+}
+
+/// Adds the write that sets `name` to `json`, or removes it.
+fn changed(
+    txn: Txn,
+    name: &[u8],
+    found: Option<(KeyValue, Option<&[u8]>)>,
+    json: Option<&[u8]>,
+) -> Result<Txn> {
+    let Some((kv, path)) = found else {
+        return match json {
+            Some(json) if path::parent(name).is_none() => Ok(txn.put(name, json.to_vec())),
+            _ => {
+                let message = format!(
+                    "{} is neither a key nor a path in one; check the name, or put the document first",
+                    printable(name)
+                );
+                Err(Error::new(ErrorKind::NotFound, message))
+            }
+        };
+    };
+    let value = match (path, json) {
+        (None, None) => return Ok(txn.delete(name)),
+        (None, Some(json)) => Ok(json.to_vec()),
+        (Some(path), Some(json)) => edit::set(&kv.value, path, json),
+        (Some(path), None) => edit::remove(&kv.value, path),
+    };
+    let value = value.map_err(|error| {
+        let kind = match error {
+            EditError::Missing => ErrorKind::NotFound,
+            _ => ErrorKind::InvalidArgument,
+        };
+        let (path, key) = (printable(path.unwrap_or_default()), printable(&kv.key));
+        Error::new(kind, format!("cannot change {path} in key {key}: {error}"))
+    })?;
+    Ok(txn.put_with_lease(&kv.key, value, kv.lease))
+}

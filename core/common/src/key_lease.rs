@@ -1,0 +1,19 @@
+//! Marks the leases of keys that expire.
+//!
+//! A client grants such a lease for one write of one key, so the leader may revoke it once that key has left it. The
+//! mark is a part of the id, so it needs no new encoding, and etcd treats the lease like any other.
+
+/// The highest 24 bits. In an id that etcd chooses, the last byte of these is a part of the time, and is not 0
+/// between 2005 and 2039.
+const MARK: i64 = 0x7e_c000 << 40;
+const FREE_BITS: i64 = (1 << 40) - 1;
+
+/// Returns the id of a lease for one key.
+pub fn key_lease_id(random: u64) -> i64 {
+    MARK | (random.cast_signed() & FREE_BITS)
+}
+
+/// Returns whether an id comes from [`key_lease_id`].
+pub fn is_key_lease(id: i64) -> bool {
+    id & !FREE_BITS == MARK
+}

@@ -1,0 +1,159 @@
+//! Changes the value at a path, and leaves every other byte of the document alone.
+
+use std::ops::Range;
+
+use crate::json::{self, Container, Item, MAX_DEPTH};
+use crate::path;
+
+/// Why a document was not changed. No message quotes a value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum EditError {
+    /// The stored value is not JSON.
+    #[error("its value is not JSON; put the whole key instead")]
+    NotJson,
+    /// The new value is not JSON.
+    #[error("the new value is not JSON; encode it first")]
+    ValueNotJson,
+    /// A segment is empty or not UTF-8.
+    #[error("a part of the path is empty or not UTF-8; write a dot in a name as \\.")]
+    BadSegment,
+    /// The path leads through a string, number, boolean or null. The field is the segment that it lacks.
+    #[error("the value that should contain {0:?} is neither an object nor a list; set that value instead")]
+    Scalar(String),
+    /// A segment is not a position in a list, nor the one after its end.
+    #[error("{segment:?} is not a position in a list of {length} items; use 0 to {length}")]
+    OutsideList {
+        /// The segment.
+        segment: String,
+        /// The number of items.
+        length: usize,
+    },
+    /// The result could not be decoded.
+    #[error("the result would be nested more than {MAX_DEPTH} levels deep")]
+    TooDeep,
+    /// There is nothing to remove.
+    #[error("there is nothing at that path")]
+    Missing,
+}
+
+/// Returns the document with `value` at `path`. Missing objects are created, and the position after the end of a
+/// list appends.
+pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditError> {
+    let names = names(path)?;
+    let value = json::parse(value).ok_or(EditError::ValueNotJson)?;
+    if names.len() + json::depth(value) > MAX_DEPTH {
+        return Err(EditError::TooDeep);
+    }
+    let mut current = json::parse(document).ok_or(EditError::NotJson)?;
+    for (depth, name) in names.iter().enumerate() {
+        let container = Container::of(current).ok_or_else(|| EditError::Scalar(name.clone()))?;
+        if let Some(position) = container.position(name.as_bytes()) {
+            current = container.items[position].value;
+            continue;
+        }
+        let wrap = |value, name: &String| json::object([(json::quote(name), value)]);
+        let value = names[depth + 1..].iter().rfold(value.to_owned(), wrap);
+        let (place, text) = append(document, current, &container, name, value)?;
+        return Ok(splice(document, place, &text));
+    }
+    Ok(splice(document, span(document, current), value))
+}
+
+/// Returns the document without the member or item at `path`.
+pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
+    let names = names(path)?;
+    let (name, parents) = names.split_last().expect("a path has a segment");
+    let mut current = json::parse(document).ok_or(EditError::NotJson)?;
+    for parent in parents {
+        let container = Container::of(current).ok_or(EditError::Missing)?;
+        current = container.items[container.position(parent.as_bytes()).ok_or(EditError::Missing)?].value;
+    }
+    let container = Container::of(current).ok_or(EditError::Missing)?;
+    let position = container.position(name.as_bytes()).ok_or(EditError::Missing)?;
+    let items = &container.items;
+    let spans: Vec<_> = items.iter().map(|item| item_span(document, item)).collect();
+    // An earlier member of the same name would take the place of the removed one.
+    let is_kept = |&index: &usize| index != position && items[index].decoded_name().as_deref() != Some(name);
+    let mut result = document[..spans[0].start].to_vec();
+    for (count, index) in (0..items.len()).filter(is_kept).enumerate() {
+        let start = if count == 0 {
+            spans[index].start
+        } else {
+            spans[index - 1].end
+        };
+        result.extend_from_slice(&document[start..spans[index].end]);
+    }
+    result.extend_from_slice(&document[spans[items.len() - 1].end..]);
+    Ok(result)
+}
+
+fn names(path: &[u8]) -> Result<Vec<String>, EditError> {
+    let name = |segment: std::borrow::Cow<[u8]>| {
+        let name = String::from_utf8(segment.into_owned()).ok();
+        name.filter(|name| !name.is_empty()).ok_or(EditError::BadSegment)
+    };
+    let names = path::segments(path).map(name).collect::<Result<Vec<_>, _>>()?;
+    if names.len() > MAX_DEPTH {
+        return Err(EditError::TooDeep);
+    }
+    Ok(names)
+}
+
+/// Returns where a new item of the container `text` goes, and its text in the layout of the item before it.
+fn append(
+    document: &[u8],
+    text: &str,
+    container: &Container,
+    name: &str,
+    value: String,
+) -> Result<(Range<usize>, String), EditError> {
+    let length = container.items.len();
+    let is_next_index = !container.is_object && path::index(name.as_bytes()) == Some(length);
+    let whole = span(document, text);
+    let Some(last) = container.items.last() else {
+        // PHP writes an empty array as a list, so it must be able to become an object.
+        return Ok(match (container.is_object, is_next_index) {
+            (true, _) => (
+                whole.start + 1..whole.start + 1,
+                format!("{}:{value}", json::quote(name)),
+            ),
+            (false, true) => (whole.start + 1..whole.start + 1, value),
+            (false, false) if path::index(name.as_bytes()).is_none() => {
+                (whole, json::object([(json::quote(name), value)]))
+            }
+            (false, false) => return Err(outside(name, 0)),
+        });
+    };
+    let place = item_span(document, last);
+    let between = |range: Range<usize>| &text[range.start - whole.start..range.end - whole.start];
+    let before = between(whole.start..place.start);
+    let indent = &before[before.trim_ascii_end().len()..];
+    let item = match last.name {
+        Some(last_name) => {
+            let colon = between(span(document, last_name).end..span(document, last.value).start);
+            format!(",{indent}{}{colon}{value}", json::quote(name))
+        }
+        None if is_next_index => format!(",{indent}{value}"),
+        None => return Err(outside(name, length)),
+    };
+    Ok((place.end..place.end, item))
+}
+
+fn outside(segment: &str, length: usize) -> EditError {
+    let segment = segment.to_owned();
+    EditError::OutsideList { segment, length }
+}
+
+/// Returns the position of `part`, which was borrowed from `document`.
+fn span(document: &[u8], part: &str) -> Range<usize> {
+    let start = part.as_ptr().addr() - document.as_ptr().addr();
+    start..start + part.len()
+}
+
+fn item_span(document: &[u8], item: &Item) -> Range<usize> {
+    span(document, item.name.unwrap_or(item.value)).start..span(document, item.value).end
+}
+
+fn splice(document: &[u8], place: Range<usize>, text: &str) -> Vec<u8> {
+    [&document[..place.start], text.as_bytes(), &document[place.end..]].concat()
+}

@@ -1,0 +1,138 @@
+//! Finds the parts of a JSON text without decoding them.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserializer as _;
+use serde::de::{MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::path;
+
+/// The deepest nesting that the languages decode.
+pub const MAX_DEPTH: usize = 512;
+
+/// Returns the JSON text at `path`, or `None` if there is none or `document` is not JSON.
+pub fn find<'a>(document: &'a [u8], path: &[u8]) -> Option<&'a [u8]> {
+    let mut value = parse(document)?;
+    for (depth, segment) in path::segments(path).enumerate() {
+        let container = Container::of(value).filter(|_| depth < MAX_DEPTH)?;
+        value = container.items[container.position(&segment)?].value;
+    }
+    Some(value.as_bytes())
+}
+
+/// Returns the value of a document without the white space around it, or `None` if it is not JSON.
+pub(crate) fn parse(document: &[u8]) -> Option<&str> {
+    serde_json::from_slice::<&RawValue>(document)
+        .ok()
+        .map(RawValue::get)
+}
+
+/// Returns a name or a text as a JSON string.
+pub(crate) fn quote(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// Returns the object with these members, whose names are quoted already.
+pub(crate) fn object<N: AsRef<str>, V: AsRef<str>>(members: impl IntoIterator<Item = (N, V)>) -> String {
+    let mut text = String::from("{");
+    for (name, value) in members {
+        let comma = if text.len() > 1 { "," } else { "" };
+        text.extend([comma, name.as_ref(), ":", value.as_ref()]);
+    }
+    text + "}"
+}
+
+/// Returns how many objects and lists of a JSON text lie inside each other.
+pub(crate) fn depth(text: &str) -> usize {
+    let (mut depth, mut deepest, mut is_in_string) = (0_usize, 0, false);
+    let mut bytes = text.bytes();
+    while let Some(byte) = bytes.next() {
+        match (byte, is_in_string) {
+            (b'"', _) => is_in_string = !is_in_string,
+            (b'\\', true) => drop(bytes.next()),
+            (b'{' | b'[', false) => depth += 1,
+            (b'}' | b']', false) => depth -= 1,
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+    }
+    deepest
+}
+
+/// A member of an object or an item of a list. Both texts are parts of the document.
+pub(crate) struct Item<'a> {
+    /// With its quotes. An item of a list has none.
+    pub name: Option<&'a str>,
+    pub value: &'a str,
+}
+
+impl<'a> Item<'a> {
+    /// Returns the name without quotes and escapes.
+    pub fn decoded_name(&self) -> Option<Cow<'a, str>> {
+        let name = self.name?;
+        if name.contains('\\') {
+            return serde_json::from_str(name).map(Cow::Owned).ok();
+        }
+        Some(Cow::Borrowed(&name[1..name.len() - 1]))
+    }
+}
+
+/// One level of an object or a list.
+pub(crate) struct Container<'a> {
+    pub is_object: bool,
+    pub items: Vec<Item<'a>>,
+}
+
+impl<'a> Container<'a> {
+    /// Returns `None` for a scalar.
+    pub fn of(value: &'a str) -> Option<Container<'a>> {
+        let items = serde_json::Deserializer::from_str(value).deserialize_any(Items);
+        Some(Container {
+            is_object: value.starts_with('{'),
+            items: items.ok()?,
+        })
+    }
+
+    /// Returns the item that a segment names. If a name is repeated, decoders keep the last one.
+    pub fn position(&self, segment: &[u8]) -> Option<usize> {
+        if !self.is_object {
+            return path::index(segment).filter(|&index| index < self.items.len());
+        }
+        let has_name = |item: &Item| item.decoded_name().is_some_and(|name| name.as_bytes() == segment);
+        self.items.iter().rposition(has_name)
+    }
+}
+
+struct Items;
+
+impl<'a> Visitor<'a> for Items {
+    type Value = Vec<Item<'a>>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str("an object or a list")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut members: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some((name, value)) = members.next_entry::<&RawValue, &RawValue>()? {
+            items.push(Item {
+                name: Some(name.get()),
+                value: value.get(),
+            });
+        }
+        Ok(items)
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut values: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(value) = values.next_element::<&RawValue>()? {
+            items.push(Item {
+                name: None,
+                value: value.get(),
+            });
+        }
+        Ok(items)
+    }
+}

@@ -1,0 +1,136 @@
+//! Several prefixes that are read as one.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use crate::json::{self, Container, MAX_DEPTH};
+
+/// Maximum number of layers.
+pub const MAX_LAYERS: usize = 8;
+
+/// Why a list of prefixes cannot be used as layers.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LayersError {
+    /// There are none, or too many.
+    #[error("there are {0} layers; name 1 to {MAX_LAYERS} prefixes")]
+    Count(usize),
+    /// The keys of one layer would also appear in another.
+    #[error(
+        "the layer {inner:?} lies inside the layer {outer:?}; use prefixes side by side, such as \
+         \"/shop/prod/\" and \"/shop/base/\""
+    )]
+    Nested {
+        /// The longer prefix.
+        inner: String,
+        /// The prefix with which it begins.
+        outer: String,
+    },
+}
+
+/// The prefixes that a reader tries in order. Writes go to the first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Layers {
+    prefixes: Vec<Vec<u8>>,
+    merges: bool,
+}
+
+impl Layers {
+    /// With `merge`, a document is a JSON merge patch (RFC 7396) for those of the later layers.
+    pub fn new(prefixes: Vec<Vec<u8>>, merge: bool) -> Result<Layers, LayersError> {
+        if !(1..=MAX_LAYERS).contains(&prefixes.len()) {
+            return Err(LayersError::Count(prefixes.len()));
+        }
+        for (index, inner) in prefixes.iter().enumerate() {
+            let mut others = prefixes.iter().enumerate().filter(|(other, _)| *other != index);
+            if let Some((_, outer)) = others.find(|(_, outer)| inner.starts_with(outer)) {
+                let [inner, outer] =
+                    [inner, outer].map(|prefix| String::from_utf8_lossy(prefix).into_owned());
+                return Err(LayersError::Nested { inner, outer });
+            }
+        }
+        let merges = merge && prefixes.len() > 1;
+        Ok(Layers { prefixes, merges })
+    }
+
+    /// Returns the only layer of a reader with a plain prefix.
+    pub fn single(prefix: Vec<u8>) -> Layers {
+        Layers {
+            prefixes: vec![prefix],
+            merges: false,
+        }
+    }
+
+    /// Returns the layers of the keys that begin with `prefix`.
+    pub fn below(&self, prefix: &[u8]) -> Layers {
+        Layers {
+            prefixes: self
+                .prefixes
+                .iter()
+                .map(|layer| [layer, prefix].concat())
+                .collect(),
+            merges: self.merges,
+        }
+    }
+
+    /// Returns the prefixes. There is at least one.
+    #[inline]
+    pub fn prefixes(&self) -> &[Vec<u8>] {
+        &self.prefixes
+    }
+
+    /// Returns whether the value of a key may depend on more than the first layer that has it.
+    #[inline]
+    pub fn merges(&self) -> bool {
+        self.merges
+    }
+
+    /// Returns the value of a key, given its values in the layers that have it, in the order of the layers.
+    pub fn combine<'a>(&self, values: impl IntoIterator<Item = &'a [u8]>) -> Option<Cow<'a, [u8]>> {
+        let mut values = values.into_iter();
+        let first = values.next()?;
+        // A value that is no object hides all later ones.
+        let mut documents = Vec::new();
+        for value in std::iter::once(first).chain(values.filter(|_| self.merges)) {
+            let object = json::parse(value).filter(|text| text.starts_with('{'));
+            documents.push(object.unwrap_or("null"));
+            if object.is_none() {
+                break;
+            }
+        }
+        if documents.len() == 1 {
+            return Some(Cow::Borrowed(first));
+        }
+        let base = Cow::Borrowed(documents.pop()?);
+        let merged = documents
+            .iter()
+            .rfold(base, |target, patch| merge(&target, patch, 0).into());
+        Some(Cow::Owned(merged.into_owned().into_bytes()))
+    }
+}
+
+fn merge(target: &str, patch: &str, depth: usize) -> String {
+    let members = |text| Container::of(text).filter(|container| container.is_object && depth < MAX_DEPTH);
+    let Some(changes) = members(patch) else {
+        return patch.to_owned();
+    };
+    // For each name: its text, and its last value in the target and in the patch.
+    let mut result: Vec<(&str, [Option<&str>; 2])> = Vec::new();
+    let mut positions = HashMap::new();
+    let old = members(target).map_or(Vec::new(), |container| container.items);
+    for (side, items) in [old, changes.items].into_iter().enumerate() {
+        for item in items {
+            let name = item.name.unwrap_or_default();
+            let identity = item.decoded_name().ok_or(name);
+            let position = *positions.entry(identity).or_insert(result.len());
+            if position == result.len() {
+                result.push((name, [None; 2]));
+            }
+            result[position].1[side] = Some(item.value);
+        }
+    }
+    json::object(result.into_iter().filter_map(|(name, values)| match values {
+        [old, None] => Some((name, Cow::Borrowed(old?))),
+        [_, Some("null")] => None,
+        [old, Some(new)] => Some((name, merge(old.unwrap_or("null"), new, depth + 1).into())),
+    }))
+}

@@ -1,0 +1,16 @@
+//! The rules that decide what a name means, without any I/O. PHP, C, Python and cfgctl share them.
+//!
+//! - [`path`]: `database.host` is `host` in the key `database`, unless a key has that name.
+//! - [`json`] and [`edit`]: reading and changing the JSON text at a path.
+//! - [`Layers`]: several prefixes that are read as one.
+//! - [`tree`]: the keys below a prefix as one nested value.
+//!
+//! Documents are handled as text, so numbers, order, escapes and white space stay as they were written.
+
+pub mod edit;
+pub mod json;
+mod layers;
+pub mod path;
+pub mod tree;
+
+pub use layers::{Layers, LayersError, MAX_LAYERS};

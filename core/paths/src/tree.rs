@@ -1,0 +1,101 @@
+//! The keys below a prefix as one nested value. The rest of each key is split at its slashes.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use crate::json::{self, Container};
+
+/// Maximum number of parts of a key.
+pub const MAX_PARTS: usize = 64;
+
+/// A key has more than [`MAX_PARTS`] parts.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("key {0:?} has more than {MAX_PARTS} parts between slashes; read it without a tree")]
+pub struct TooManyParts(pub String);
+
+/// Returns the parts of a key that are not empty.
+pub fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    key.split(|&byte| byte == b'/').filter(|part| !part.is_empty())
+}
+
+/// A place in the tree.
+///
+/// If it has children, its result is an object: the members or items of its own value, of which the children
+/// replace those of the same name.
+pub struct Tree<'k, V> {
+    /// The value of the key that ends here.
+    pub value: Option<V>,
+    /// In the order in which they were first met.
+    pub children: Vec<(&'k [u8], Tree<'k, V>)>,
+    positions: HashMap<&'k [u8], usize>,
+}
+
+impl<'k, V> Tree<'k, V> {
+    /// Arranges keys without their prefix. A key without parts is skipped.
+    pub fn of(entries: impl IntoIterator<Item = (&'k [u8], V)>) -> Result<Self, TooManyParts> {
+        let mut root = Tree::empty();
+        for (key, value) in entries {
+            if parts(key).nth(MAX_PARTS).is_some() {
+                return Err(TooManyParts(String::from_utf8_lossy(key).into_owned()));
+            }
+            parts(key).fold(&mut root, Tree::child).value = Some(value);
+        }
+        root.value = None;
+        Ok(root)
+    }
+
+    /// Returns the child with this name.
+    pub fn get(&self, name: &[u8]) -> Option<&Tree<'k, V>> {
+        self.positions
+            .get(name)
+            .map(|&position| &self.children[position].1)
+    }
+
+    fn empty() -> Self {
+        Tree {
+            value: None,
+            children: Vec::new(),
+            positions: HashMap::new(),
+        }
+    }
+
+    fn child(&mut self, name: &'k [u8]) -> &mut Self {
+        let position = *self.positions.entry(name).or_insert(self.children.len());
+        if position == self.children.len() {
+            self.children.push((name, Tree::empty()));
+        }
+        &mut self.children[position].1
+    }
+}
+
+/// Returns the tree of keys without their prefix as a JSON object. A value that is not JSON becomes a string, in
+/// which bytes that are not UTF-8 are replaced, as they are in names.
+pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> Result<String, TooManyParts> {
+    Ok(render(&Tree::of(entries)?, None).into_owned())
+}
+
+/// `inherited` is what a shorter key has at this place.
+fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, str> {
+    let own = tree.value.map_or(inherited, json::parse);
+    if let Some(value) = tree.value.filter(|_| tree.children.is_empty()) {
+        return own.map_or_else(
+            || json::quote(&String::from_utf8_lossy(value)).into(),
+            Cow::Borrowed,
+        );
+    }
+    let items = own.and_then(Container::of).map_or(Vec::new(), |own| own.items);
+    let (mut members, mut replaced) = (Vec::new(), HashMap::new());
+    for (index, item) in items.iter().enumerate() {
+        let name = item.decoded_name().unwrap_or_else(|| index.to_string().into());
+        if tree.get(name.as_bytes()).is_some() {
+            replaced.insert(name.into_owned().into_bytes(), item.value);
+        } else {
+            members.push((json::quote(&name), Cow::Borrowed(item.value)));
+        }
+    }
+    for (name, child) in &tree.children {
+        let value = render(child, replaced.get(*name).copied());
+        members.push((json::quote(&String::from_utf8_lossy(name)), value));
+    }
+    json::object(members).into()
+}
