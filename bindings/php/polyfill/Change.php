@@ -20,6 +20,11 @@ final class Change
     public readonly int $revision;
     /** The error if the new value is sealed and cannot be opened, otherwise null. */
     public readonly ?Exception\SealedException $error;
+    /**
+     * The position of the changed key's layer, or 0 without layers. The values are those of that layer, which an
+     * earlier one may hide; read the key to get what applies.
+     */
+    public readonly int $layer;
 
     private function __construct() {}
 }

@@ -20,6 +20,44 @@ namespace {
 namespace Cfgstore {
 
     /**
+     * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
+     * of this process is withdrawn, they throw AccessDeniedException.
+     */
+    final class View implements ReaderInterface
+    {
+        private function __construct() {}
+
+        public function get(string $key, #[\SensitiveParameter] mixed $default = null): mixed {}
+
+        /** @return ($default is null ? int|null : int) */
+        public function getInt(string $key, #[\SensitiveParameter] ?int $default = null): ?int {}
+
+        /** @return ($default is null ? float|null : float) */
+        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = null): ?float {}
+
+        /** @return ($default is null ? bool|null : bool) */
+        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = null): ?bool {}
+
+        /** @return ($default is null ? string|null : string) */
+        public function getString(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
+
+        /** @return ($default is null ? array|null : array) */
+        public function getArray(string $key, #[\SensitiveParameter] ?array $default = null): ?array {}
+
+        public function has(string $key): bool {}
+
+        public function all(string $prefix = ''): array {}
+
+        public function tree(string $prefix = ''): array {}
+
+        public function entry(string $key): Entry {}
+
+        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
+
+        public function revision(): int {}
+    }
+
+    /**
      * A client of the configuration store.
      *
      * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
@@ -1186,43 +1224,5 @@ namespace Cfgstore {
         public readonly ?string $trouble;
 
         private function __construct() {}
-    }
-
-    /**
-     * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
-     * of this process is withdrawn, they throw AccessDeniedException.
-     */
-    final class View implements ReaderInterface
-    {
-        private function __construct() {}
-
-        public function get(string $key, #[\SensitiveParameter] mixed $default = null): mixed {}
-
-        /** @return ($default is null ? int|null : int) */
-        public function getInt(string $key, #[\SensitiveParameter] ?int $default = null): ?int {}
-
-        /** @return ($default is null ? float|null : float) */
-        public function getFloat(string $key, #[\SensitiveParameter] ?float $default = null): ?float {}
-
-        /** @return ($default is null ? bool|null : bool) */
-        public function getBool(string $key, #[\SensitiveParameter] ?bool $default = null): ?bool {}
-
-        /** @return ($default is null ? string|null : string) */
-        public function getString(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
-
-        /** @return ($default is null ? array|null : array) */
-        public function getArray(string $key, #[\SensitiveParameter] ?array $default = null): ?array {}
-
-        public function has(string $key): bool {}
-
-        public function all(string $prefix = ''): array {}
-
-        public function tree(string $prefix = ''): array {}
-
-        public function entry(string $key): Entry {}
-
-        public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
-
-        public function revision(): int {}
     }
 }
