@@ -6,6 +6,7 @@ OUT then has the Debian packages, the archive, the wheel and SHA256SUMS, and the
 
   other-php/  the extension for PHP versions that this machine's Debian lacks, so that `apt install ./*.deb` works
   rpm/        the RPMs
+  composer/   the Composer package, as an artifact repository
   debug/      the debug symbols, to be unpacked in /usr/lib/debug
 """
 
@@ -37,7 +38,9 @@ serves the clients of etcd and ZooKeeper."""
 # The libraries that the files may need, and their Debian packages. Those of glibc get a measured version instead.
 GLIBC = re.compile(r"(lib(c|m|dl|rt|pthread|util)|ld-linux-[\w-]+)\.so\.\d")
 LIBRARIES = {"libgcc_s.so.1": "libgcc-s1 | libgcc1"}
-TOOLS = {"deb": {"dpkg-deb": "dpkg"}, "rpm": {"rpmbuild": "rpm"}, "tar": {}, "debug": {"xz": "xz-utils"}}
+TOOLS = {
+    "deb": {"dpkg-deb": "dpkg"}, "rpm": {"rpmbuild": "rpm"}, "tar": {}, "composer": {}, "debug": {"xz": "xz-utils"},
+}
 
 
 @dataclass
@@ -401,6 +404,7 @@ def checksums(algorithm: str, tree: Path, files: Iterable[Path]) -> str:
 
 def results_in(out: Path) -> list[Path]:
     patterns = ["*cfgstore*.deb", "other-php/*.deb", "rpm/*.rpm", "cfgstore-*.tar.gz", "cfgstore-*.whl", "debug/*.xz"]
+    patterns.append("composer/cfgstore-*.tar.gz")
     return sorted(file for pattern in patterns for file in out.glob(pattern))
 
 
@@ -448,6 +452,8 @@ def main() -> None:
         name = f"cfgstore-{version}-linux-{MACHINE}"
         if "tar" in kinds:
             write_archive(release, phps, name)
+        if "composer" in kinds:
+            run(ROOT / "scripts/composer-package.py", out / "composer")
         if "debug" in kinds:
             compressor = "xz -0" if release.is_fast else "xz -3"
             tar(release, out / f"debug/{name}-debug.tar.xz", compressor, work / "debug", ".")

@@ -1,22 +1,29 @@
 <?php
 
-// Runs the commands of the conformance table with the PHP extension. README.md describes the protocol.
+// Runs the commands of the conformance table with the PHP extension, or with the package's fake if the argument is
+// "fake". README.md describes the protocol.
+
+$isFake = ($argv[1] ?? '') === 'fake';
+if ($isFake) {
+    require __DIR__ . '/../../bindings/php/autoload.php';
+}
 
 $state = (object) ['client' => null, 'changes' => null, 'locks' => [], 'recipes' => [], 'views' => []];
 $json = fn ($text) => json_decode($text, flags: JSON_THROW_ON_ERROR);
 $keep = fn ($name, $lock) => $lock !== null && $state->locks[$name] = $lock;
 
 $operations = [
-    'open' => function ($address, $prefix, $timeout, $maxStaleness) use ($state) {
+    'open' => function ($address, $prefix, $timeout, $maxStaleness) use ($state, $isFake) {
         ini_set('cfgstore.timeout', $timeout);
         ini_set('cfgstore.stale_after', $maxStaleness);
         ini_set('cfgstore.on_stale', 'throw');
-        $state->client = new Cfgstore\Client($prefix, $address);
-        [$state->prefix, $state->address] = [$prefix, $address];
+        $state->class = $isFake ? Cfgstore\Fake\FakeClient::class : Cfgstore\Client::class;
+        $state->store = $isFake ? ['store' => new Cfgstore\Fake\Store($address)] : ['endpoints' => $address];
+        $state->client = new $state->class(...$state->store, prefix: $state->prefix = $prefix);
     },
     'layers' => function ($merge, ...$names) use ($state) {
         $layers = array_map(fn ($name) => $state->prefix . $name, $names);
-        $state->client = new Cfgstore\Client(endpoints: $state->address, layers: $layers, merge: $merge === 'true');
+        $state->client = new $state->class(...$state->store, layers: $layers, merge: $merge === 'true');
     },
     'get_path' => fn ($name) => $state->client->get($name),
     'get_int' => fn ($name, ...$default) => $state->client->getInt($name, ...array_map($json, $default)),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the table of cases through PHP, C and Python. See README.md."""
+"""Runs the table of cases through PHP, C, Python and PHP's fake. See README.md."""
 
 import argparse
 import contextlib
@@ -32,6 +32,13 @@ class Language:
     name: str
     command: list[str]
     missing_setups: tuple[str, ...] = ()
+    is_fake: bool = False
+
+    def runs(self, case: table.Case, setup: str) -> bool:
+        if self.name in case.without or setup in self.missing_setups:
+            return False
+        # The fake uses no server, so one setup is as good as another.
+        return not self.is_fake or (setup == case.setups[0] and not case.has_far_host() and not case.strikes_agent())
 
 
 def languages(scratch: str) -> list[Language]:
@@ -45,6 +52,7 @@ def languages(scratch: str) -> list[Language]:
         Language("php", [*php, f"{HERE}/interpreter.php"], missing_setups=("direct",)),
         Language("c", [program]),
         Language("python", [sys.executable, "-B", "-S", f"{HERE}/interpreter.py"]),
+        Language("fake", ["php", "-n", "-d", "display_errors=stderr", f"{HERE}/interpreter.php", "fake"], is_fake=True),
     ]
 
 
@@ -93,7 +101,8 @@ class Lane:
     def process(self, name: str, world: World) -> Process:
         if name not in self.processes:
             process = self.processes[name] = Process(self.language, world)
-            process.send(["open", world.far if name.startswith("far") else world.near, *self.settings])
+            address = world.far if name.startswith("far") else world.near
+            process.send(["open", str(world.directory / "fake") if self.language.is_fake else address, *self.settings])
             if not (result := process.result()).startswith("ok"):
                 raise AssertionError(f"open: {result}")
         return self.processes[name]
@@ -127,8 +136,7 @@ class Lane:
 
 def run(case: table.Case, setup: str, chosen: list[Language]) -> list[bool]:
     """Runs all lanes side by side. Each fault waits until every lane has reached it."""
-    able = [one for one in chosen if setup not in one.missing_setups and one.name not in case.without]
-    combinations = itertools.product(able, case.variants)
+    combinations = itertools.product([one for one in chosen if one.runs(case, setup)], case.variants)
     lanes = [Lane(case, language, variant, f"/{index}/") for index, (language, variant) in enumerate(combinations)]
     if not lanes:
         return []
@@ -136,7 +144,7 @@ def run(case: table.Case, setup: str, chosen: list[Language]) -> list[bool]:
         with contextlib.ExitStack() as cleanup, ThreadPoolExecutor(len(lanes)) as pool:
             turn = cleanup.enter_context(contextlib.ExitStack())
             turn.enter_context(STARTING)
-            world = World(setup, any(line.text.startswith("far") for line in case.lines), cleanup)
+            world = World(setup, case.has_far_host(), cleanup)
             for are_faults, group in itertools.groupby(case.lines, table.Line.is_fault):
                 lines = list(group)
                 if are_faults:

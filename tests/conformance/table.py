@@ -27,6 +27,12 @@ class Case:
     variants: list[dict[str, str]] = field(default_factory=lambda: [{}])
     lines: list[Line] = field(default_factory=list)
 
+    def has_far_host(self) -> bool:
+        return any(line.text.startswith("far") for line in self.lines)
+
+    def strikes_agent(self) -> bool:
+        return any(line.is_fault() and not line.text.startswith("* idle") for line in self.lines)
+
 
 @dataclass(frozen=True)
 class Step:

@@ -1,5 +1,6 @@
 <?php
 // Writes a JSON log line that names the request's trace and the revision of the configuration that it uses.
+// With Monolog, the Composer package's Cfgstore\Monolog\RevisionProcessor adds the revision.
 
 use OpenTelemetry\API\Trace\Span;
 

@@ -151,7 +151,8 @@ final class FakeClient implements ClientInterface
 
     public function subscribe(string $prefix = '', ?int $fromRevision = null): FakeSubscription
     {
-        return new FakeSubscription($this->store, $this->layers, $prefix, $fromRevision ?? $this->store->lastRead() + 1);
+        $fromRevision ??= $this->store->lastRead() + 1;
+        return new FakeSubscription($this->store, $this->layers, $prefix, $fromRevision);
     }
 
     public function refresh(): int
@@ -260,7 +261,8 @@ final class FakeClient implements ClientInterface
             }
             $key = $path->key ?? $name;
             if ($path !== null && $path->parts !== []) {
-                Check::that(!in_array('', $path->parts, true), "the path \"$name\" has an empty part");
+                $areNames = count(preg_grep('/./su', $path->parts) ?: []) === count($path->parts);
+                Check::that($areNames, "a part of the path \"$name\" is empty or not UTF-8");
                 try {
                     $text = new JsonText($state->records[$this->prefix . $key]->bytes);
                 } catch (\JsonException) {

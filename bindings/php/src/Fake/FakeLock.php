@@ -78,7 +78,8 @@ final class FakeLock implements LockInterface
         });
         try {
             if (!$mayWait || !$this->await($wait, static fn (Line $line, int $id): bool => $line->admitUpgrade($id))) {
-                throw Make::retryable(new LockBusyException("lock \"$this->line\" is held by another reader"));
+                $cause = $mayWait ? 'is held by another reader' : 'is being upgraded by another; release the lock';
+                throw Make::retryable(new LockBusyException("lock \"$this->line\" $cause"));
             }
         } catch (\Throwable $error) {
             $this->downgrade();

@@ -61,14 +61,18 @@ final class FakeSubscription
     {
         $changes = [];
         foreach ($state->log[$revision] ?? [] as $full => [$old, $new]) {
-            foreach ($this->layers->keys([$full => true], $this->prefix) as $key) {
+            foreach ($this->layers->prefixes as $position => $layer) {
+                if (!str_starts_with((string) $full, $layer . $this->prefix)) {
+                    continue;
+                }
                 $changes[] = Make::data(Change::class, [
                     'type' => $new === null ? ChangeType::Delete : ChangeType::Put,
-                    'key' => $key,
+                    'key' => substr((string) $full, strlen($layer)),
                     'value' => Json::decode($new->bytes ?? 'null'),
                     'previous' => Json::decode($old->bytes ?? 'null'),
                     'revision' => $revision,
                     'error' => null,
+                    'layer' => $position,
                 ]);
             }
         }

@@ -54,7 +54,7 @@ final class Check
             foreach (array_diff_key($layers, [$index => true]) as $other) {
                 self::that(
                     !str_starts_with($layer, $other),
-                    "layer \"$layer\" begins with layer \"$other\"; use prefixes that lie side by side",
+                    "layer \"$layer\" lies inside layer \"$other\"; use prefixes that lie side by side",
                 );
             }
         }

@@ -24,6 +24,8 @@ final class JsonText
     /** @param non-empty-list<string> $path */
     public function with(array $path, string $json): string
     {
+        $isShallow = json_decode($json, true, Json::MAX_DEPTH + 1 - count($path)) !== null || $json === 'null';
+        Check::that($isShallow, 'the result would be nested more than 512 levels deep');
         $at = $this->skipSpace(0);
         while ($path !== []) {
             $name = array_shift($path);
@@ -56,11 +58,9 @@ final class JsonText
             }
             $at = $items[$index]['value'];
         }
-        $edited = match (true) {
-            isset($items[$index + 1]) => $this->replace($items[$index]['start'], $items[$index + 1]['start'], ''),
-            $index > 0 => $this->replace($items[$index - 1]['end'], $items[$index]['end'], ''),
-            default => $this->replace($items[$index]['start'], $items[$index]['end'], ''),
-        };
+        $edited = $index > 0
+            ? $this->replace($items[$index - 1]['end'], $items[$index]['end'], '')
+            : $this->replace($items[0]['start'], $items[1]['start'] ?? $items[0]['end'], '');
         // An earlier member of the same name would take the removed one's place.
         return $this->text[$container] === '{' ? (new self($edited))->without($path) ?? $edited : $edited;
     }
@@ -71,7 +71,7 @@ final class JsonText
         $at = $this->skipSpace($at);
         $bracket = $this->text[$at];
         if ($bracket !== '{' && $bracket !== '[') {
-            return substr($this->text, $at, $this->endOf($at) - $at);
+            return $this->slice($at, $this->endOf($at));
         }
         $parts = [];
         foreach ($this->items($at) as ['name' => $name, 'start' => $start, 'value' => $value]) {
@@ -89,13 +89,20 @@ final class JsonText
     {
         $bracket = $this->text[$at];
         Check::that($bracket === '{' || $bracket === '[', 'the path leads through a scalar; set that value instead');
-        $member = Json::encode($name) . ":$json";
         if ($bracket === '[' && $name !== (string) count($items)) {
-            Check::that($items === [], 'the path leads beyond a list; the next free index is ' . count($items));
-            return $this->replace($at, $this->endOf($at), '{' . $member . '}');
+            // PHP writes an empty array as a list, so it must be able to become an object.
+            $isName = $items === [] && preg_match('/^[1-9]\d*$/D', $name) === 0;
+            Check::that($isName, 'the path leads beyond a list; the next free index is ' . count($items));
+            return $this->replace($at, $this->endOf($at), '{' . Json::encode($name) . ":$json}");
         }
-        $end = $items === [] ? $at + 1 : end($items)['end'];
-        return $this->replace($end, $end, ($items === [] ? '' : ',') . ($bracket === '[' ? $json : $member));
+        if ($items === []) {
+            return $this->replace($at + 1, $at + 1, $bracket === '[' ? $json : Json::encode($name) . ":$json");
+        }
+        // The new item gets the layout of the last one.
+        ['start' => $start, 'value' => $value, 'end' => $end] = end($items);
+        $indent = $this->slice(strlen(rtrim($this->slice(0, $start))), $start);
+        $label = $bracket === '[' ? '' : Json::encode($name) . $this->slice($this->endOf($start), $value);
+        return $this->replace($end, $end, ",$indent$label$json");
     }
 
     /**
@@ -115,7 +122,7 @@ final class JsonText
             $name = (string) count($items);
             if ($isObject) {
                 $nameEnd = $this->endOf($start);
-                $name = Json::parse(substr($this->text, $start, $nameEnd - $start));
+                $name = Json::parse($this->slice($start, $nameEnd));
                 $value = $this->skipSpace($this->skipSpace($nameEnd) + 1);
             }
             $end = $this->endOf($value);
@@ -156,6 +163,11 @@ final class JsonText
     private function skipSpace(int $at): int
     {
         return $at + strspn($this->text, self::SPACE, $at);
+    }
+
+    private function slice(int $from, int $to): string
+    {
+        return substr($this->text, $from, $to - $from);
     }
 
     private function replace(int $from, int $to, string $json): string

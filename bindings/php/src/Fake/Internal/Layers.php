@@ -19,7 +19,7 @@ final class Layers
     /**
      * Returns the documents that make up the value of a key, with the first layer first.
      *
-     * @param array<?Record> $records
+     * @param array<Record> $records
      *
      * @return list<string>
      */
@@ -34,7 +34,7 @@ final class Layers
         return $this->merge ? $documents : array_slice($documents, 0, 1);
     }
 
-    /** @param array<?Record> $records */
+    /** @param array<Record> $records */
     public function value(array $records, string $key): mixed
     {
         $documents = $this->documents($records, $key);
@@ -44,14 +44,14 @@ final class Layers
     /**
      * Returns the keys that begin with $prefix in any layer, without the layer.
      *
-     * @param array<mixed> $byKey
+     * @param array<Record> $records
      *
      * @return list<string>
      */
-    public function keys(array $byKey, string $prefix): array
+    public function keys(array $records, string $prefix): array
     {
         $keys = [];
-        foreach (array_keys($byKey) as $key) {
+        foreach (array_keys($records) as $key) {
             foreach ($this->prefixes as $layer) {
                 if (str_starts_with((string) $key, $layer . $prefix)) {
                     $keys[] = substr((string) $key, strlen($layer));

@@ -1,0 +1,114 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Package;
+
+use Cfgstore\Exception\InvalidArgumentException;
+use Cfgstore\Fake\FakeClient;
+use Cfgstore\Tests\Support\Scratch;
+use Cfgstore\Tests\Support\Store;
+use PHPUnit\Framework\TestCase;
+
+final class DirectoryTest extends TestCase
+{
+    private const FILES = [
+        'database.json' => "{\n  \"host\": \"d b\",\n  \"ratio\": 1.10,\n  \"options\": {}\n}\n",
+        'payment/limits.v2.json' => '[1, "é"]',
+        '404.json' => 'null',
+        'mail.php' => <<<'PHP'
+            <?php
+            declare(strict_types=1);
+            // A comment, with 'quotes'.
+            return [
+                'from' => 'it\'s \\ \n', # another
+                "escapes" => "\t\x41\101\u{e9}\u{1F600}\e\$a \q $ \"",
+                'lines' => 'one
+            two',
+                'numbers' => array(0, -1, +2, 1_000, 0x1F, 0b11, 017, 0o17, 1.0, .5, 1e3, -2.5E-1),
+                /* block */ 'constants' => [TRUE, false, null],
+                'sparse' => [5 => 'a', 'b'],
+                'object' => (object) [],
+            ];
+            ?>
+
+            PHP,
+        'README.md' => 'skipped',
+        '.hidden/a.json' => 'ignored',
+    ];
+
+    public function testItLoadsWhatCfgctlApplies(): void
+    {
+        $directory = self::directory(self::FILES);
+        symlink('database.json', "$directory/link.json");
+        $store = new Store();
+        $store->cfgctl('apply', '-f', $directory, '--prefix', '/shop/');
+        $real = $store->client('/shop/');
+
+        $fake = FakeClient::fromDirectory($directory, '/shop/');
+
+        $this->assertSame([404, 'database', 'link', 'mail', 'payment/limits.v2'], array_keys($fake->all()));
+        $this->assertSame($real->all(), $fake->all());
+        $this->assertSame($real->getBytes('database'), $fake->getBytes('database'));
+        $store->stop();
+    }
+
+    public function testFilesFromWindowsGiveTheSameValues(): void
+    {
+        $windows = array_map(fn (string $text) => "\u{feff}" . str_replace("\n", "\r\n", $text), self::FILES);
+
+        $this->assertSame(
+            FakeClient::fromDirectory(self::directory(self::FILES))->all(),
+            FakeClient::fromDirectory(self::directory($windows))->all(),
+        );
+    }
+
+    /** @dataProvider invalidDirectories */
+    public function testAnInvalidFileIsNamed(array $files, string $message): void
+    {
+        $this->expectException(InvalidArgumentException::class);
+        $this->expectExceptionMessage($message);
+        FakeClient::fromDirectory(self::directory($files));
+    }
+
+    public static function invalidDirectories(): array
+    {
+        return [
+            [['a.yaml' => 'a: 1'], 'a.yaml: the fake reads only JSON and PHP files'],
+            [['.env' => 'A=1'], '.env: the fake reads only JSON and PHP files'],
+            [['a.json' => '1', 'a.php' => '<?php return 1;'], 'a.php: another file also maps to the key "a"'],
+            [['a.json' => '{"a": 1,}'], 'a.json: invalid JSON'],
+            [['a.json' => ''], 'a.json: invalid JSON'],
+            [['a.json' => "{\"a\": 1,\n\"a\": 2}"], 'line 2: the name "a" is repeated'],
+            [['a.json' => "\xff\xfe1\0"], 'a.json: the file is not UTF-8'],
+            [['a.json' => str_repeat(' ', 16 << 20) . '1'], 'a.json: this is not a file of at most 16 MiB'],
+            [['a.php' => "<?php\nreturn [getenv('A')];"], 'a.php: invalid PHP: line 2: expected a literal'],
+            [['a.php' => '<?php return ["$a"];'], 'a variable would have to be executed'],
+            [['a.php' => '<?php return [1 + 1];'], 'no code is run'],
+            [['a.php' => '<?php return [09];'], 'no code is run'],
+            [['a.php' => '<?php return 1; exit;'], 'expected the end of the file'],
+            [['a.php' => '<?php return ["a" => 1, "a" => 2];'], 'the name "a" is repeated'],
+            [['a.php' => '<?php return ' . str_repeat('[', 513)], 'nested deeper than 512'],
+        ];
+    }
+
+    public function testALinkMustStayInsideAndTheDirectoryMustExist(): void
+    {
+        $directory = self::directory(['outside.json' => '1', 'config/a.json' => '1']);
+        symlink('../outside.json', "$directory/config/link.json");
+
+        foreach (["$directory/config", "$directory/missing"] as $path) {
+            $this->assertSame('InvalidArgumentException', Outcome::of(fn () => FakeClient::fromDirectory($path)));
+        }
+    }
+
+    private static function directory(array $files): string
+    {
+        $directory = Scratch::folder();
+        foreach ($files as $name => $text) {
+            is_dir(dirname("$directory/$name")) || mkdir(dirname("$directory/$name"));
+            file_put_contents("$directory/$name", $text);
+        }
+        return $directory;
+    }
+}

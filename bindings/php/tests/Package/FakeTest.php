@@ -1,0 +1,75 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Package;
+
+use Cfgstore\Connection;
+use Cfgstore\Fake\FakeClient;
+use Cfgstore\Fake\Store;
+use Cfgstore\Tests\Support\Php;
+use Cfgstore\Tests\Support\Scratch;
+use PHPUnit\Framework\TestCase;
+
+/** What only the fake has. ParityTest and the conformance table cover the rest. */
+final class FakeTest extends TestCase
+{
+    public function testTheClockExpiresKeysButNotThoseOfAView(): void
+    {
+        $fake = new FakeClient();
+        $fake->put('short', ['a' => 1], ttl: 1000);
+        $fake->put('long', 1, ttl: 1000);
+        $fake->advance(600);
+        $fake->set('short.a', 2);
+        $fake->expire('long', 1000);
+        $view = $fake->view();
+        $changes = $fake->subscribe();
+
+        $fake->advance(600);
+
+        $this->assertSame(['long' => 1], $fake->all());
+        $this->assertLessThanOrEqual(400, $fake->ttl('long'));
+        $this->assertSame(2, $view->get('short.a'));
+        $this->assertSame(['a' => 2], $changes->next()->previous);
+        $this->assertSame('InvalidArgumentException', Outcome::of(fn () => $fake->advance(-1)));
+    }
+
+    public function testAWatchGoesBackAThousandRevisions(): void
+    {
+        $fake = new FakeClient();
+        $first = $fake->put('k', 0);
+        array_map(fn (int $value) => $fake->put('k', $value), range(1, 1000));
+
+        $this->assertSame('CompactedException', Outcome::of($fake->subscribe(fromRevision: $first)->next(...)));
+        $this->assertSame(1, $fake->subscribe(fromRevision: $first + 1)->next()->value);
+    }
+
+    public function testProcessesShareAFileAndLoseNoWrite(): void
+    {
+        $options = ['fake' => [], 'fake_file' => Scratch::folder() . '/state'];
+        $code = '$state = Cfgstore\Connection::state(' . var_export($options, true) . ');
+            for ($round = 0; $round < 30; $round++) {
+                $lock = $state->lock("counter", wait: 120.0);
+                $state->put("count", $state->get("count", 0) + 1);
+                $lock->release();
+            }';
+
+        foreach (array_map(fn () => Php::code($code, Php::withoutExtension()), range(1, 3)) as $process) {
+            $this->assertSame('', $process->succeed());
+        }
+
+        $this->assertSame(90, Connection::state($options)->get('count'));
+        $this->assertSame([], glob("{$options['fake_file']}.caller*"));
+    }
+
+    public function testAnotherFileIsNeverOverwritten(): void
+    {
+        $file = Scratch::folder() . '/notes';
+        file_put_contents($file, 'mine');
+        $put = fn (string $path) => Outcome::of(fn () => (new FakeClient(store: new Store($path)))->put('k', 1));
+
+        $this->assertSame('CorruptException', $put($file));
+        $this->assertStringEqualsFile($file, 'mine');
+        $this->assertSame('UnavailableException', $put("$file.missing/state"));
+    }
+}

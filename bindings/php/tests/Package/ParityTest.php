@@ -1,0 +1,196 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Package;
+
+use Cfgstore\Client;
+use Cfgstore\ClientInterface;
+use Cfgstore\Fake\FakeClient;
+use Cfgstore\Fake\Store as FakeStore;
+use Cfgstore\Tests\Support\Store;
+use PHPUnit\Framework\TestCase;
+
+/** Makes the same calls on the fake and on the extension, for the details that the conformance table leaves out. */
+final class ParityTest extends TestCase
+{
+    private const DOCUMENTS = [
+        '{"a":1,"b":{"c":[1,2.50,{"d":null}]},"e.f":"x\\\\\\"}","7":true,"":{"":0}}',
+        "{\n  \"a\" : [ ] ,\n  \"b\" : { } ,\n  \"z\" : [ 1 , 2 ]\n}\n",
+        '{"\u0061":{"x":1},"b":[[]]}',
+        '{ "a": 1 }',
+        '{"a":1, "b":2,"a":3}',
+        '[1, {"a": 2}]',
+        '[]',
+        '5',
+        'null',
+        'not JSON',
+    ];
+    private const PATHS = [
+        'k', 'k.a', 'k.a.x', 'k.a.0', 'k.a.1', 'k.a.01', "k.\xff",
+        'k.b', 'k.b.c', 'k.b.c.0', 'k.b.c.1', 'k.b.c.2.d', 'k.b.c.2.d.e', 'k.b.c.3',
+        'k.b.c.4', 'k.b.c.01', 'k.b.c.x', 'k.b.0.n', 'k.e\.f', 'k.e.f', 'k.7', 'k.0', 'k.1.a', 'k.z.0', 'k.z.1',
+        'k.z.2', 'k.new.0.é', 'k.', 'k..', 'k\.a', 'k.\\\\', '.k', 'none', 'none.a', '',
+    ];
+
+    private static Store $store;
+
+    public static function setUpBeforeClass(): void
+    {
+        self::$store = new Store();
+    }
+
+    public static function tearDownAfterClass(): void
+    {
+        self::$store->stop();
+    }
+
+    public function testReadsOfPaths(): void
+    {
+        $this->compare(function (ClientInterface $client) {
+            foreach (self::DOCUMENTS as $document) {
+                $client->putBytes('k', $document);
+                foreach (self::PATHS as $path) {
+                    yield "isset $path in $document" => fn () => isset($client[$path]);
+                    foreach (['get', 'has', 'getInt', 'getFloat', 'getBool', 'getString', 'getArray'] as $read) {
+                        yield "$read $path in $document" => fn () => $client->$read($path);
+                    }
+                    foreach ([null, 1] as $default) {
+                        yield "default $default $path in $document" => fn () => $client->getInt($path, $default);
+                    }
+                }
+            }
+        });
+    }
+
+    public function testWritesOfPaths(): void
+    {
+        $this->compare(function (ClientInterface $client) {
+            foreach (self::DOCUMENTS as $document) {
+                foreach (self::PATHS as $path) {
+                    foreach (['set' => [$path, ['v' => 1.0]], 'remove' => [$path]] as $write => $arguments) {
+                        if ($client->getBytes('k', null) !== $document) {
+                            $client->putBytes('k', $document);
+                        }
+                        yield "$write $path in $document" =>
+                            fn () => [$client->$write(...$arguments) > 0, $client->getBytes('k', null)];
+                    }
+                }
+            }
+        });
+    }
+
+    public function testListsAndEntries(): void
+    {
+        $this->compare(function (ClientInterface $client) {
+            foreach (['m', 'm/a', 'm/a/b', 'm//c/', 'm/d', 'm/d/e', 'm/', 'm-x', '10', '9'] as $index => $key) {
+                $client[$key] = $index % 2 === 0 ? ['n' => $index] : $index;
+            }
+            foreach (['', 'm', 'm/', 'm/a', 'none'] as $prefix) {
+                yield "all $prefix" => fn () => $client->all($prefix);
+                yield "tree $prefix" => fn () => $client->tree($prefix);
+                yield "below $prefix" => fn () => $client->withPrefix($prefix)->tree();
+            }
+            $client->put('m', 2);
+            $entry = $client->entry('m');
+            yield 'entry' => fn () => [$entry->key, $entry->version, $entry->revision - $entry->createRevision];
+            $client->put(str_repeat('p/', 65), 1);
+            yield 'deep tree' => fn () => $client->tree();
+        });
+    }
+
+    public function testInvalidWrites(): void
+    {
+        $this->compare(function (ClientInterface $client) {
+            foreach ([NAN, "\xff", fn () => 1, STDIN] as $index => $value) {
+                yield "value $index" => fn () => $client->put('k', ['in' => $value]);
+            }
+            foreach ([0.0, -1.0, NAN, INF, 4e8] as $ttl) {
+                yield "ttl $ttl" => fn () => $client->put('k', 1, ttl: $ttl);
+            }
+            foreach (["two\nlines", "\xff", str_repeat('c', 1025)] as $index => $comment) {
+                yield "comment $index" => fn () => $client->put('k', 1, comment: $comment);
+            }
+            yield 'twice' => fn () => $client->transaction()->put('k', 1)->put('k', 2)->commit();
+            yield 'expire' => fn () => $client->expire('k', 5);
+            yield 'expire at a revision' => fn () => $client->expire('k', 5, 1);
+            yield 'ttl' => fn () => $client->ttl('k');
+            $large = $client->transaction();
+            array_map(fn (int $key) => $large->put("$key", 1), range(0, 128));
+            yield '129 writes' => $large->commit(...);
+            yield 'nothing was written' => $client->all(...);
+        });
+    }
+
+    /**
+     * @testWith [false]
+     *           [true]
+     */
+    public function testLayers(bool $merge): void
+    {
+        $this->compare(function (ClientInterface $root, \Closure $layered) use ($merge) {
+            $client = $layered(['top/', 'middle/', 'base/'], $merge);
+            $from = $root->sync() + 1;
+            $root->putBytes('base/k', '{"a":{"x":1,"y":2},"b":[1,2],"c":3,"n":null}');
+            $root->putBytes('top/k', '{"a":{"y":null,"z":{"q":null}},"b":{},"d":[]}');
+            $root->putBytes('middle/k', '{"c":null,"e":{"f":1}}');
+            $root->transaction()->put('base/s', ['a' => 1])->put('top/s', 5)->commit();
+            $root->transaction()->put('base/o', ['p' => 1])->put('base/k.d', 'key')->put('top/o.p', 2)->commit();
+            foreach (['k', 'k.a.x', 'k.a.y', 'k.c', 'k.d', 'k.e.f', 's', 's.a', 'o', 'o.p'] as $name) {
+                yield "get $name" => fn () => $client->get($name);
+                yield "bytes $name" => fn () => $client->getBytes($name);
+            }
+            yield 'all' => $client->all(...);
+            yield 'below' => fn () => $client->withPrefix('k')->all();
+            yield 'set in a later layer' => fn () => $client->set('o.q', 1) > 0;
+            $root->delete('top/k');
+            $root->delete('base/s');
+            $root->put('top/end', true);
+            $changes = [];
+            foreach ($client->watch(timeout: 120.0, fromRevision: $from) as $change) {
+                $changes[] = ['revision' => $change->revision - $from] + get_object_vars($change);
+                if ($change->key === 'end') {
+                    break;
+                }
+            }
+            // The order within a revision is not defined.
+            sort($changes);
+            yield 'changes' => fn () => $changes;
+            foreach ([[], ['a/', 'a/b/'], ['a/', 'a/'], range('a', 'i')] as $index => $layers) {
+                yield "layers $index" => fn () => is_object($layered($layers, $merge));
+            }
+        });
+    }
+
+    public function testLocksOfAUnitOfWork(): void
+    {
+        $this->compare(function (ClientInterface $client) {
+            $outside = $client->lock('outside');
+            $client->beginRequest();
+            $inside = $client->lock('inside');
+            $client->endRequest();
+            yield 'held' => fn () => [$outside->isHeld(), $inside->isHeld()];
+            yield 'release again' => $inside->release(...);
+            yield 'write' => fn () => $client->transaction()->ifHeld($inside)->put('k', 1)->commit();
+            yield 'free' => fn () => $client->lock('inside', wait: 120.0)->isHeld();
+            yield 'upgrade of an exclusive lock' => $outside->upgrade(...);
+        });
+    }
+
+    /** @param \Closure(ClientInterface, \Closure): iterable<string, callable> $calls */
+    private function compare(\Closure $calls): void
+    {
+        $prefix = '/' . bin2hex(random_bytes(4)) . '/';
+        $fake = new FakeStore();
+        $outcomes = [];
+        $kinds = [Client::class => ['endpoints' => self::$store->socket()], FakeClient::class => ['store' => $fake]];
+        foreach ($kinds as $class => $where) {
+            $layered = fn (array $layers, bool $merge) =>
+                new $class(...$where, layers: array_map(fn ($layer) => $prefix . $layer, $layers), merge: $merge);
+            foreach ($calls(new $class(...$where, prefix: $prefix), $layered) as $name => $call) {
+                $outcomes[$class][$name] = json_encode(Outcome::of($call), JSON_PRESERVE_ZERO_FRACTION);
+            }
+        }
+        $this->assertSame($outcomes[Client::class], $outcomes[FakeClient::class]);
+    }
+}

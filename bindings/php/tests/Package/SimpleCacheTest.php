@@ -1,0 +1,105 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Package;
+
+use Cfgstore\Cache\SimpleCache;
+use Cfgstore\Client;
+use Cfgstore\Fake\FakeClient;
+use Cfgstore\Tests\Support\Scratch;
+use Cfgstore\Tests\Support\Store;
+use PHPUnit\Framework\TestCase;
+use Psr\SimpleCache\InvalidArgumentException;
+
+final class SimpleCacheTest extends TestCase
+{
+    public static function setUpBeforeClass(): void
+    {
+        require_once '/usr/share/php/Psr/SimpleCache/autoload.php';
+    }
+
+    public function testValuesComeBackFromAStoreAndClearLeavesOtherKeys(): void
+    {
+        $store = new Store();
+        $client = $store->client('/app/');
+        $client->put('setting', 1);
+        $cache = new SimpleCache($client);
+        $values = ['null' => null, 'false' => false, 'a.b' => "\xff\0", '7' => 1.0, 'array' => ['b' => [1]]];
+
+        $this->assertTrue($cache->setMultiple($values, new \DateInterval('PT1H')));
+        $this->assertTrue($cache->set('object', new \ArrayObject([1]), PHP_INT_MAX));
+
+        $keys = ['null', 'false', 'a.b', '7', 'array', 'array.b'];
+        $this->assertSame($values + ['array.b' => 'none'], $cache->getMultiple(new \ArrayIterator($keys), 'none'));
+        $this->assertTrue($cache->has('null'));
+        $this->assertEquals(new \ArrayObject([1]), $cache->get('object'));
+        $this->assertLessThanOrEqual(3600, $client->ttl('cache/null') ?? INF);
+        $this->assertFalse($cache->set('large', str_repeat('x', 2 << 20)));
+        $this->assertFalse($cache->set('closure', fn () => 1));
+        $this->assertTrue($cache->deleteMultiple(['7', '7', 'absent']));
+        $this->assertFalse($cache->has('7'));
+        $this->assertTrue($cache->setMultiple(range(0, 130)));
+        $this->assertTrue($cache->clear());
+        $this->assertSame(['setting' => 1], $client->all());
+        $store->stop();
+    }
+
+    public function testAnItemEndsOnTimeAlthoughItsKeyRemains(): void
+    {
+        $now = 1000.0;
+        $fake = new FakeClient();
+        $cache = new SimpleCache($fake, clock: function () use (&$now) {
+            return $now;
+        });
+        $cache->set('k', 1, 600);
+
+        $now += 599.9;
+        $this->assertTrue($cache->has('k'));
+        $now += 0.2;
+        $this->assertSame([false, true], [$cache->has('k'), $fake->has('cache/k')]);
+        $this->assertTrue($cache->set('k', 1, 0));
+        $this->assertSame([], $fake->all());
+    }
+
+    public function testForeignBytesAndForbiddenClassesAreMisses(): void
+    {
+        $fake = new FakeClient(['cache/json' => ['a' => 1]]);
+        $fake->putBytes('cache/cut', 'never a:1:{');
+        $cache = new SimpleCache($fake, allowedClasses: false);
+        $cache->set('object', new \ArrayObject());
+
+        $this->assertSame([0, 0, 0], array_values($cache->getMultiple(['json', 'cut', 'object'], 0)));
+    }
+
+    public function testWithoutAStoreItMissesAndReturnsFalse(): void
+    {
+        $cache = new SimpleCache(new Client(endpoints: 'unix://' . Scratch::folder() . '/none.sock', timeout: 0.1));
+
+        $this->assertSame('default', $cache->get('k', 'default'));
+        $this->assertSame([false, false, false], [$cache->set('k', 1), $cache->delete('k'), $cache->clear()]);
+    }
+
+    public function testInvalidArgumentsChangeNothing(): void
+    {
+        $fake = new FakeClient();
+        $cache = new SimpleCache($fake);
+        $calls = [
+            fn () => new SimpleCache($fake, ''),
+            fn () => $cache->set('k', 1, '60'),
+            fn () => $cache->getMultiple('k'),
+            fn () => $cache->setMultiple(['valid' => 1, 'in:valid' => 2]),
+        ];
+        foreach (['', 5, null, str_repeat('k', 1025), ...str_split('{}()/\\@:')] as $key) {
+            array_push($calls, fn () => $cache->get($key), fn () => $cache->set($key, 1), fn () => $cache->delete($key));
+        }
+        foreach ($calls as $index => $call) {
+            try {
+                $call();
+                $this->fail("call $index was accepted");
+            } catch (InvalidArgumentException) {
+                $this->assertSame([], $fake->all());
+            }
+        }
+    }
+}
