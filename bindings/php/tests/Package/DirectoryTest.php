@@ -78,6 +78,7 @@ final class DirectoryTest extends TestCase
             [['.env' => 'A=1'], '.env: the fake reads only JSON and PHP files'],
             [['a.json' => '1', 'a.php' => '<?php return 1;'], 'a.php: another file also maps to the key "a"'],
             [['a.json' => '{"a": 1,}'], 'a.json: invalid JSON'],
+            [['a.JSON' => '1'], 'a.JSON: cfgctl skips it'],
             [['a.json' => ''], 'a.json: invalid JSON'],
             [['a.json' => "{\"a\": 1,\n\"a\": 2}"], 'line 2: the name "a" is repeated'],
             [['a.json' => "\xff\xfe1\0"], 'a.json: the file is not UTF-8'],

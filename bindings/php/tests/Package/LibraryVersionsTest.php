@@ -55,7 +55,8 @@ final class LibraryVersionsTest extends TestCase
                 $fake = new Cfgstore\Fake\FakeClient();
                 $view = $fake->view();
                 $fake->put('k', 1);
-                $missing = new Cfgstore\Client(endpoints: 'unix://' . getenv('CFGSTORE_TEST_DIR') . '/no', timeout: 0.1);
+                $socket = 'unix://' . getenv('CFGSTORE_TEST_DIR') . '/none.sock';
+                $missing = new Cfgstore\Client(endpoints: $socket, timeout: 0.1);
                 foreach ([$fake, fn () => $view, $missing] as $reader) {
                     $logger = new Monolog\Logger('test', [$handler], [new Cfgstore\Monolog\RevisionProcessor($reader)]);
                     $logger->info('v' . Monolog\Logger::API);

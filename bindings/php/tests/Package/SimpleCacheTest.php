@@ -91,7 +91,8 @@ final class SimpleCacheTest extends TestCase
             fn () => $cache->setMultiple(['valid' => 1, 'in:valid' => 2]),
         ];
         foreach (['', 5, null, str_repeat('k', 1025), ...str_split('{}()/\\@:')] as $key) {
-            array_push($calls, fn () => $cache->get($key), fn () => $cache->set($key, 1), fn () => $cache->delete($key));
+            array_push($calls, fn () => $cache->get($key), fn () => $cache->set($key, 1));
+            $calls[] = fn () => $cache->delete($key);
         }
         foreach ($calls as $index => $call) {
             try {

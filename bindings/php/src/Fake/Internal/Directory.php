@@ -56,7 +56,8 @@ final class Directory
                 $path,
                 'the fake reads only JSON and PHP files; convert it, for example with `cfgctl export --format json`',
             );
-            if ($format === 'json' || $format === 'php') {
+            if (in_array(strtolower($format), ['json', 'php'], true)) {
+                self::check($format === strtolower($format), $path, 'cfgctl skips it; use a lower-case extension');
                 $this->add($prefix . $stem, $path, $format);
             }
         }
@@ -75,7 +76,9 @@ final class Directory
         try {
             $this->documents[$key] = $format === 'json' ? (new JsonText($text))->compact() : PhpFile::toJson($text);
         } catch (\JsonException | InvalidArgumentException $error) {
-            self::check(false, $path, 'invalid ' . strtoupper($format) . ": {$error->getMessage()}");
+            $hint = $error->getCode() === JSON_ERROR_SYNTAX ? '; JSON has no comments, final commas or NaN' : '';
+            $name = strtoupper($format);
+            throw new InvalidArgumentException("$path: invalid $name: {$error->getMessage()}$hint");
         }
     }
 

@@ -16,7 +16,8 @@ final class PhpFile
 {
     private const SPACE = '(?:\s++|(?://|\#(?!\[))[^\n]*+|/\*.*?\*/)*+';
     private const DIGITS = '\d+(?:_\d+)*';
-    private const FLOAT = '(?:' . self::DIGITS . '(?:\.(?:' . self::DIGITS . ')?)?|\.' . self::DIGITS . ')(?:e[-+]?\d+)?';
+    private const FLOAT = '(?:' . self::DIGITS . '(?:\.(?:' . self::DIGITS . ')?)?|\.' . self::DIGITS . ')'
+        . '(?:e[-+]?\d+)?';
     private const ESCAPE = '/\\\\(?:u\{([[:xdigit:]]{1,6})\}|x[[:xdigit:]]{1,2}|[0-7]{1,3}|[nrtvfe\\\\$"])'
         . '|(\$[a-zA-Z_{\x80-\xff]|\{\$)/';
 
@@ -34,7 +35,7 @@ final class PhpFile
         }
         $file->expect('<\?php\s', 'a space after <?php');
         $file->take('declare\s*\(\s*strict_types\s*=\s*1\s*\)\s*;');
-        $file->expect('return\b', 'one statement: return […];');
+        $file->expect('return\b', 'one return statement');
         $value = $file->value(0);
         $file->expect(';', '; after the value');
         $file->expect('(?:\?>\s*)?\z', 'the end of the file');
@@ -124,6 +125,7 @@ final class PhpFile
 
     private function fail(string $message): never
     {
-        throw new InvalidArgumentException('line ' . (substr_count($this->text, "\n", 0, $this->at) + 1) . ": $message");
+        $line = substr_count($this->text, "\n", 0, $this->at) + 1;
+        throw new InvalidArgumentException("line $line: $message");
     }
 }

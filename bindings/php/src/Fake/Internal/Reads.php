@@ -10,7 +10,7 @@ use Cfgstore\Exception\TooLargeException;
 use Cfgstore\Exception\TypeException;
 
 /**
- * The methods of ReaderInterface, for FakeClient and FakeView. The number of arguments tells whether there is a default.
+ * The methods of ReaderInterface, for FakeClient and FakeView. The number of arguments tells if there is a default.
  *
  * @internal
  */
