@@ -20,8 +20,9 @@ final class Fpm
     /**
      * @param array $env The workers' environment, such as Store::env().
      * @param array $ini Further settings, by name.
+     * @param list<string> $wrapper A program that runs php-fpm, such as valgrind, with its arguments.
      */
-    public function __construct(array $env = [], array $ini = [], int $workers = 1)
+    public function __construct(array $env = [], array $ini = [], int $workers = 1, array $wrapper = [])
     {
         $folder = Scratch::folder('fpm');
         $this->address = "unix://$folder/socket";
@@ -37,7 +38,7 @@ final class Fpm
         foreach ($ini as $name => $value) {
             array_push($command, '-d', "$name=$value");
         }
-        $this->process = new Process($command, $env);
+        $this->process = new Process([...$wrapper, ...$command], $env);
         Wait::forServer($this->process, $this->address);
     }
 

@@ -1,0 +1,41 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Laravel;
+
+use Illuminate\Foundation\Console\ConfigCacheCommand;
+
+/**
+ * Recognises the parts of Laravel that must not see stored values. Laravel has no event for them, and the command line
+ * does not tell: `optimize` and Artisan::call() run config:cache too.
+ *
+ * @internal
+ */
+final class Caller
+{
+    public static function isCachingConfig(): bool
+    {
+        return self::isInside(ConfigCacheCommand::class);
+    }
+
+    /** Whether a provider is adding its package's defaults, which belong below the store like the files. */
+    public static function isMergingDefaults(): bool
+    {
+        // The frames are this method, at most three of the repository or its facade, and the provider's.
+        $functions = array_column(debug_backtrace(DEBUG_BACKTRACE_IGNORE_ARGS, 5), 'function');
+        return array_intersect($functions, ['mergeConfigFrom', 'replaceConfigRecursivelyFrom']) !== [];
+    }
+
+    public static function isInside(string ...$classes): bool
+    {
+        foreach (array_column(debug_backtrace(DEBUG_BACKTRACE_IGNORE_ARGS), 'class') as $caller) {
+            foreach ($classes as $class) {
+                if (is_a($caller, $class, true)) {
+                    return true;
+                }
+            }
+        }
+        return false;
+    }
+}

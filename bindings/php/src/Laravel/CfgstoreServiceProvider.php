@@ -1,0 +1,92 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Laravel;
+
+use Cfgstore\ClientInterface;
+use Cfgstore\Laravel\Cache\Store;
+use Cfgstore\Laravel\Import\ImportCommand;
+use Cfgstore\Laravel\Maintenance\DownFile;
+use Cfgstore\Laravel\Maintenance\Driver;
+use Illuminate\Cache\CacheManager;
+use Illuminate\Contracts\Cache\Repository as Cache;
+use Illuminate\Contracts\Config\Repository as Config;
+use Illuminate\Contracts\Container\Container;
+use Illuminate\Contracts\Foundation\MaintenanceMode;
+use Illuminate\Support\Facades\Facade;
+use Illuminate\Support\ServiceProvider;
+use Symfony\Component\Console\Input\ArgvInput;
+
+/** Connects Laravel to cfgstore. register() runs in every request, so it loads as little as it can. */
+final class CfgstoreServiceProvider extends ServiceProvider
+{
+    private const DEFAULTS = __DIR__ . '/config/cfgstore.php';
+
+    public function register(): void
+    {
+        $app = $this->app;
+        $config = $app->make('config');
+        $items = $config->all();
+        // The mark is in the cached configuration too, and is cheaper to test than the existence of that file.
+        $cached = isset($items['cfgstore']['complete']);
+        if (!$cached) {
+            $items = $this->addDefaults($config);
+        }
+        $settings = $items['cfgstore'];
+        // Under Octane, runningInConsole() is false although the process serves many requests.
+        $console = \PHP_SAPI === 'cli' || \PHP_SAPI === 'phpdbg';
+
+        $source = new Source($settings, held: !$console);
+        $app->instance(Source::class, $source);
+        $app->bind(ClientInterface::class, static fn (): ClientInterface => $source->client());
+        $app->extend('cache', fn (object $cache): object => $this->addCacheDriver($cache, $source));
+
+        if ($console || \PHP_SAPI === 'frankenphp') {
+            (new Units($source))->listen($app->make('events'));
+        }
+        if ($console) {
+            $this->commands([ImportCommand::class]);
+            $this->publishes([self::DEFAULTS => $app->configPath('cfgstore.php')], 'cfgstore');
+            if (\in_array((new ArgvInput())->getFirstArgument(), $settings['offline_commands'], true)) {
+                return;
+            }
+        }
+        if ($settings['prefix'] || $settings['layers'] || ($settings['fake'] ?? '') !== '') {
+            if (!$cached && Caller::isCachingConfig()) {
+                $source->suspendWhileCaching();
+            }
+            $app->instance('config', new ConfigRepository($items, $source));
+            Facade::clearResolvedInstance('config');
+        }
+        if ($settings['maintenance'] || ($items['app']['maintenance']['driver'] ?? null) === 'cfgstore') {
+            if (interface_exists(MaintenanceMode::class)) {
+                $app->bind(MaintenanceMode::class, static fn (): Driver => new Driver($source));
+            } else {
+                (new DownFile($source, $app))->register();
+            }
+        }
+    }
+
+    /** @return array<string, mixed> The whole configuration. */
+    private function addDefaults(Config $config): array
+    {
+        $config->set('cfgstore', ['complete' => true] + $config->get('cfgstore', []) + require self::DEFAULTS);
+        if (!$config->has('cache.stores.cfgstore')) {
+            $config->set('cache.stores.cfgstore', ['driver' => 'cfgstore']);
+        }
+        return $config->all();
+    }
+
+    private function addCacheDriver(object $cache, Source $source): object
+    {
+        if ($cache instanceof CacheManager) {
+            // Laravel binds the closure to the manager, so it cannot be static.
+            $cache->extend('cfgstore', fn (Container $app, array $config): Cache => $cache->repository(
+                new Store($source, $app->make('config')->get('cache.serializable_classes') ?? true),
+                $config,
+            ));
+        }
+        return $cache;
+    }
+}

@@ -1,0 +1,207 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Laravel;
+
+use Illuminate\Config\Repository;
+use Illuminate\Support\Arr;
+
+/**
+ * Laravel's configuration with the store on top of the files, and set() on top of both.
+ *
+ * A section is everything below one first name, such as `shop`. It is combined at its first read, and every read walks
+ * that one array, so a path and its parents always agree. `$items`, which all() returns, gets no stored value.
+ *
+ * The parameters have no types, because those of the parent have none.
+ */
+final class ConfigRepository extends Repository
+{
+    /** Limits each of the two memos, because names may come from a client. */
+    private const MAX_REMEMBERED = 4096;
+
+    /** @var array<array-key, array<array-key, mixed>> By name: `[name => value]`, or `[]` if there is no value. */
+    private array $sections = [];
+    /** @var array<array-key, mixed> Results by key. Arrays are left out, because they depend on the caller. */
+    private array $results = [];
+    /** @var array<array-key, array<array-key, true>> The keys that were given to set(), by section. */
+    private array $overridden = [];
+
+    /** @param array<string, mixed> $items */
+    public function __construct(#[\SensitiveParameter] array $items, private Source $source)
+    {
+        $this->items = $items;
+        $source->attach($this);
+    }
+
+    /** Octane clones the repository for each request. */
+    public function __clone()
+    {
+        $this->source->attach($this);
+    }
+
+    public function get($key, $default = null): mixed
+    {
+        if (!$this->source->held) {
+            $this->source->follow();
+        }
+        if (\is_string($key)) {
+            return $this->results[$key] ?? $this->find($key, $default);
+        }
+        return match (true) {
+            $key === null => $this->items,
+            \is_array($key) => $this->getMany($key),
+            default => $this->find((string) $key, $default),
+        };
+    }
+
+    public function getMany($keys): array
+    {
+        $values = [];
+        foreach ($keys as $key => $default) {
+            [$key, $default] = is_numeric($key) ? [$default, null] : [$key, $default];
+            $values[$key] = $this->get($key, $default);
+        }
+        return $values;
+    }
+
+    public function has($key): bool
+    {
+        $keys = (array) $key;
+        foreach ($keys as $name) {
+            if ($this->get($name, $this) === $this) {
+                return false;
+            }
+        }
+        return $keys !== [];
+    }
+
+    public function set($key, #[\SensitiveParameter] $value = null): void
+    {
+        parent::set($key, $value);
+        $this->results = [];
+        $overrides = !\is_array($value) || !Caller::isMergingDefaults();
+        foreach (\is_array($key) ? array_keys($key) : [$key] as $path) {
+            $name = explode('.', (string) $path, 2)[0];
+            unset($this->sections[$name]);
+            if ($overrides) {
+                $this->overridden[$name][(string) $path] = true;
+            }
+        }
+    }
+
+    /**
+     * Returns whether set() has replaced exactly this key.
+     *
+     * @internal
+     */
+    public function isOverridden(string $key): bool
+    {
+        return isset($this->overridden[explode('.', $key, 2)[0]][$key]);
+    }
+
+    /** @internal */
+    public function forgetReads(): void
+    {
+        $this->sections = $this->results = [];
+    }
+
+    private function find(string $key, mixed $default): mixed
+    {
+        // mergeConfigFrom() writes back what it reads, and always passes this default.
+        if ($default === [] && Caller::isMergingDefaults()) {
+            return parent::get($key, $default);
+        }
+        $path = \explode('.', $key);
+        $value = $this->sections[$path[0]] ?? $this->combine($path[0]);
+        if ($value === null) {
+            return parent::get($key, $default);
+        }
+        foreach ($path as $name) {
+            if (\is_array($value) ? \array_key_exists($name, $value) : self::offers($value, $name)) {
+                $value = $value[$name];
+            } else {
+                return $default instanceof \Closure ? $default() : $default;
+            }
+        }
+        if (\is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
+            $this->results[$key] = $value;
+        }
+        return $value;
+    }
+
+    private static function offers(mixed $value, string $name): bool
+    {
+        return $value instanceof \ArrayAccess && Arr::exists($value, $name);
+    }
+
+    /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
+    private function combine(string $name): ?array
+    {
+        $stored = $name === '' || $name === 'cfgstore' ? [] : $this->source->read($name);
+        if ($stored === null) {
+            return null;
+        }
+        $section = \array_key_exists($name, $this->items) ? [$name => $this->items[$name]] : [];
+        if ($stored !== []) {
+            $section = self::overlay($section, $name, $stored);
+            foreach ($this->overridden[$name] ?? [] as $key => $true) {
+                // A later set() of a parent may have removed it.
+                if (Arr::has($this->items, (string) $key)) {
+                    Arr::set($section, (string) $key, Arr::get($this->items, (string) $key));
+                }
+            }
+        }
+        if (\count($this->sections) >= self::MAX_REMEMBERED) {
+            $this->sections = [];
+        }
+        return $this->sections[$name] = $section;
+    }
+
+    /**
+     * Applies the keys of a section, each after its parents. Slashes and dots both separate the names of a key.
+     *
+     * @param array<array-key, mixed> $section
+     * @param array<array-key, mixed> $stored  It may include keys of other sections.
+     *
+     * @return array<array-key, mixed>
+     */
+    private static function overlay(array $section, string $name, array $stored): array
+    {
+        $byPath = [];
+        foreach ($stored as $key => $value) {
+            $byPath[\strtr((string) $key, '/', '.')] = $value;
+        }
+        \ksort($byPath, \SORT_STRING);
+        foreach ($byPath as $key => $value) {
+            $path = \explode('.', (string) $key, 64);
+            if ($path[0] === $name) {
+                $section = self::place($section, $path, 0, $value);
+            }
+        }
+        return $section;
+    }
+
+    /** @param list<string> $path */
+    private static function place(mixed $old, array $path, int $depth, mixed $new): mixed
+    {
+        if (!isset($path[$depth])) {
+            return self::merge($old, $new);
+        }
+        $old = \is_array($old) ? $old : [];
+        $old[$path[$depth]] = self::place($old[$path[$depth]] ?? null, $path, $depth + 1, $new);
+        return $old;
+    }
+
+    /** Maps are merged, and everything else is replaced. PHP cannot tell `{}` from `[]`, so the old value decides. */
+    private static function merge(mixed $old, mixed $new): mixed
+    {
+        if (!\is_array($old) || !\is_array($new) || \array_is_list($old) || ($new !== [] && \array_is_list($new))) {
+            return $new;
+        }
+        foreach ($new as $name => $value) {
+            $old[$name] = \is_array($value) ? self::merge($old[$name] ?? null, $value) : $value;
+        }
+        return $old;
+    }
+}

@@ -1,0 +1,97 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Laravel\Import;
+
+use Cfgstore\Exception\EncodingException;
+use Cfgstore\ReaderInterface;
+use Illuminate\Support\Arr;
+
+/**
+ * The stored key of one section, and the changes that an import makes to it. Members that only the store has are kept.
+ *
+ * @internal
+ */
+final class Document
+{
+    private const JSON = JSON_THROW_ON_ERROR | JSON_PRESERVE_ZERO_FRACTION | JSON_UNESCAPED_SLASHES;
+
+    /** The key's revision in the first layer, or 0 if it is not there. */
+    public readonly int $revision;
+    /** @var array<array-key, mixed> The stored keys that begin with the name, through all layers. */
+    private readonly array $stored;
+    /** Maps are objects here, so that `{}` does not become `[]`. */
+    private mixed $content;
+    private bool $exact = true;
+
+    public function __construct(public readonly string $name, ReaderInterface $view, bool $mergesLayers)
+    {
+        $this->stored = $view->all($name);
+        $bytes = $view->getBytes($name, null);
+        $this->revision = $bytes === null ? 0 : $view->entry($name)->revision;
+        // Unless layers are merged, a new key hides that of a later layer, so it starts as a copy.
+        $bytes ??= json_encode($mergesLayers ? null : $this->stored[$name] ?? null, self::JSON);
+        $this->content = json_decode($bytes);
+        $this->exact = serialize($this->content) === serialize(json_decode($bytes, flags: JSON_BIGINT_AS_STRING));
+    }
+
+    /**
+     * Returns the stored value at a path as a list of one item, or an empty list.
+     *
+     * @param list<string> $path
+     */
+    public function find(array $path): array
+    {
+        $value = $this->stored;
+        foreach ($path as $name) {
+            if (!is_array($value) || !array_key_exists($name, $value)) {
+                return [];
+            }
+            $value = $value[$name];
+        }
+        return [$value];
+    }
+
+    /**
+     * Returns whether a longer key, such as `shop/theme`, decides the value at a path or a part of it.
+     *
+     * @param list<string> $path
+     */
+    public function isShadowed(array $path): bool
+    {
+        $dotted = implode('.', $path);
+        foreach ($this->stored as $key => $value) {
+            $other = strtr((string) $key, '/', '.');
+            if ($other === $this->name) {
+                continue;
+            }
+            $rest = str_starts_with($dotted, "$other.") ? substr($dotted, strlen($other) + 1) : null;
+            if ($rest === null ? str_starts_with("$other.", "$dotted.") : !is_array($value) || Arr::has($value, $rest)) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    /** @param list<string> $path */
+    public function set(array $path, #[\SensitiveParameter] mixed $value): void
+    {
+        if (!$this->exact) {
+            throw new EncodingException(
+                "The key $this->name has an integer that PHP would round. Store it as a string, or omit this section.",
+            );
+        }
+        $place = &$this->content;
+        foreach (array_slice($path, 1) as $name) {
+            $place = is_object($place) ? $place : new \stdClass();
+            $place = &$place->{$name};
+        }
+        $place = $value;
+    }
+
+    public function bytes(): string
+    {
+        return json_encode($this->content, self::JSON | JSON_UNESCAPED_UNICODE);
+    }
+}

@@ -1,0 +1,132 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Laravel;
+
+use Cfgstore\ClientInterface;
+use Cfgstore\Connection;
+use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\Exception\SealedException;
+use Cfgstore\ReaderInterface;
+
+/**
+ * An application's clients, and the revision that config() reads. The repository and its clones share it.
+ *
+ * @internal
+ */
+final class Source
+{
+    private ?ClientInterface $client = null;
+    private ?ClientInterface $state = null;
+    private ?ReaderInterface $view = null;
+    /** Why there is no view. A unit of work keeps it, so that it waits for an absent store only once. */
+    private ?ExceptionInterface $failure = null;
+    private bool $suspended = false;
+    /** @var \WeakMap<ConfigRepository, true> */
+    private \WeakMap $repositories;
+
+    /**
+     * @param array<string, mixed> $settings See config/cfgstore.php.
+     * @param bool $held Whether a request or job is running, whose reads stay at one revision.
+     */
+    public function __construct(#[\SensitiveParameter] private array $settings, public bool $held)
+    {
+        $this->repositories = new \WeakMap();
+    }
+
+    public function client(): ClientInterface
+    {
+        return $this->client ??= Connection::open($this->settings);
+    }
+
+    public function state(): ClientInterface
+    {
+        return $this->state ??= Connection::state($this->settings);
+    }
+
+    /** @param array<string, mixed>|string $values Values by key, or a directory. */
+    public function fake(#[\SensitiveParameter] array|string $values): ClientInterface
+    {
+        $this->settings = ['fake' => $values, 'fake_file' => null] + $this->settings;
+        $this->client = $this->state = null;
+        $this->reset();
+        return $this->client();
+    }
+
+    public function attach(ConfigRepository $repository): void
+    {
+        $this->repositories[$repository] = true;
+    }
+
+    /** Hides the store for as long as config:cache runs, so that no provider can copy a value into its file. */
+    public function suspendWhileCaching(): void
+    {
+        $this->suspended = true;
+    }
+
+    /** Starts or ends a unit of work. The next read takes a new view. */
+    public function hold(bool $held): void
+    {
+        $this->held = $held;
+        $this->reset();
+    }
+
+    /** Outside a unit of work: drops what was read if the store has changed. */
+    public function follow(): void
+    {
+        try {
+            if ($this->view === null || $this->client->revision() === $this->view->revision()) {
+                return;
+            }
+        } catch (ExceptionInterface) {
+            // The next read reports it.
+        }
+        $this->reset();
+    }
+
+    /**
+     * Returns the stored keys that begin with $name, or null if this caller gets only the files.
+     *
+     * @return array<array-key, mixed>|null
+     */
+    public function read(string $name): ?array
+    {
+        if ($this->suspended && ($this->suspended = Caller::isCachingConfig())) {
+            return null;
+        }
+        try {
+            $view = $this->view ??= $this->openView();
+            try {
+                return $view->all($name);
+            } catch (SealedException) {
+                // The value may belong to another name, as `mailer` does for `mail`.
+                $below = $view->all("$name/") + $view->all("$name.");
+                return $view->has($name) ? [$name => $view->get($name)] + $below : $below;
+            }
+        } catch (ExceptionInterface $error) {
+            Failure::raise($error);
+            return null;
+        }
+    }
+
+    private function openView(): ReaderInterface
+    {
+        if ($this->failure !== null && ($this->held || Failure::isBeingReported())) {
+            throw $this->failure;
+        }
+        try {
+            return $this->client()->view();
+        } catch (ExceptionInterface $error) {
+            throw $this->failure = Failure::explain($error);
+        }
+    }
+
+    private function reset(): void
+    {
+        $this->view = $this->failure = null;
+        foreach ($this->repositories as $repository => $attached) {
+            $repository->forgetReads();
+        }
+    }
+}

@@ -1,0 +1,28 @@
+<?php
+
+return [
+    // The keys that config() reads: one prefix such as /shop/prod/, or layers such as /shop/prod/,/shop/base/.
+    'prefix' => env('CFGSTORE_PREFIX'),
+    'layers' => env('CFGSTORE_LAYERS'),
+
+    // Whether a layer's document is merged into those of later layers, instead of hiding them.
+    'merge' => env('CFGSTORE_MERGE', false),
+
+    // The default is cfgstore.endpoints in php.ini.
+    'endpoints' => env('CFGSTORE_ENDPOINTS'),
+
+    // The prefix of locks, cached values and maintenance mode. For /shop/prod/, the default is /shop/prod.state/.
+    'state_prefix' => env('CFGSTORE_STATE_PREFIX'),
+
+    // Whether `artisan down` and `artisan up` apply to all hosts.
+    'maintenance' => env('CFGSTORE_MAINTENANCE', false),
+
+    // A directory or an array of values in place of the store, and a file for the locks of that fake.
+    'fake' => env('CFGSTORE_FAKE'),
+    'fake_file' => env('CFGSTORE_FAKE_FILE'),
+
+    // These artisan commands read only the files, so they work without a store and without the extension.
+    'offline_commands' => [
+        'clear-compiled', 'config:cache', 'config:clear', 'key:generate', 'package:discover', 'vendor:publish',
+    ],
+];

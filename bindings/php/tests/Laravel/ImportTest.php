@@ -1,0 +1,93 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Laravel;
+
+final class ImportTest extends ShopTestCase
+{
+    public function testShowsTheDifferenceAndWritesOnlyAfterConsent(): void
+    {
+        $this->store->cfgctl('put', '/shop/prod/shop', '{"theme": {"colour": "red"}, "extra": {}}');
+        $client = $this->store->client('/shop/prod/');
+        $revision = $client->sync();
+        $difference = $this->shop->artisan('cfgstore:import', 'shop', '--dry-run');
+        $this->assertSame([
+            '~ shop.theme.colour = "blue" (was "red")', '+ shop.theme.font = "serif"', '+ shop.payment.currency = "EUR"',
+            '! shop.payment.api_key is left out: it looks like a secret', 'Nothing was written.',
+        ], explode("\n", trim($difference)));
+        $this->assertSame(1, $this->shop->start('cfgstore:import', 'shop', '--no-interaction')->wait());
+        $this->assertSame(1, $this->shop->start('cfgstore:import', 'shop', 'typo', '--force')->wait());
+        $this->assertSame(1, $this->answer('no', fn () => null));
+        $this->assertSame($revision, $client->sync());
+
+        $this->assertSame(0, $this->answer('yes', fn () => null));
+        $client->sync();
+        $this->assertSame(
+            '{"theme":{"colour":"blue","font":"serif"},"extra":{},"payment":{"currency":"EUR"}}',
+            $client->getBytes('shop'),
+        );
+        $this->assertStringContainsString('nothing to change', $this->shop->artisan('cfgstore:import', 'shop'));
+    }
+
+    public function testAChangeDuringTheQuestionIsNotOverwritten(): void
+    {
+        $this->assertSame(1, $this->answer('yes', fn () => $this->store->put('/shop/prod/shop', 'theirs')));
+        $this->assertSame('theirs', $this->store->client()->get('/shop/prod/shop'));
+    }
+
+    public function testLeavesOutWhatDoesNotBelongInTheStoreAndKeepsTextAsText(): void
+    {
+        $this->store->put('/shop/prod/odd/shadowed', 2);
+        $this->store->put('/shop/prod/shop/payment/api_key', 'hunter0');
+        $this->shop->writeConfig('odd', '[
+            "closure" => fn () => 1, "list" => [1, new stdClass()], "bytes" => "\xff", "infinite" => INF,
+            "path" => storage_path("x"), "shadowed" => 1, "float" => 1.0, "empty" => [], "a.b" => 1,
+            "\e[2J" => "<error>\e]0;x\x07\u{9b}\u{202e}\x7f</error>",
+            "dbPassword" => "hunter1", "url" => "mysql://u:hunter2@localhost", "servers" => [["token" => "hunter3"]],
+        ]');
+        $before = $this->shop->run('return array_map(config(...), ["app", "cache", "queue", "view", "widget"]);');
+        $output = $this->shop->artisan('cfgstore:import', '--force');
+        $this->assertStringContainsString('odd.\u001b[2J = "<error>\u001b]0;x\u0007\u009b\u202e\u007f</error>"', $output);
+        $this->assertStringNotContainsString('hunter', $output);
+        $client = $this->store->client('/shop/prod/');
+        $client->sync();
+        $this->assertSame(['float' => 1.0, 'empty' => [], 'a.b' => 1], array_slice($client->get('odd'), 0, -1));
+        $this->assertFalse($client->has('cfgstore') || $client->has('copy') || $client->has('app.providers'));
+        $after = $this->shop->run('return array_map(config(...), ["app", "cache", "queue", "view", "widget"]);');
+        $this->assertSame($before, $after);
+
+        $output = $this->shop->artisan('cfgstore:import', 'odd', '--force', '--with-secrets');
+        $this->assertStringContainsString('+ odd.dbPassword = [hidden]', $output);
+        $this->assertStringNotContainsString('hunter', $output);
+        $client->sync();
+        $this->assertSame('hunter1', $client->get('odd.dbPassword'));
+    }
+
+    public function testRefusesToRoundAStoredInteger(): void
+    {
+        $this->store->cfgctl('put', '/shop/prod/shop', $document = '{"id":123456789012345678901234567890}');
+        $this->assertSame(1, $this->shop->start('cfgstore:import', '--force')->wait());
+        $client = $this->store->client('/shop/prod/');
+        $this->assertSame([['shop'], $document], [array_keys($client->all()), $client->getBytes('shop')]);
+    }
+
+    public function testWritesMoreThanOneTransactionHolds(): void
+    {
+        for ($i = 0; $i < 130; $i++) {
+            $this->shop->writeConfig($names[] = "many$i", "['n' => $i]");
+        }
+        $this->assertStringContainsString('2 transactions', $this->shop->artisan('cfgstore:import', '--force', ...$names));
+        $this->assertCount(130, $this->store->client('/shop/prod/')->all());
+    }
+
+    private function answer(string $answer, callable $meanwhile): int
+    {
+        $this->shop->env['SHELL_INTERACTIVE'] = '1';
+        $command = $this->shop->start('cfgstore:import', 'shop');
+        $command->waitFor('Write 1 key(s)?');
+        $meanwhile();
+        $command->write("$answer\n");
+        return $command->wait();
+    }
+}

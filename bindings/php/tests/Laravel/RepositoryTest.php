@@ -1,0 +1,152 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Laravel;
+
+use Cfgstore\Laravel\ConfigRepository;
+use Cfgstore\Laravel\Source;
+use Cfgstore\Tests\Support\Store;
+use Illuminate\Config\Repository;
+use Illuminate\Support\Arr;
+use PHPUnit\Framework\TestCase;
+
+/** The rules by which files, stored keys and set() combine. */
+final class RepositoryTest extends TestCase
+{
+    private const FILES = ['shop' => [
+        'name' => 'Shop', 'none' => null, 'hosts' => ['a', 'b'], 'theme' => ['colour' => 'blue', 'font' => 'serif'],
+    ]];
+
+    private static Store $store;
+    private Source $source;
+
+    public static function setUpBeforeClass(): void
+    {
+        require_once 'Illuminate/autoload.php';
+        self::$store = new Store();
+    }
+
+    public static function tearDownAfterClass(): void
+    {
+        self::$store->stop();
+    }
+
+    public function rules(): iterable
+    {
+        $theme = fn (string $colour) => ['colour' => $colour, 'font' => 'serif'];
+        $red = ['shop' => ['theme' => ['colour' => 'red']]];
+        $rules = [
+            'nothing stored' => [[], 'shop', self::FILES['shop']],
+            'a document merges' => [$red, 'shop.theme', $theme('red')],
+            'slashes' => [['shop/theme/colour' => 'red'], 'shop.theme', $theme('red')],
+            'dots' => [['shop.theme.colour' => 'red'], 'shop.theme', $theme('red')],
+            'only in the store' => [['payment/limits' => ['max' => 5]], 'payment', ['limits' => ['max' => 5]]],
+            'the longer key wins' => [
+                $red + ['shop.theme.colour' => 'green', 'shop/theme' => ['colour' => 'pink']],
+                'shop.theme',
+                $theme('green'),
+            ],
+            'a slash wins a tie' => [['shop/name' => 'slash', 'shop.name' => 'dot'], 'shop.name', 'slash'],
+            'a list replaces' => [['shop' => ['hosts' => ['c']]], 'shop.hosts', ['c']],
+            'an empty list replaces' => [['shop/hosts' => []], 'shop.hosts', []],
+            'a map replaces a list' => [['shop/hosts' => ['x' => 1]], 'shop.hosts', ['x' => 1]],
+            'an item of a list' => [['shop/hosts/1' => 'c'], 'shop.hosts', ['a', 'c']],
+            'an empty map changes nothing' => [['shop/theme' => []], 'shop.theme', $theme('blue')],
+            'null replaces' => [['shop/theme' => null], 'shop.theme', null],
+            'a scalar hides a map' => [['shop/theme' => 5], 'shop.theme.font', 'default'],
+            'a key below a scalar' => [['shop/name/short' => 'S'], 'shop.name', ['short' => 'S']],
+            'false' => [['shop/name' => false], 'shop.name', false],
+            'another section' => [['shopping' => 1, 'shop-x/name' => 2], 'shop', self::FILES['shop']],
+            'a slash in config()' => [['shop/name' => 'x'], 'shop/name', 'default'],
+            'a number as a name' => [['404' => ['text' => 'x']], '404.text', 'x'],
+            'the own settings' => [['cfgstore/prefix' => '/x/'], 'cfgstore.prefix', 'default'],
+        ];
+        foreach ($rules as $name => $rule) {
+            yield "$name, fake" => [true, ...$rule];
+            yield "$name, store" => [false, ...$rule];
+        }
+    }
+
+    /** @dataProvider rules */
+    public function testRule(bool $fake, array $stored, string $key, mixed $expected): void
+    {
+        $config = $this->repository($stored, $fake);
+        $this->assertSame($expected, $config->get($key, 'default'));
+        $this->assertSame($expected, $config->get($key, 'default'));
+        $this->assertSame($expected !== 'default', $config->has($key));
+        $name = explode('.', $key)[0];
+        foreach ($config->has($name) ? Arr::dot([$name => $config->get($name)]) : [] as $path => $value) {
+            for ($parent = explode('.', $path), $rest = []; $parent; array_unshift($rest, array_pop($parent))) {
+                $this->assertSame($value, data_get($config->get(implode('.', $parent)), $rest), $path);
+            }
+        }
+        $this->assertSame(self::FILES, $config->all());
+    }
+
+    public function testBehavesLikeLaravelWhileNothingIsStored(): void
+    {
+        $files = self::FILES + ['object' => collect(['a' => ['b' => 1]]), 7 => 'seven'];
+        $calls = [
+            ['get', null], ['get', ''], ['get', 7], ['get', 'shop.'], ['get', 'shop.none', 1], ['get', 'shop.name.0'],
+            ['get', 'no.such', fn () => 'lazy'], ['get', 'object.a.b'], ['get', 'object.x', 2], ['has', 'shop.none'],
+            ['get', ['shop.name', 'x' => 1]], ['has', ['shop.name', 'x']], ['has', []], ['offsetExists', 'shop.x'],
+            ['push', 'shop.hosts', 'z'], ['prepend', 'shop.hosts', 'y'], ['offsetUnset', 'shop.name'],
+            ['set', ['a.b' => 1, 'shop.theme' => []]], ['offsetGet', 'shop'], ['get', 'a.b'], ['all'],
+        ];
+        [$ours, $theirs] = [$this->repository([], true, $files), new Repository($files)];
+        foreach ($calls as $arguments) {
+            $method = array_shift($arguments);
+            $this->assertSame($theirs->$method(...$arguments), $ours->$method(...$arguments), $method);
+        }
+    }
+
+    public function testSetWinsOverEveryRevision(): void
+    {
+        $config = $this->repository(['shop/theme/colour' => 'red', 'shop/hosts' => ['c']]);
+        $this->assertSame('red', $config->get('shop.theme.colour'));
+        $config->set('shop.theme.colour', 'test');
+        $config->push('shop.hosts', 'd');
+        $this->source->client()->put('shop/theme', ['font' => 'mono']);
+        $this->assertSame(['colour' => 'test', 'font' => 'mono'], $config->get('shop.theme'));
+        $this->assertSame(['c', 'd'], $config->get('shop.hosts'));
+        $config->set('shop.theme', ['only' => 1]);
+        $this->assertSame(['only' => 1], $config->get('shop.theme'));
+        $this->assertFalse($config->has('shop.theme.colour'));
+    }
+
+    public function testAUnitKeepsItsRevisionInClonesTooAndAScriptFollows(): void
+    {
+        $config = $this->repository(['a' => 1, 'b' => 1]);
+        $this->source->hold(true);
+        $this->assertSame(1, $config->get('a'));
+        $clone = clone $config;
+        $clone->set('mine', 1);
+        $this->source->client()->transaction()->put('a', 2)->put('b', 2)->commit();
+        $this->assertSame([1, 1, null], [$clone->get('a'), $clone->get('b'), $config->get('mine')]);
+        $this->source->hold(false);
+        $this->assertSame([2, 2], [$config->get('a'), $clone->get('a')]);
+        $this->source->client()->put('a', 3);
+        $this->assertSame([3, 3], [$config->get('a'), $clone->get('a')]);
+    }
+
+    public function testNamesFromAClientDoNotGrowTheMemory(): void
+    {
+        $config = $this->repository([]);
+        $before = memory_get_usage();
+        for ($i = 0; $i < 50_000; $i++) {
+            $config->get("name$i.x");
+        }
+        $this->assertLessThan(1 << 20, memory_get_usage() - $before);
+    }
+
+    private function repository(array $stored, bool $fake = false, array $files = self::FILES): ConfigRepository
+    {
+        $settings = $fake ? ['fake' => []] : ['endpoints' => self::$store->socket()];
+        $this->source = new Source($settings + ['prefix' => uniqid('/') . '/'], held: false);
+        foreach ($stored as $key => $value) {
+            $this->source->client()->put((string) $key, $value);
+        }
+        return new ConfigRepository($files, $this->source);
+    }
+}

@@ -1,0 +1,3 @@
+<?php
+
+return ['size' => 1, 'theme' => ['colour' => 'grey', 'font' => 'mono']];

@@ -1,0 +1,6 @@
+<?php
+
+return [
+    'default' => env('CACHE_STORE', 'array'),
+    'stores' => ['array' => ['driver' => 'array']],
+];

@@ -1,0 +1,10 @@
+<?php
+
+return [
+    'default' => 'database',
+    'connections' => [
+        'database' => ['driver' => 'database', 'table' => 'jobs', 'queue' => 'default', 'retry_after' => 600],
+        'sync' => ['driver' => 'sync'],
+    ],
+    'failed' => ['driver' => 'null'],
+];
