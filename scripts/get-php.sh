@@ -21,7 +21,7 @@ declare -A debian_suites=([8.2]=bookworm [8.4]=trixie)
 from_debian() {
     local root=$prefix/root libraries package program
     use_debian deb "${debian_suites[$version]}" "$work"
-    "${apt[@]}" install --download-only --no-install-recommends "php$version"-{cli,cgi,fpm,apcu,mbstring,xml,sqlite3,mysql}
+    "${apt[@]}" install --download-only --no-install-recommends "php$version"-{cli,cgi,fpm,apcu,intl,mbstring,xml,sqlite3,mysql}
     (cd "$work/archives" && "${apt[@]}" download "php$version-dev")
     mkdir -p "$root" "$prefix/bin"
     for package in "$work"/archives/*.deb; do dpkg-deb -x "$package" "$root"; done

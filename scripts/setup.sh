@@ -35,7 +35,7 @@ fi
 # mariadb-server-core is only the program: it has no service and creates no database.
 [[ ${1:-} == @(test|test-frameworks) ]] && needed+=(
     "phpunit:phpunit" "composer:composer" "php-fpm8.2:php8.2-fpm" "mariadbd:mariadb-server-core"
-    "/usr/lib/php/20220829/mbstring.so:php8.2-mbstring" "/usr/lib/php/20220829/dom.so:php8.2-xml"
+    "/usr/lib/php/20220829/mbstring.so:php8.2-mbstring" "/usr/lib/php/20220829/dom.so:php8.2-xml" "/usr/lib/php/20220829/intl.so:php8.2-intl"
     "/usr/lib/php/20220829/pdo_sqlite.so:php8.2-sqlite3" "/usr/lib/php/20220829/mysqli.so:php8.2-mysql"
     "/usr/share/php/Psr/SimpleCache:php-psr-simple-cache" "/usr/share/php/Monolog:php-monolog"
 )

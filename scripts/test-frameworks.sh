@@ -70,7 +70,7 @@ run() (
     # Settings come from these files and not from the machine's, also in the processes that a framework starts.
     mkdir -p "$scratch"/ini/{php,cfgstore}
     printf '%s\n' error_reporting=E_ALL display_errors=stderr log_errors=0 html_errors=0 memory_limit=512M >"$scratch/ini/php.ini"
-    for name in ctype dom fileinfo iconv mbstring mysqlnd mysqli pdo pdo_sqlite phar posix simplexml sqlite3 tokenizer xml xmlwriter; do
+    for name in ctype dom fileinfo iconv intl mbstring mysqlnd mysqli pdo pdo_sqlite phar posix simplexml sqlite3 tokenizer xml xmlwriter; do
         echo "extension=$name"
     done >"$scratch/ini/php/extensions.ini"
     printf '%s\n' "extension=$extension" "cfgstore.cfgstored=$build/cfgstored" cfgstore.timeout=30 >"$scratch/ini/cfgstore/cfgstore.ini"

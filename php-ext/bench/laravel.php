@@ -26,7 +26,7 @@ require "$root/bindings/php/tests/Support/bootstrap.php";
 
 $run = fn (array $command, ?string $cwd = null): string => (new Process($command, [], $cwd))->succeed();
 $run(["$root/scripts/setup.sh", 'test-frameworks']);
-$extensions = ['ctype', 'dom', 'iconv', 'mbstring', 'pdo', 'pdo_sqlite', 'phar', 'tokenizer'];
+$extensions = ['ctype', 'dom', 'iconv', 'intl', 'mbstring', 'pdo', 'pdo_sqlite', 'phar', 'tokenizer'];
 file_put_contents("$folder/php/php.ini", 'extension=' . implode("\nextension=", $extensions));
 file_put_contents("$folder/cfgstore/php.ini", "extension=$build/cfgstore.so\ncfgstore.cfgstored=$build/cfgstored");
 putenv("PHP_INI_SCAN_DIR=$folder/php");
