@@ -66,7 +66,7 @@ pub unsafe extern "C" fn print(module: *mut ModuleEntry) {
         table.add(c"cfgstore support", "enabled");
         table.add(c"Version", env!("CARGO_PKG_VERSION"));
         table.add(c"Value mode", settings.value_mode());
-        let reads = if settings.revision_per_request.get() {
+        let reads = if globals().unit.stays_at_revision() {
             "one revision per request"
         } else {
             "the newest revision"

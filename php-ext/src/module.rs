@@ -16,6 +16,7 @@ use crate::read::Registry;
 use crate::settings::{self, Settings};
 use crate::stats::RequestStats;
 use crate::trace::TraceState;
+use crate::unit::{self, Unit};
 
 /// The state of one PHP thread.
 #[derive(Default)]
@@ -26,6 +27,7 @@ pub struct Globals {
     pub interrupts: InterruptState,
     pub stats: RequestStats,
     pub trace: TraceState,
+    pub unit: Unit,
 }
 
 impl ModuleGlobal for Globals {
@@ -69,7 +71,7 @@ pub extern "C" fn get_module() -> *mut ModuleEntry {
         let (mut entry, _, allocations): (ModuleEntry, _, _) =
             ModuleBuilder::new("cfgstore", env!("CARGO_PKG_VERSION"))
                 .globals(&GLOBALS)
-                .function(api::client::getters::cfgstore_get())
+                .function(api::getters::cfgstore_get())
                 .startup_function(startup)
                 .shutdown_function(shutdown)
                 .request_startup_function(request_startup)
@@ -89,6 +91,7 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
         settings::register(module)?;
         // SAFETY: only one thread runs at startup.
         unsafe { sys::cfg_trace_startup() };
+        unit::hook_server();
         api::register()
     })
 }
@@ -100,6 +103,8 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
 }
 
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
+    sys::cfg_reset_exit_status();
+    globals().unit.php_request_begins();
     ignore_panic(|| globals().stats.begin());
     ignore_panic(|| globals().settings.begin_request());
     ignore_panic(|| globals().settings.security.hide_passwords());
@@ -108,7 +113,8 @@ extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
 }
 
 extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
-    ignore_panic(|| globals().stats.save_outcome());
+    // PHP forgets the last error before the request ends.
+    globals().stats.set_outcome(sys::cfg_request_has_failed());
     ignore_panic(|| globals().locks.release_all());
     ignore_panic(|| globals().registry.drop_request_values());
     SUCCESS
@@ -116,6 +122,7 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
+    globals().unit.php_request_ends();
     ignore_panic(|| globals().stats.end());
     ignore_panic(|| globals().registry.end_request());
     SUCCESS

@@ -65,7 +65,8 @@ pub struct Settings {
     pub timeout: Cell<Duration>,
     pub immutable_values: Cell<bool>,
     pub revision_per_request: Cell<bool>,
-    /// Whether each request decides `revision_per_request`, because php-cgi also runs scripts.
+    /// Whether each request decides `revision_per_request`, because php-cgi also runs scripts, and
+    /// FrankenPHP's workers run between requests.
     consistency_follows_request: Cell<bool>,
     /// Zero means that the mirror never counts as stale.
     pub stale_after: Cell<Duration>,
@@ -102,7 +103,15 @@ impl Settings {
         }
     }
 
+    /// Runs when a worker of FrankenPHP begins or ends a request.
+    pub fn follow_request(&self, is_serving: bool) {
+        if self.consistency_follows_request.get() {
+            self.revision_per_request.set(is_serving);
+        }
+    }
+
     fn set(&self, name: &[u8], value: &[u8]) -> Parsed {
+        globals().registry.reconsider();
         match name {
             b"cfgstore.endpoints" => set_text(&self.endpoints, value)?,
             b"cfgstore.prefix" => set_text(&self.prefix, value)?,
@@ -132,7 +141,7 @@ impl Settings {
                     _ => return Err(r#""auto", "request" or "latest""#),
                 });
                 self.consistency_follows_request
-                    .set(value == b"auto" && engine::sapi_name() == "cgi-fcgi");
+                    .set(value == b"auto" && matches!(engine::sapi_name(), "cgi-fcgi" | "frankenphp"));
             }
             b"cfgstore.stale_after" => self.stale_after.set(parse_seconds(value)?),
             b"cfgstore.on_stale" => self.throw_on_stale.set(match value {
@@ -146,9 +155,9 @@ impl Settings {
     }
 }
 
-fn is_web_request() -> bool {
+pub fn is_web_request() -> bool {
     match engine::sapi_name() {
-        "fpm-fcgi" | "litespeed" | "cli-server" | "apache2handler" => true,
+        "fpm-fcgi" | "litespeed" | "cli-server" | "apache2handler" | "frankenphp" => true,
         "cgi-fcgi" => sys::cfg_has_request_method(),
         _ => false,
     }

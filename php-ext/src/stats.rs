@@ -18,7 +18,7 @@ use crate::read::now_ns;
 /// The pause after a failure to claim a slot.
 const RETRY_MS: u64 = 10_000;
 
-/// Measures the running request.
+/// Measures the running request or unit of work.
 #[derive(Default)]
 pub struct RequestStats {
     began_ns: Cell<Option<u64>>,
@@ -27,13 +27,16 @@ pub struct RequestStats {
 
 impl RequestStats {
     pub fn begin(&self) {
-        sys::cfg_reset_exit_status();
         self.began_ns.set(globals().settings.stats.get().then(now_ns));
     }
 
-    /// Saves the outcome, because PHP forgets the last error before the request ends.
-    pub fn save_outcome(&self) {
-        self.has_failed.set(sys::cfg_request_has_failed());
+    pub fn set_outcome(&self, has_failed: bool) {
+        self.has_failed.set(has_failed);
+    }
+
+    /// Leaves the running request uncounted.
+    pub fn forget(&self) {
+        self.began_ns.set(None);
     }
 
     /// Counts the request. The stores must end it afterwards, which flushes their slots.

@@ -33,7 +33,10 @@ if ($client->status()->consistency === 'request') {
     $client->unpin();
     step('unpinned');
 }
-echo 'clients agree: ', json_encode($client->get('a') === $other->get('/consistency/a') && $client->revision() === $other->revision()), "\n";
+// Other tests write to this store too, so the newest revision may move between two calls.
+$revisions = [$client->revision(), $other->revision(), $client->revision()];
+$isOrdered = $revisions[0] <= $revisions[1] && $revisions[1] <= $revisions[2];
+echo 'clients agree: ', json_encode($client->get('a') === $other->get('/consistency/a') && $isOrdered), "\n";
 PHP;
 foreach (['cgi' => [true, []], 'script' => [false, []], 'script with consistency=request' => [false, ['cfgstore.consistency' => 'request']], 'cgi with consistency=latest' => [true, ['cfgstore.consistency' => 'latest']], 'cgi script' => [true, []]] as $name => [$cgi, $settings]) {
     $client->transaction()->put('a', 1)->put('b', 1)->commit();

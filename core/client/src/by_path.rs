@@ -41,17 +41,18 @@ impl Client {
     /// Writes JSON text at a path, such as `database.port`, and returns the new revision. A name that is a key, or
     /// has no dot, is written whole. The key keeps its lease.
     pub async fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
-        self.write_by_path("set", name, Some(&json), options).await
+        self.write_path(b"", name, Some(&json), options).await
     }
 
     /// Removes the member or item at a path, or the key of that name, and returns the new revision.
     pub async fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        self.write_by_path("remove", name, None, options).await
+        self.write_path(b"", name, None, options).await
     }
 
-    async fn write_by_path(
+    /// Sets or removes `name` among the keys that start with `prefix`, whose dots separate nothing.
+    pub async fn write_path(
         &self,
-        what: &str,
+        prefix: &[u8],
         name: &[u8],
         json: Option<&[u8]>,
         options: &PathOptions,
@@ -61,9 +62,14 @@ impl Client {
                 "revision {wanted} is negative; revisions begin at 1"
             )));
         }
+        if name.is_empty() {
+            return Err(Error::invalid("the key is empty; name at least one byte"));
+        }
+        let what = if json.is_some() { "set" } else { "remove" };
+        let name = &[prefix, name].concat()[..];
         let (deadline, mut pause) = (self.deadline(), FIRST_PAUSE);
         loop {
-            let Resolved { found, unchanged } = self.resolve(name).await?;
+            let Resolved { found, unchanged } = self.resolve(name, prefix.len()).await?;
             let (key, current) = found
                 .as_ref()
                 .map_or((name, 0), |(kv, _)| (&kv.key, kv.mod_revision));
@@ -71,7 +77,14 @@ impl Client {
                 let key = key.to_vec();
                 return Err(Error::conflict(vec![RevisionConflict { key, wanted, current }]));
             }
-            let txn = changed(unchanged.comment(&options.comment), name, found, json)?;
+            let unchanged = unchanged.comment(&options.comment);
+            let txn = match (found, json) {
+                (Some((kv, path)), _) => changed(unchanged, kv, path, json)?,
+                (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
+                    unchanged.put(name, json.to_vec())
+                }
+                (None, _) => return Err(no_document(name)),
+            };
             match self.commit(what, name, txn).await {
                 Err(error) if error.kind == ErrorKind::Conflict => {}
                 outcome => return Ok(outcome?.revision),
@@ -89,9 +102,10 @@ impl Client {
     }
 
     /// As for reads, a key that the caller may not read does not count, unless it may read none.
-    async fn resolve<'a>(&self, name: &'a [u8]) -> Result<Resolved<'a>> {
+    async fn resolve<'a>(&self, name: &'a [u8], prefix_length: usize) -> Result<Resolved<'a>> {
         let (mut unchanged, mut denial) = (Txn::new(), None);
-        let documents = path::documents(name).map(|(key, path)| (key, Some(path)));
+        let documents = path::documents(&name[prefix_length..])
+            .map(|(key, path)| (&name[..prefix_length + key.len()], Some(path)));
         for (key, path) in std::iter::once((name, None)).chain(documents) {
             match self.get(key).await {
                 Ok(Some(kv)) => {
@@ -114,27 +128,18 @@ impl Client {
     }
 }
 
-/// Adds the write that sets `name` to `json`, or removes it.
-fn changed(
-    txn: Txn,
-    name: &[u8],
-    found: Option<(KeyValue, Option<&[u8]>)>,
-    json: Option<&[u8]>,
-) -> Result<Txn> {
-    let Some((kv, path)) = found else {
-        return match json {
-            Some(json) if path::parent(name).is_none() => Ok(txn.put(name, json.to_vec())),
-            _ => {
-                let message = format!(
-                    "{} is neither a key nor a path in one; check the name, or put the document first",
-                    printable(name)
-                );
-                Err(Error::new(ErrorKind::NotFound, message))
-            }
-        };
-    };
+fn no_document(name: &[u8]) -> Error {
+    let message = format!(
+        "{} is neither a key nor a path in one; check the name, or put the document first",
+        printable(name)
+    );
+    Error::new(ErrorKind::NotFound, message)
+}
+
+/// Adds the write that sets the key or its path to `json`, or removes it.
+fn changed(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> Result<Txn> {
     let value = match (path, json) {
-        (None, None) => return Ok(txn.delete(name)),
+        (None, None) => return Ok(txn.delete(&kv.key)),
         (None, Some(json)) => Ok(json.to_vec()),
         (Some(path), Some(json)) => edit::set(&kv.value, path, json),
         (Some(path), None) => edit::remove(&kv.value, path),

@@ -1,6 +1,6 @@
 //! `Cfgstore\Client`.
 //!
-//! The methods that run in every request are raw handlers in the submodules, because `#[php_impl]` calls
+//! The methods that run in every request are raw handlers in [`getters`] and the submodules, because `#[php_impl]` calls
 //! `setjmp`, which costs more than a cached read.
 
 #![expect(
@@ -10,7 +10,6 @@
 
 mod array_access;
 mod constructor;
-pub mod getters;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -20,11 +19,13 @@ use bytes::Bytes;
 use cfgstore_client::{HistoryQuery, Violation, blocking};
 use ext_php_rs::builders::ClassBuilder;
 use ext_php_rs::flags::MethodFlags;
-use ext_php_rs::types::Zval;
+use ext_php_rs::types::{ZendObject, Zval};
 use ext_php_rs::zend::ce;
 use ext_php_rs::{php_class, php_impl};
 
 use super::diff::{self, Difference};
+use super::entry::Entry;
+use super::getters::{self, Origin};
 use super::history::{self, BlamedValue, HistoryEntry};
 use super::lock::{self, Lock};
 use super::notifications::{self, DeadLetter, Notification};
@@ -34,15 +35,16 @@ use super::schema::{self, Schema};
 use super::session::Session;
 use super::status::Status;
 use super::transaction::Transaction;
+use super::view::View;
 use super::watch::{Subscription, Watch};
 use crate::engine::arguments::{Array, EMPTY, EMPTY_LIST, List, Nullable, Optional, Required, Text};
-use crate::engine::class::{self, Class, Object, data_class};
+use crate::engine::class::{self, Class, Object};
 use crate::engine::convert::{Converted, Map, Return, Type, method};
 use crate::engine::json;
 use crate::engine::zval::Shared;
 use crate::failure::{Failure, Result, invalid};
 use crate::module::globals;
-use crate::read::Scope;
+use crate::read::{Frozen, Reader, Scope};
 
 #[php_class]
 #[php(name = "Cfgstore\\Client", modifier = add_raw_methods)]
@@ -55,21 +57,10 @@ pub struct Client {
     timeout: Cell<Option<Duration>>,
 }
 
-data_class! {
-    /// A key with its value and revisions.
-    pub struct Entry {
-        key: Bytes,
-        value: Shared,
-        revision: i64,
-        create_revision: i64,
-        version: i64,
-    }
-}
-
 fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
     let methods = [constructor::signature()]
         .into_iter()
-        .chain(getters::signatures());
+        .chain(getters::signatures::<Client>());
     methods.fold(builder, |builder, method| {
         builder.method(method, MethodFlags::Public)
     })
@@ -78,8 +69,7 @@ fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
 pub fn register() -> ext_php_rs::error::Result<()> {
     let class = Class::register_native::<Client>(array_access::install)?;
     class.widen_parameter("__construct", 1, Type::ARRAY);
-    // If it were declared nullable, ext-php-rs would give `$default` the default value null.
-    class.widen_parameter("getBytes", 1, Type::NULL);
+    getters::complete(class);
     class::complete_function("cfgstore_get");
     Ok(())
 }
@@ -105,34 +95,54 @@ impl Client {
     }
 }
 
+impl Origin for Client {
+    #[inline(always)]
+    unsafe fn of<'a>(object: *mut ZendObject) -> &'a Client {
+        // SAFETY: the caller passes the object of a method of this class.
+        unsafe { class::native(object) }
+    }
+
+    #[inline(always)]
+    unsafe fn cache(&self) -> Option<&Scope> {
+        // SAFETY: the caller runs nothing that could change the cell.
+        unsafe { (*self.scope.as_ptr()).as_deref() }
+    }
+
+    #[inline(always)]
+    fn reader(&self) -> Result<Reader> {
+        Reader::of(self.scope()?)
+    }
+}
+
 #[php_impl]
 impl Client {
     #[php(defaults(prefix = EMPTY))]
     fn all(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
-        method(|| self.scope()?.all(prefix.0).map(Converted::new))
+        method(|| self.reader()?.all(prefix.0).map(Converted::new))
+    }
+
+    #[php(defaults(prefix = EMPTY))]
+    fn tree(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
+        method(|| self.reader()?.tree(prefix.0).map(Converted::new))
     }
 
     fn entry(&self, key: Text) -> Return<Entry> {
+        method(|| Entry::read(&self.reader()?, key.0))
+    }
+
+    fn view(&self) -> Return<Object<View>> {
         method(|| {
-            let scope = self.scope()?;
-            scope.store.ensure_view()?;
-            scope.with_entry(key.0, |entry| {
-                let entry = entry.ok_or_else(|| scope.not_found(key.0, 0))?;
-                Ok(Entry {
-                    key: Bytes::copy_from_slice(key.0),
-                    value: scope.value_of(entry)?,
-                    revision: entry.mod_revision,
-                    create_revision: entry.create_revision,
-                    version: entry.version,
-                })
-            })
+            let frozen = Some(Frozen::new(self.scope()?)?);
+            Object::new(View { frozen })
         })
     }
 
     fn with_prefix(&self, prefix: Text) -> Return<Object<Client>> {
         method(|| {
             let outer = self.scope()?;
-            let scope = globals().registry.scope(&outer.store, &outer.prefixed(prefix.0));
+            let scope = globals()
+                .registry
+                .scope(&outer.store, outer.layers.below(prefix.0));
             Object::new(Client {
                 scope: RefCell::new(Some(scope)),
                 timeout: self.timeout.clone(),
@@ -147,10 +157,11 @@ impl Client {
         value: &Zval,
         ifRevision: Nullable<i64>,
         comment: Optional<&[u8]>,
+        ttl: Nullable<f64>,
     ) -> Return<i64> {
         method(|| {
             let (json, session) = self.encode(value)?;
-            session.put(key.0, json, ifRevision.0, comment.0)
+            session.put(key.0, json, ifRevision.0, comment.0, ttl.0)
         })
     }
 
@@ -161,16 +172,50 @@ impl Client {
         bytes: Text,
         ifRevision: Nullable<i64>,
         comment: Optional<&[u8]>,
+        ttl: Nullable<f64>,
     ) -> Return<i64> {
         method(|| {
-            self.session()?
-                .put(key.0, Bytes::copy_from_slice(bytes.0), ifRevision.0, comment.0)
+            let bytes = Bytes::copy_from_slice(bytes.0);
+            self.session()?.put(key.0, bytes, ifRevision.0, comment.0, ttl.0)
         })
     }
 
     #[php(defaults(comment = EMPTY))]
     fn delete(&self, key: Text, ifRevision: Nullable<i64>, comment: Optional<&[u8]>) -> Return<i64> {
         method(|| self.session()?.delete(key.0, ifRevision.0, comment.0))
+    }
+
+    #[php(defaults(comment = EMPTY))]
+    fn set(
+        &self,
+        path: Text,
+        value: &Zval,
+        ifRevision: Nullable<i64>,
+        comment: Optional<&[u8]>,
+    ) -> Return<i64> {
+        method(|| {
+            let (json, session) = self.encode(value)?;
+            session.write_path(path.0, Some(json), ifRevision.0, comment.0)
+        })
+    }
+
+    #[php(defaults(comment = EMPTY))]
+    fn remove(&self, path: Text, ifRevision: Nullable<i64>, comment: Optional<&[u8]>) -> Return<i64> {
+        method(|| self.session()?.write_path(path.0, None, ifRevision.0, comment.0))
+    }
+
+    fn expire(&self, key: Text, ttl: Required<f64>, ifRevision: Nullable<i64>) -> Return<i64> {
+        method(|| self.session()?.expire(key.0, ttl.0, ifRevision.0))
+    }
+
+    fn ttl(&self, key: Text) -> Return<Option<f64>> {
+        method(|| {
+            let session = self.session()?;
+            let key = session.scope.full_key(key.0)?;
+            Ok(session
+                .call(|client| client.ttl(&key))?
+                .map(|left| left.as_secs_f64()))
+        })
     }
 
     fn bind_schema(&self, pattern: Text, schema: Required<Array>) -> Return {
@@ -427,6 +472,29 @@ impl Client {
 
     fn refresh(&self) -> Return<i64> {
         method(|| self.scope()?.store.refresh())
+    }
+
+    fn sync(&self) -> Return<i64> {
+        method(|| {
+            let session = self.session()?;
+            session.catch_up()?;
+            session.scope.store.refresh()
+        })
+    }
+
+    fn begin_request(&self) -> Return {
+        method(|| {
+            globals().unit.begin();
+            Ok(())
+        })
+    }
+
+    #[php(defaults(failed = false))]
+    fn end_request(&self, failed: Optional<bool>) -> Return {
+        method(|| {
+            globals().unit.end(failed.0);
+            Ok(())
+        })
     }
 
     fn pin(&self) -> Return<i64> {

@@ -1,4 +1,5 @@
-//! The exception classes: one for each [`ErrorKind`], and two for values of the wrong form.
+//! The exception classes: one for each [`ErrorKind`], two for values of the wrong form, and one for a
+//! busy lock.
 
 use cfgstore_client::{Error, ErrorKind, Violation};
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
@@ -16,6 +17,7 @@ const INTERFACE: &str = r"Cfgstore\Exception\ExceptionInterface";
 const BASE: &str = r"Cfgstore\Exception\StoreException";
 pub const ENCODING: &str = r"Cfgstore\Exception\EncodingException";
 pub const WRONG_TYPE: &str = r"Cfgstore\Exception\TypeException";
+const LOCK_BUSY: &str = r"Cfgstore\Exception\LockBusyException";
 
 pub const fn class_name(kind: ErrorKind) -> &'static str {
     match kind {
@@ -74,6 +76,10 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     for name in names.chain([ENCODING, WRONG_TYPE]) {
         Class::register(name, ClassFlags::empty(), subclass)?;
     }
+    const TIMEOUT: &str = class_name(ErrorKind::Timeout);
+    Class::register(LOCK_BUSY, ClassFlags::empty(), |builder| {
+        builder.extends((|| Class::named(TIMEOUT).entry(), TIMEOUT))
+    })?;
     let schema = Class::register(schema, ClassFlags::empty(), |builder| {
         getter(subclass(builder), "violations", violations, DataType::Array)
     })?;
@@ -137,7 +143,12 @@ pub fn new(class: &str, message: &str) -> Zval {
 
 /// Creates the exception for an error. This may bail out.
 pub fn from_error(error: &Error) -> Zval {
-    let mut exception = new(class_name(error.kind), &error.message);
+    let class = if error.is_busy {
+        LOCK_BUSY
+    } else {
+        class_name(error.kind)
+    };
+    let mut exception = new(class, &error.message);
     if error.retryable() {
         set_property(&mut exception, "retryable", true.to_php());
     }

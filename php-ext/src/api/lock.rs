@@ -1,6 +1,6 @@
 //! `Cfgstore\Lock`. A lock is released when its object, its request or its process ends.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use cfgstore_client::{ErrorKind, LockOptions, blocking};
 use ext_php_rs::{php_class, php_impl};
 
 use super::session::Session;
+use crate::engine::arguments::{Optional, Passed};
 use crate::engine::class::{Class, Object, init_properties};
 use crate::engine::convert::{Return, ToPhp, method, string};
 use crate::engine::protect;
@@ -30,29 +31,56 @@ pub struct Lock {
 pub struct LockState {
     /// `None` after the release.
     lock: RefCell<Option<blocking::Lock>>,
+    /// Whether a waiting call has taken the lock out, and must put it back.
+    is_lent: Cell<bool>,
+    /// The client that acquired the lock.
+    session: Session,
     key: Vec<u8>,
     token: i64,
 }
 
 /// The locks that the current request has acquired.
 #[derive(Default)]
-pub struct RequestLocks(RefCell<Vec<Weak<LockState>>>);
+pub struct RequestLocks {
+    locks: RefCell<Vec<Weak<LockState>>>,
+    /// During a unit of work: the locks from before it, which outlast it.
+    outer: RefCell<Vec<Weak<LockState>>>,
+}
 
 impl RequestLocks {
     fn add(&self, state: &Rc<LockState>) {
-        let mut locks = self.0.borrow_mut();
+        let mut locks = self.locks.borrow_mut();
         locks.retain(|state| state.strong_count() > 0);
         locks.push(Rc::downgrade(state));
     }
 
+    pub fn begin_unit(&self) {
+        self.outer.swap(&self.locks);
+    }
+
+    /// Releases the locks of the unit without waiting for a response.
+    pub fn end_unit(&self) {
+        discard(&self.locks);
+        self.outer.swap(&self.locks);
+    }
+
     /// Releases all locks without waiting for a response.
     pub fn release_all(&self) {
-        while let Some(state) = self.0.borrow_mut().pop() {
-            if let Some(state) = state.upgrade() {
-                state.discard();
-            }
+        discard(&self.locks);
+        discard(&self.outer);
+    }
+}
+
+fn discard(locks: &RefCell<Vec<Weak<LockState>>>) {
+    while let Some(state) = locks.borrow_mut().pop() {
+        if let Some(state) = state.upgrade() {
+            state.discard();
         }
     }
+}
+
+impl Passed for Lock {
+    const INTERFACE: &str = super::interfaces::LOCK;
 }
 
 pub fn register() -> ext_php_rs::error::Result<()> {
@@ -69,7 +97,7 @@ pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Ob
     let options = options(ttl, wait)?;
     let lock = session.call(|client| client.lock(session.scope.prefixed(name), &options))?;
     session.catch_up()?;
-    LockState::new(lock).to_object()
+    LockState::new(session, lock).to_object()
 }
 
 pub fn options(ttl: f64, wait: f64) -> Result<LockOptions> {
@@ -90,11 +118,13 @@ pub fn duration(name: &str, seconds: f64) -> Result<Duration> {
 
 impl LockState {
     /// Binds a lock to the current request.
-    pub fn new(lock: blocking::Lock) -> Rc<LockState> {
+    pub fn new(session: &Session, lock: blocking::Lock) -> Rc<LockState> {
         let state = Rc::new(LockState {
             key: lock.key().to_vec(),
             token: lock.token(),
             lock: RefCell::new(Some(lock)),
+            is_lent: Cell::new(false),
+            session: session.clone(),
         });
         globals().locks.add(&state);
         state
@@ -133,27 +163,45 @@ impl LockState {
 
     /// Releases the lock without waiting for a response.
     pub fn discard(&self) {
+        self.is_lent.set(false);
         self.lock.take();
     }
 
     pub fn release(&self) -> Result {
+        self.is_lent.set(false);
         // The lock is taken out first, because a signal handler may use the object during the wait.
         let Some(mut lock) = self.lock.take() else {
             return Ok(());
         };
         interrupts::allowing(|| lock.release())
     }
+
+    /// Changes the mode of a reader-writer lock. To a signal handler that runs meanwhile, the lock is not held.
+    fn convert(&self, change: impl FnOnce(&mut blocking::Lock) -> cfgstore_client::Result<()>) -> Result {
+        let Some(mut lock) = self.lock.take() else {
+            return self.check_not_released();
+        };
+        self.is_lent.set(true);
+        let changed = self.session.call(|_| change(&mut lock));
+        if self.is_lent.take() {
+            self.lock.replace(Some(lock));
+        }
+        changed?;
+        self.check_not_released()
+    }
 }
 
 impl Lock {
+    fn state(&self) -> Result<&LockState> {
+        let message = r"The Cfgstore\Lock was not created by Cfgstore\Client::lock()";
+        self.state
+            .as_deref()
+            .ok_or_else(|| Failure::of_class("Error", message))
+    }
+
     /// Returns the full key and the fencing token, even after the release.
     pub fn key_and_token(&self) -> Result<(Vec<u8>, i64)> {
-        let message = r"The Cfgstore\Lock was not created by Cfgstore\Client::lock()";
-        let state = self
-            .state
-            .as_ref()
-            .ok_or_else(|| Failure::of_class("Error", message))?;
-        Ok((state.key.clone(), state.token))
+        self.state().map(|state| (state.key.clone(), state.token))
     }
 }
 
@@ -165,5 +213,18 @@ impl Lock {
 
     fn release(&self) -> Return {
         method(|| self.state.as_deref().map_or(Ok(()), LockState::release))
+    }
+
+    #[php(defaults(wait = 0.0))]
+    fn upgrade(&self, wait: Optional<f64>) -> Return {
+        method(|| {
+            let wait = duration("wait", wait.0)?;
+            self.state()?.convert(|lock| lock.upgrade(wait))?;
+            self.state()?.session.catch_up()
+        })
+    }
+
+    fn downgrade(&self) -> Return {
+        method(|| self.state()?.convert(blocking::Lock::downgrade))
     }
 }

@@ -2,8 +2,11 @@
 
 pub mod client;
 mod diff;
+mod entry;
 pub mod exceptions;
+pub mod getters;
 mod history;
+mod interfaces;
 pub mod lock;
 mod notifications;
 mod recipes;
@@ -12,6 +15,7 @@ mod schema;
 mod session;
 pub mod status;
 mod transaction;
+mod view;
 mod watch;
 
 use crate::engine::class::{Class, register_enum};
@@ -20,7 +24,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     exceptions::register()?;
     register_enum::<watch::ChangeType>()?;
     register_enum::<diff::DifferenceType>()?;
-    client::Entry::register()?;
+    entry::Entry::register()?;
     diff::Difference::register()?;
     history::BlamedValue::register()?;
     history::HistoryEntry::register()?;
@@ -35,5 +39,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Class::register_native::<watch::Watch>(watch::install_handlers)?;
     lock::register()?;
     recipes::register()?;
-    client::register()
+    getters::complete(Class::register_native::<view::View>(|_| ())?);
+    client::register()?;
+    interfaces::register()
 }

@@ -44,7 +44,7 @@ struct Held<T> {
 
 impl<T> Held<T> {
     fn new(session: Session, (lock, recipe): (blocking::Lock, T)) -> Held<T> {
-        let lock = LockState::new(lock);
+        let lock = LockState::new(&session, lock);
         Held {
             recipe,
             lock,
@@ -86,7 +86,7 @@ pub fn acquire(
     let name = session.full_name(name)?;
     let lock = session.call(|client| call(client, &name, &options))?;
     session.catch_up()?;
-    LockState::new(lock).to_object()
+    LockState::new(&session, lock).to_object()
 }
 
 impl LeaderLatch {

@@ -36,7 +36,7 @@ pub fn remove(session: &Session, prefix: &[u8]) -> Result {
 /// Returns the rules below the client's prefix.
 pub fn list(session: &Session) -> Result<Vec<Retention>> {
     let mut rules = session.call(|client| client.retention())?;
-    rules.retain(|rule| rule.prefix.starts_with(&session.scope.prefix));
+    rules.retain(|rule| rule.prefix.starts_with(session.scope.prefix()));
     let rules = rules.iter().map(|rule| Retention {
         prefix: session.relative(&rule.prefix),
         count: rule.count.into(),

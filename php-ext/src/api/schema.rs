@@ -42,7 +42,7 @@ pub fn check(session: &Session, pattern: &[u8], schema: Bytes) -> Result<Vec<Vio
 /// Returns the schemas below the client's prefix.
 pub fn list(session: &Session) -> Result<Vec<Schema>> {
     let mut bindings = session.call(|client| client.schemas())?;
-    bindings.retain(|binding| binding.pattern.as_bytes().starts_with(&session.scope.prefix));
+    bindings.retain(|binding| binding.pattern.as_bytes().starts_with(session.scope.prefix()));
     let schemas = bindings.into_iter().map(|binding| Schema {
         pattern: session.relative(&binding.pattern.into()),
         sealed: binding.schema.is_empty(),

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
 use cfgstore_client::trace::within;
-use cfgstore_client::{DeleteOptions, PutOptions, Range, Result as ClientResult, checked_comment};
+use cfgstore_client::{
+    DeleteOptions, PathOptions, PutOptions, Range, Result as ClientResult, checked_comment, checked_ttl,
+};
 
 use crate::failure::{Result, invalid};
 use crate::interrupts;
@@ -59,14 +61,44 @@ impl Session {
         Ok(self.scope.prefixed(name))
     }
 
-    pub fn put(&self, key: &[u8], value: Bytes, if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
+    pub fn put(
+        &self,
+        key: &[u8],
+        value: Bytes,
+        if_revision: Option<i64>,
+        comment: &[u8],
+        ttl: Option<f64>,
+    ) -> Result<i64> {
         let options = PutOptions {
             if_revision: check_condition(if_revision, 3)?,
             comment: checked_comment(comment)?.to_owned(),
+            ttl: ttl.map(checked_ttl).transpose()?,
             ..PutOptions::default()
         };
         let key = self.scope.full_key(key)?;
         self.write(|client| client.put(key, value, &options))
+    }
+
+    /// Sets a path to `json`, or removes it.
+    pub fn write_path(
+        &self,
+        name: &[u8],
+        json: Option<Bytes>,
+        if_revision: Option<i64>,
+        comment: &[u8],
+    ) -> Result<i64> {
+        let options = PathOptions {
+            if_revision: check_condition(if_revision, 2 + u32::from(json.is_some()))?,
+            comment: checked_comment(comment)?.to_owned(),
+        };
+        let prefix = self.scope.prefix();
+        self.write(|client| client.write_path(prefix, name, json.as_deref(), &options))
+    }
+
+    pub fn expire(&self, key: &[u8], ttl: f64, if_revision: Option<i64>) -> Result<i64> {
+        let (key, ttl) = (self.scope.full_key(key)?, checked_ttl(ttl)?);
+        let if_revision = check_condition(if_revision, 3)?;
+        self.write(|client| client.expire(&key, ttl, if_revision))
     }
 
     pub fn delete(&self, key: &[u8], if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
@@ -88,7 +120,7 @@ impl Session {
 
     /// Removes the client's prefix from a key that starts with it.
     pub fn relative(&self, key: &Bytes) -> Bytes {
-        key.slice(self.scope.prefix.len()..)
+        key.slice(self.scope.prefix().len()..)
     }
 }
 

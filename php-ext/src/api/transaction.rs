@@ -2,13 +2,14 @@
 
 use std::cell::RefCell;
 
-use cfgstore_client::{Txn, checked_comment};
+use bytes::Bytes;
+use cfgstore_client::{Txn, checked_comment, checked_ttl};
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
 use super::lock::Lock;
 use super::session::Session;
-use crate::engine::arguments::{Instance, Required, Text};
+use crate::engine::arguments::{Instance, Nullable, Required, Text};
 use crate::engine::convert::{Return, This, method};
 use crate::engine::json;
 use crate::failure::{Failure, Result, invalid};
@@ -45,6 +46,11 @@ impl Transaction {
         };
         self.add(|txn| step(txn, key))
     }
+
+    fn add_put(&self, key: Text, value: Bytes, ttl: Option<f64>) -> Result<This> {
+        let ttl = ttl.map(checked_ttl).transpose()?;
+        self.add_for_key(key, |txn, key| txn.put_expiring(key, value, ttl))
+    }
 }
 
 #[php_impl]
@@ -73,15 +79,12 @@ impl Transaction {
         })
     }
 
-    fn put(&self, key: Text, value: &Zval) -> Return<This> {
-        method(|| {
-            let json = json::encode(value)?;
-            self.add_for_key(key, |txn, key| txn.put(key, json))
-        })
+    fn put(&self, key: Text, value: &Zval, ttl: Nullable<f64>) -> Return<This> {
+        method(|| self.add_put(key, json::encode(value)?, ttl.0))
     }
 
-    fn put_bytes(&self, key: Text, bytes: Text) -> Return<This> {
-        method(|| self.add_for_key(key, |txn, key| txn.put(key, bytes.0.to_vec())))
+    fn put_bytes(&self, key: Text, bytes: Text, ttl: Nullable<f64>) -> Return<This> {
+        method(|| self.add_put(key, Bytes::copy_from_slice(bytes.0), ttl.0))
     }
 
     fn delete(&self, key: Text) -> Return<This> {

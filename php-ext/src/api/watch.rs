@@ -63,15 +63,17 @@ data_class! {
         previous: Stored,
         revision: i64,
         error: Option<SealedError>,
+        layer: i64,
     }
 }
 
 impl Change {
-    fn new(session: &Session, change: cfgstore_client::Change) -> Change {
+    fn new(change: cfgstore_client::Change) -> Change {
         let previous = change.previous.filter(|previous| previous.unopened.is_none());
         Change {
             r#type: change.kind.into(),
-            key: session.relative(&change.key),
+            key: change.key,
+            layer: change.layer as i64,
             value: new_value(change.kind, change.value, change.unopened.is_none()),
             previous: previous.map(|previous| previous.value).into(),
             revision: change.revision,

@@ -182,8 +182,14 @@ impl<'a, T: Parameter<'a>> FromZvalMut<'a> for Nullable<T> {
     }
 }
 
-impl<'a, T: RegisteredClass> FromZvalMut<'a> for Instance<'a, T> {
-    const TYPE: DataType = DataType::object(T::CLASS_NAME);
+/// A class whose objects can be arguments.
+pub trait Passed: RegisteredClass {
+    /// The declared type. It is wider than the class, so that the method can be a part of an interface.
+    const INTERFACE: &str;
+}
+
+impl<'a, T: Passed> FromZvalMut<'a> for Instance<'a, T> {
+    const TYPE: DataType = DataType::object(T::INTERFACE);
 
     fn from_zval_mut(argument: &'a mut Zval) -> Option<Self> {
         let object = argument.object().and_then(ZendClassObject::<T>::from_zend_obj);

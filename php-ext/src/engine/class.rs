@@ -106,7 +106,7 @@ impl Class {
             (*class.0).__bindgen_anon_2.create_object = Some(create_object::<T>);
             T::get_metadata().set_ce(&mut *class.0);
             for (_, method) in zval::entries(&class.entry().function_table) {
-                complete_signature(method.value.func);
+                complete_signature(method.value.func, true);
             }
         }
         Ok(class)
@@ -211,10 +211,8 @@ pub fn private_constructor(builder: ClassBuilder) -> ClassBuilder {
 pub fn complete_function(name: &str) {
     // SAFETY: the engine registers a module's functions before it starts the module.
     unsafe {
-        complete_signature(lookup(
-            &*(*ffi::ext_php_rs_compiler_globals()).function_table,
-            name,
-        ))
+        let functions = &*(*ffi::ext_php_rs_compiler_globals()).function_table;
+        complete_signature(lookup(functions, name), false)
     };
 }
 
@@ -228,11 +226,12 @@ unsafe fn parameters<'a>(function: *mut zend_function) -> &'a mut [ArgInfo] {
     }
 }
 
-/// Marks sensitive parameters, and corrects the types that `Optional` and `This` declare.
+/// Marks sensitive parameters, and corrects the types that `Optional` and, with `may_return_this`, `This`
+/// declare.
 ///
 /// # Safety
 /// See [`parameters`].
-unsafe fn complete_signature(function: *mut zend_function) {
+pub(super) unsafe fn complete_signature(function: *mut zend_function, may_return_this: bool) {
     // SAFETY: names and defaults are C strings, and the return type precedes the first parameter.
     unsafe {
         for (index, parameter) in (0..).zip(parameters(function)) {
@@ -244,7 +243,7 @@ unsafe fn complete_signature(function: *mut zend_function) {
             }
         }
         let returned = &mut (*(*function).internal_function.arg_info.sub(1)).type_.type_mask;
-        if *returned == Type::OBJECT {
+        if may_return_this && *returned == Type::OBJECT {
             *returned = sys::MAY_BE_STATIC;
         }
     }

@@ -1,11 +1,13 @@
 //! Finds the value that a read returns.
 //!
 //! A [`Store`] decides which snapshot of the mirror reads see (its *view*). A [`Scope`] is a key prefix in a
-//! store, with one cache *slot* for each key that was read. A slot records the last view in which its value
-//! was current. After a change, each slot is checked on its next read, and only changed values are decoded
-//! again. The [`Registry`] keeps stores and scopes across requests.
+//! store, or several layers, with one cache *slot* for each key and path that was read. A slot records the last
+//! view in which its value was current. After a change, a [`Reader`] checks each slot on its next read, and only
+//! changed values are decoded again. The [`Registry`] keeps stores and scopes across requests.
 
-mod path;
+mod frozen;
+mod list;
+mod reader;
 mod registry;
 mod scope;
 mod slots;
@@ -13,8 +15,11 @@ mod store;
 mod value;
 mod version;
 
+pub use frozen::Frozen;
+pub use reader::{Found, Reader};
 pub use registry::Registry;
-pub use scope::{Found, Scope};
+pub use scope::{Scope, describe};
+pub use slots::Slot;
 pub use store::Store;
 
 /// Returns the milliseconds of a cheap monotonic clock with a resolution of a few milliseconds.

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use cfgstore_client::paths::Layers;
 use cfgstore_client::{ErrorKind, SecuritySettings, Selection};
 use cfgstore_local::path_setting;
 use cfgstore_mirror::workers;
@@ -53,7 +54,7 @@ impl Registry {
     /// Returns the scope for the current settings, which the arguments override.
     pub fn open(
         &self,
-        prefix: Option<&[u8]>,
+        layers: Option<Layers>,
         endpoints: Option<&[u8]>,
         keyring: Option<&[u8]>,
         security: SecuritySettings,
@@ -68,7 +69,10 @@ impl Registry {
                 keyring.unwrap_or(&settings.keyring.borrow()),
             ],
         )?;
-        Ok(self.scope(&store, prefix.unwrap_or(&settings.prefix.borrow())))
+        Ok(self.scope(
+            &store,
+            layers.unwrap_or_else(|| Layers::single(settings.prefix.borrow().clone())),
+        ))
     }
 
     fn store(&self, security: SecuritySettings, key: [&[u8]; 4]) -> Result<Rc<Store>> {
@@ -122,11 +126,11 @@ impl Registry {
         Ok(store)
     }
 
-    pub fn scope(&self, store: &Rc<Store>, prefix: &[u8]) -> Rc<Scope> {
+    pub fn scope(&self, store: &Rc<Store>, layers: Layers) -> Rc<Scope> {
         let mut scopes = self.scopes.borrow_mut();
         if let Some(scope) = scopes
             .iter()
-            .find(|scope| Rc::ptr_eq(&scope.store, store) && scope.prefix == prefix)
+            .find(|scope| Rc::ptr_eq(&scope.store, store) && scope.layers == layers)
         {
             return scope.clone();
         }
@@ -137,7 +141,7 @@ impl Registry {
                 .borrow_mut()
                 .retain(|(_, store)| Rc::strong_count(store) > 1);
         }
-        let scope = Rc::new(Scope::new(store.clone(), prefix.to_vec()));
+        let scope = Rc::new(Scope::new(store.clone(), layers));
         scopes.push(scope.clone());
         scope
     }
@@ -170,6 +174,21 @@ impl Registry {
         {
             count(&slot);
         }
+    }
+
+    /// Makes the next read of each store apply the settings again.
+    pub fn reconsider(&self) {
+        self.stores
+            .borrow()
+            .iter()
+            .for_each(|(_, store)| store.reconsider());
+    }
+
+    pub fn end_unit(&self) {
+        self.stores
+            .borrow()
+            .iter()
+            .for_each(|(_, store)| store.end_unit());
     }
 
     pub fn end_request(&self) {

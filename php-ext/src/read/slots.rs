@@ -17,13 +17,16 @@ const MIN_BUCKETS: usize = 16;
 const MIN_PRUNE_AT: usize = 1024;
 const WORD: usize = size_of::<usize>();
 
-/// The cached state of one key.
+/// The cached state of one name.
 pub struct Slot {
     /// The last view in which the value was current.
     pub view: Cell<u64>,
-    pub version: Version,
-    /// If a key with a dot is absent, it may be a path.
-    pub has_dot: bool,
+    /// `None` if the name is no key and was read as a path. Such a slot is filled again in each view.
+    pub(super) version: Option<Version>,
+    /// Set for an absent key with a dot, until the name is read as a path.
+    pub may_be_path: bool,
+    /// Length of the part of the name that is an existing key, or 0.
+    pub(super) key_length: usize,
     value: Value,
     hash: u64,
     /// The length of the key followed by its bytes, as in a PHP string.
@@ -34,10 +37,15 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Returns the value, or `None` if the key does not exist.
+    /// Returns the value, or `None` if there is none or the name [may be a path](Slot::may_be_path).
     #[inline(always)]
     pub fn value(&self) -> Option<&Zval> {
         Some(&*self.value.zval).filter(|value| zval::type_of(value) != ffi::IS_UNDEF)
+    }
+
+    /// Returns the value if the name is an existing key.
+    pub(super) fn value_of_key(&self) -> Option<&Zval> {
+        self.value().filter(|_| self.version.is_some())
     }
 
     /// Compares word by word from the end. The last word may overlap the length, which precedes both texts.
@@ -108,14 +116,40 @@ impl Slots {
     }
 
     /// Stores the value that `key` has in the current `view`.
-    pub fn set(&mut self, key: &[u8], hash: u64, view: u64, version: Version, value: Value) {
+    pub fn set_key(&mut self, key: &[u8], hash: u64, view: u64, value: Value, version: Version) {
+        let exists = zval::type_of(&value.zval) != ffi::IS_UNDEF;
+        self.set(
+            key,
+            hash,
+            view,
+            value,
+            Some(version),
+            if exists { key.len() } else { 0 },
+        );
+    }
+
+    /// Stores the value of a name that is no key in the current `view`.
+    pub fn set_path(&mut self, name: &[u8], hash: u64, view: u64, value: Value, key_length: usize) {
+        self.set(name, hash, view, value, None, key_length);
+    }
+
+    fn set(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        view: u64,
+        value: Value,
+        version: Option<Version>,
+        key_length: usize,
+    ) {
+        let may_be_path = version.is_some() && key_length == 0 && key.contains(&b'.');
         let index = self.index(hash);
         let mut link = &mut self.buckets[index];
         while let Some(slot) = link {
             if slot.hash == hash && slot.key[WORD..] == *key {
                 slot.view.set(view);
-                slot.version = version;
-                slot.value = value;
+                (slot.value, slot.version) = (value, version);
+                (slot.may_be_path, slot.key_length) = (may_be_path, key_length);
                 return;
             }
             link = &mut slot.next;
@@ -135,7 +169,8 @@ impl Slots {
         self.link(Box::new(Slot {
             view: Cell::new(view),
             version,
-            has_dot: key.contains(&b'.'),
+            may_be_path,
+            key_length,
             value,
             hash,
             key: stored.into(),

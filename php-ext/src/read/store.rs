@@ -27,6 +27,9 @@ pub struct Store {
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
     fixed_view: Cell<u64>,
+    /// The number of the view while reads need only check that the mirror is unchanged and that the next
+    /// check of its age is not due, otherwise [`NO_VIEW`].
+    followed_view: Cell<u64>,
     /// The shared word and the generation with which a fixed view notices that it was withdrawn. The source's
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,
@@ -42,8 +45,6 @@ struct View {
     number: u64,
     revision: i64,
     cluster_id: u64,
-    /// Identifies the mirror and the base generation.
-    base: u64,
     check_at_ms: u64,
     stale_ms: u64,
 }
@@ -64,6 +65,7 @@ impl Store {
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
+            followed_view: Cell::new(NO_VIEW),
             validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
         })
@@ -91,6 +93,25 @@ impl Store {
         unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation
     }
 
+    /// Returns whether reads follow the newest view, and it is the one with this number.
+    #[inline(always)]
+    pub fn is_newest(&self, view: u64) -> bool {
+        self.followed_view.get() == view && self.is_unchanged(now_ms())
+    }
+
+    #[inline(always)]
+    fn is_unchanged(&self, now_ms: u64) -> bool {
+        let view = self.view.get();
+        // SAFETY: the word is valid until the source advances, and `advance` clears the pointer first.
+        now_ms < view.check_at_ms
+            && unsafe { view.word.as_ref() }.is_some_and(|word| word.load(Ordering::Acquire) == view.seen)
+    }
+
+    /// Makes the next read apply the settings again, unless the view is fixed.
+    pub fn reconsider(&self) {
+        self.followed_view.set(NO_VIEW);
+    }
+
     #[inline(always)]
     pub fn view(&self) -> u64 {
         self.view.get().number
@@ -104,10 +125,6 @@ impl Store {
         self.view.get().cluster_id
     }
 
-    pub fn base(&self) -> u64 {
-        self.view.get().base
-    }
-
     /// Moves to the newest snapshot unless the view is fixed. Signal handlers and tracers may run.
     ///
     /// If the mirror has not changed, this costs one atomic load and one reading of the clock.
@@ -117,11 +134,7 @@ impl Store {
             return Ok(());
         }
         let now_ms = now_ms();
-        let view = self.view.get();
-        // SAFETY: the word is valid until the source advances, and `advance` clears the pointer first.
-        let unchanged =
-            unsafe { view.word.as_ref() }.is_some_and(|word| word.load(Ordering::Acquire) == view.seen);
-        if !unchanged || now_ms >= view.check_at_ms {
+        if !self.is_unchanged(now_ms) {
             self.advance(now_ms)?;
         }
         let is_first_read = !self.request.has_read.replace(true);
@@ -129,8 +142,10 @@ impl Store {
         if settings.throw_on_stale.get() {
             self.check_staleness(settings.stale_after.get())?;
         }
-        if settings.revision_per_request.get() || self.request.pinned.get() {
+        if self.stays_at_revision() {
             self.fix_view();
+        } else {
+            self.followed_view.set(self.view());
         }
         if is_first_read {
             self.tag_trace()?;
@@ -139,7 +154,13 @@ impl Store {
     }
 
     #[inline(always)]
+    fn stays_at_revision(&self) -> bool {
+        globals().unit.stays_at_revision() || self.request.pinned.get()
+    }
+
+    #[inline(always)]
     fn fix_view(&self) {
+        self.reconsider();
         self.fixed_view.set(self.view());
         self.stats.report(true);
     }
@@ -166,6 +187,7 @@ impl Store {
             ..self.view.get()
         });
         self.fixed_view.set(NO_VIEW);
+        self.reconsider();
     }
 
     #[cold]
@@ -210,7 +232,6 @@ impl Store {
             number: newest.number,
             revision: newest.revision,
             cluster_id: newest.cluster_id,
-            base: snapshot.mirror_id() ^ snapshot.base_generation(),
             check_at_ms: newest.check_at_ms,
             stale_ms: newest.stale_ms,
         });
@@ -237,20 +258,12 @@ impl Store {
         Err(Failure::new(ErrorKind::Unavailable, message))
     }
 
-    /// Returns the revision that a read would see now.
-    #[inline(always)]
-    pub fn current_revision(&self) -> Result<i64> {
-        self.ensure_view()?;
-        Ok(self.revision())
-    }
-
     /// Returns the revision of this request's last read, or the current one if it has not read yet.
     pub fn last_read_revision(&self) -> Result<i64> {
-        if self.request.has_read.get() {
-            Ok(self.revision())
-        } else {
-            self.current_revision()
+        if !self.request.has_read.get() {
+            self.ensure_view()?;
         }
+        Ok(self.revision())
     }
 
     pub fn refresh(&self) -> Result<i64> {
@@ -274,9 +287,16 @@ impl Store {
         self.stats.report(false);
     }
 
-    pub fn end_request(&self) {
+    /// Lets the next read choose a revision. The process still sees its own writes.
+    #[inline]
+    pub fn end_unit(&self) {
         self.unpin();
+        self.reconsider();
         self.request.has_read.set(false);
+    }
+
+    pub fn end_request(&self) {
+        self.end_unit();
         self.request.min_revision.set(None);
     }
 
@@ -303,7 +323,7 @@ impl Store {
 
     /// Ensures that reads of the newest revision are not older than a change that a watch has delivered.
     pub fn record_change(&self, revision: i64) {
-        if !self.request.pinned.get() && !globals().settings.revision_per_request.get() {
+        if !self.stays_at_revision() {
             // A change does not carry a cluster id.
             self.require(revision, self.replacement().unwrap_or(0));
         }

@@ -9,6 +9,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use ext_php_rs::types::Zval;
+
 use super::now_ms;
 use crate::engine::sys::Block;
 use crate::engine::zval::{self, Shared};
@@ -32,6 +34,14 @@ impl Value {
     pub fn absent() -> Value {
         Value {
             zval: Shared::new(zval::undefined()),
+            block: None,
+        }
+    }
+
+    /// Returns a value inside a document. It must not be read after the view in which the document is current.
+    pub fn part(value: &Zval) -> Value {
+        Value {
+            zval: Shared::copy_of(value),
             block: None,
         }
     }

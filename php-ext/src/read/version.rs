@@ -1,48 +1,67 @@
 //! Decides whether a decoded value is still that of its key.
 
 use std::cell::Cell;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hash, Hasher};
 
-use cfgstore_mirror::Entry;
+use cfgstore_mirror::{Entry, Snapshot};
 use foldhash::fast::FixedState;
 
-/// Identifies a value.
+/// Identifies a value by the entries that make it up: none if the key is absent, and several if layers are merged.
 ///
 /// A restored etcd keeps its cluster id and assigns revisions a second time. The agent then publishes a new
 /// base, so the bytes of a value are compared once for each base.
 pub struct Version {
     cluster_id: u64,
-    /// 0 if the key is absent.
-    mod_revision: i64,
-    value_hash: u64,
-    /// The last base in which the value had that hash.
+    /// The revision of each entry, which is 0 if there is none. One transaction gives two layers the same revision,
+    /// so the hash of the keys says which layers they are of.
+    first_revision: i64,
+    later_revisions: Box<[i64]>,
+    keys_hash: u64,
+    values_hash: u64,
+    /// The last base in which the values had that hash.
     base: Cell<u64>,
 }
 
 impl Version {
-    pub fn new(cluster_id: u64, base: u64, entry: Option<&Entry>) -> Version {
+    pub fn new(snapshot: &Snapshot, entries: &[Entry]) -> Version {
         Version {
-            cluster_id,
-            mod_revision: mod_revision(entry),
-            value_hash: value_hash(entry),
-            base: Cell::new(base),
+            cluster_id: snapshot.cluster_id(),
+            first_revision: first_revision(entries),
+            later_revisions: later_revisions(entries).collect(),
+            keys_hash: hash(entries, |entry| entry.key),
+            values_hash: hash(entries, |entry| entry.value),
+            base: Cell::new(base(snapshot)),
         }
     }
 
-    pub fn is_of(&self, cluster_id: u64, base: u64, entry: Option<&Entry>) -> bool {
-        let is_same = (self.cluster_id, self.mod_revision) == (cluster_id, mod_revision(entry))
-            && (self.base.get() == base || self.value_hash == value_hash(entry));
+    pub fn is_of(&self, snapshot: &Snapshot, entries: &[Entry]) -> bool {
+        let is_same = (self.cluster_id, self.first_revision)
+            == (snapshot.cluster_id(), first_revision(entries))
+            && later_revisions(entries).eq(self.later_revisions.iter().copied())
+            && self.keys_hash == hash(entries, |entry| entry.key)
+            && (self.base.get() == base(snapshot) || self.values_hash == hash(entries, |entry| entry.value));
         if is_same {
-            self.base.set(base);
+            self.base.set(base(snapshot));
         }
         is_same
     }
 }
 
-fn mod_revision(entry: Option<&Entry>) -> i64 {
-    entry.map_or(0, |entry| entry.mod_revision)
+/// Identifies the mirror and the base generation.
+fn base(snapshot: &Snapshot) -> u64 {
+    snapshot.mirror_id() ^ snapshot.base_generation()
 }
 
-fn value_hash(entry: Option<&Entry>) -> u64 {
-    entry.map_or(0, |entry| FixedState::default().hash_one(entry.value))
+fn first_revision(entries: &[Entry]) -> i64 {
+    entries.first().map_or(0, |entry| entry.mod_revision)
+}
+
+fn later_revisions(entries: &[Entry]) -> impl Iterator<Item = i64> {
+    entries.iter().skip(1).map(|entry| entry.mod_revision)
+}
+
+fn hash<'a>(entries: &[Entry<'a>], part: impl Fn(&Entry<'a>) -> &'a [u8]) -> u64 {
+    let mut hasher = FixedState::default().build_hasher();
+    entries.iter().for_each(|entry| part(entry).hash(&mut hasher));
+    hasher.finish()
 }

@@ -148,6 +148,18 @@ impl Client {
         self.driver.run(async |client| client.remove(name, options).await)
     }
 
+    /// See [`crate::Client::write_path`].
+    pub fn write_path(
+        &self,
+        prefix: &[u8],
+        name: &[u8],
+        json: Option<&[u8]>,
+        options: &PathOptions,
+    ) -> Result<i64> {
+        self.driver
+            .run(async |client| client.write_path(prefix, name, json, options).await)
+    }
+
     /// See [`crate::Client::expire`].
     pub fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
         self.driver

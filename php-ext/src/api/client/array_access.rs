@@ -10,7 +10,7 @@ use ext_php_rs::types::{ZendObject, ZendStr, Zval};
 use ext_php_rs::zend::ZendObjectHandlers;
 
 use super::Client;
-use super::getters::with_cached;
+use crate::api::getters::{Origin, with_fixed, with_newest};
 use crate::engine::class::native;
 use crate::engine::convert::convert;
 use crate::engine::sys;
@@ -68,11 +68,11 @@ impl Key {
 #[inline(always)]
 pub fn get(client: &Client, offset: Option<&Zval>, must_exist: bool, result: &mut Zval) -> Result {
     let key = Key::new(offset)?;
-    let scope = client.scope()?;
-    let found = scope.read(key.string())?;
+    let reader = client.reader()?;
+    let found = reader.read(key.string())?;
     match found.value {
         Some(value) => zval::copy(result, &value),
-        None if must_exist => return Err(scope.not_found(key.bytes(), found.key_length)),
+        None if must_exist => return Err(reader.not_found(key.bytes(), found.key_length)),
         None => zval::init(result, Zval::new()),
     }
     Ok(())
@@ -86,24 +86,18 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
         Some(value) => zval::type_of(value) != ffi::IS_NULL,
         None => false,
     };
-    if let Some(cached) = offset.and_then(|key| {
-        with_cached(
-            &client.scope,
-            key,
-            |value| Some(test(Some(value))),
-            || Some(false),
-        )
-    }) {
+    let (present, absent) = (|value: &Zval| Some(test(Some(value))), || Some(false));
+    if let Some(cached) = offset.and_then(|key| with_fixed(client, key, present, absent)) {
         return Ok(cached);
     }
     let key = Key::new(offset)?;
-    Ok(test(client.scope()?.read(key.string())?.value.as_deref()))
+    Ok(test(client.reader()?.read(key.string())?.value.as_deref()))
 }
 
 pub fn set(client: &Client, offset: Option<&Zval>, value: &Zval) -> Result {
     let key = Key::new(offset)?;
     let (json, session) = client.encode(value)?;
-    session.put(key.bytes(), json, None, b"").map(drop)
+    session.put(key.bytes(), json, None, b"", None).map(drop)
 }
 
 pub fn unset(client: &Client, offset: Option<&Zval>) -> Result {
@@ -127,7 +121,7 @@ unsafe extern "C" fn read_dimension(
         };
         if matches!(mode, READ | READ_IF_SET)
             && let Some(key) = offset.as_ref()
-            && with_cached(&native::<Client>(object).scope, key, copy, || None).is_some()
+            && with_fixed(native::<Client>(object), key, copy, || None).is_some()
         {
             return result;
         }
@@ -142,6 +136,18 @@ unsafe extern "C" fn read_uncached(
     mode: c_int,
     result: *mut Zval,
 ) -> *mut Zval {
+    // SAFETY: the arguments are those of `read_dimension`.
+    unsafe {
+        if matches!(mode, READ | READ_IF_SET)
+            && let Some(key) = offset.as_ref()
+            && with_newest(native::<Client>(object), key, |value| {
+                zval::copy(&mut *result, value)
+            })
+            .is_some()
+        {
+            return result;
+        }
+    }
     let done = boundary(|| {
         if !matches!(mode, READ | READ_IF_SET) {
             let message = "A stored value cannot be changed in place: \

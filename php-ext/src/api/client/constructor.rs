@@ -1,5 +1,6 @@
 //! `new Cfgstore\Client()`. It only looks up a scope, and opens no file or connection.
 
+use cfgstore_client::paths::Layers;
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::flags::DataType;
@@ -28,6 +29,8 @@ pub fn signature() -> FunctionBuilder<'static> {
         .arg(Arg::new("certFile", DataType::String).allow_null())
         .arg(Arg::new("keyFile", DataType::String).allow_null())
         .arg(Arg::new("serverName", DataType::String).allow_null())
+        .arg(Arg::new("layers", DataType::Array).allow_null())
+        .arg(Arg::new("merge", DataType::Bool).default("false"))
 }
 
 extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
@@ -45,16 +48,18 @@ extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
 
 #[inline(never)]
 fn construct_from_arguments(client: &Client, frame: &mut ExecuteData) {
-    let Some(arguments) = arguments::counted(frame, 0, 11) else {
+    let Some(arguments) = arguments::counted(frame, 0, 13) else {
         return;
     };
     for (index, argument) in arguments.iter_mut().enumerate() {
         let mask = match index {
-            1 => Type::STRING | Type::ARRAY,
-            2 => Type::FLOAT,
-            _ => Type::STRING,
+            1 => Type::STRING | Type::ARRAY | Type::NULL,
+            2 => Type::FLOAT | Type::NULL,
+            11 => Type::ARRAY | Type::NULL,
+            12 => Type::BOOL,
+            _ => Type::STRING | Type::NULL,
         };
-        if arguments::coerce(argument, mask | Type::NULL).is_none() {
+        if arguments::coerce(argument, mask).is_none() {
             return;
         }
     }
@@ -63,7 +68,20 @@ fn construct_from_arguments(client: &Client, frame: &mut ExecuteData) {
 
 fn configure(client: &Client, arguments: &[Zval]) -> Result {
     let text = |index| arguments.get(index).and_then(zval::as_string).map(zval::bytes);
-    let (prefix, endpoints, keyring) = (text(0), text(1), text(3));
+    let (endpoints, keyring) = (text(1), text(3));
+    let merge = arguments.get(12).and_then(Zval::bool).unwrap_or(false);
+    let layers = match (text(0), arguments.get(11).and_then(zval::as_array)) {
+        (prefix, None) => prefix.map(|prefix| Layers::single(prefix.to_vec())),
+        (None, Some(list)) => {
+            let prefixes = strings(list, "#12 ($layers)")?.into_iter().map(<[u8]>::to_vec);
+            Some(Layers::new(prefixes.collect(), merge).map_err(cfgstore_client::Error::from)?)
+        }
+        _ => {
+            return Err(invalid(
+                "a client has a prefix or layers; put the prefix into each layer",
+            ));
+        }
+    };
     let timeout = arguments.get(2).and_then(Zval::double).map(|seconds| {
         settings::duration(seconds).map_err(|expected| {
             invalid(format!(
@@ -79,32 +97,35 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
     let identity = std::array::from_fn(|index| text(4 + index));
     let registry = &globals().registry;
     let scope = match arguments.get(1).and_then(zval::as_array) {
-        Some(list) => registry.open(
-            prefix,
-            Some(&join_endpoints(list)?),
-            keyring,
-            security::of_arguments(identity)?,
-        )?,
-        None if endpoints.or(keyring).is_none() && identity == [None; 7] => match prefix {
-            Some(prefix) => registry.scope(&registry.default_scope()?.store, prefix),
+        Some(list) => {
+            let endpoints = strings(list, "#2 ($endpoints)")?.join(&b',');
+            registry.open(
+                layers,
+                Some(&endpoints),
+                keyring,
+                security::of_arguments(identity)?,
+            )?
+        }
+        None if endpoints.or(keyring).is_none() && identity == [None; 7] => match layers {
+            Some(layers) => registry.scope(&registry.default_scope()?.store, layers),
             None => registry.default_scope()?,
         },
-        None => registry.open(prefix, endpoints, keyring, security::of_arguments(identity)?)?,
+        None => registry.open(layers, endpoints, keyring, security::of_arguments(identity)?)?,
     };
     client.scope.replace(Some(scope));
     client.timeout.set(timeout);
     Ok(())
 }
 
-fn join_endpoints(list: &ZendHashTable) -> Result<Vec<u8>> {
-    let endpoints = zval::entries(list).map(|(_, endpoint)| {
-        zval::as_string(endpoint).map(zval::bytes).ok_or_else(|| {
+fn strings<'a>(list: &'a ZendHashTable, argument: &str) -> Result<Vec<&'a [u8]>> {
+    let strings = zval::entries(list).map(|(_, item)| {
+        zval::as_string(item).map(zval::bytes).ok_or_else(|| {
             let message = format!(
-                "Cfgstore\\Client::__construct(): Argument #2 ($endpoints) must contain strings only, {} given",
-                zval::type_name(endpoint)
+                "Cfgstore\\Client::__construct(): Argument {argument} must contain strings only, {} given",
+                zval::type_name(item)
             );
             Failure::of_class("TypeError", message)
         })
     });
-    Ok(endpoints.collect::<Result<Vec<_>>>()?.join(&b','))
+    strings.collect()
 }

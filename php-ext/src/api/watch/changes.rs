@@ -42,7 +42,8 @@ impl Changes {
                 )));
             }
         };
-        let options = WatchOptions::prefix(session.scope.prefixed(prefix))
+        let options = WatchOptions::prefix(prefix)
+            .in_layers(&session.scope.layers)
             .from_revision(revision)
             .of_cluster(cluster_id)
             .with_previous();
@@ -60,7 +61,7 @@ impl Changes {
         loop {
             if let Some(change) = interrupts::deferring(|| self.queue.borrow_mut().pop())? {
                 self.session.scope.store.record_change(change.revision);
-                return Ok(Some(Change::new(&self.session, change)));
+                return Ok(Some(Change::new(change)));
             }
             let mut readable = libc::pollfd {
                 fd: self.descriptor()?,

@@ -1,0 +1,34 @@
+//! `Cfgstore\Entry`.
+
+use bytes::Bytes;
+
+use crate::engine::class::data_class;
+use crate::engine::zval::Shared;
+use crate::failure::Result;
+use crate::read::Reader;
+
+data_class! {
+    /// A key with its value and revisions.
+    pub struct Entry {
+        key: Bytes,
+        value: Shared,
+        revision: i64,
+        create_revision: i64,
+        version: i64,
+    }
+}
+
+impl Entry {
+    pub fn read(reader: &Reader, key: &[u8]) -> Result<Entry> {
+        reader.with_entry(key, |entry| {
+            let entry = entry.ok_or_else(|| reader.no_entry(key))?;
+            Ok(Entry {
+                key: Bytes::copy_from_slice(key),
+                value: reader.value_of(entry)?,
+                revision: entry.mod_revision,
+                create_revision: entry.create_revision,
+                version: entry.version,
+            })
+        })
+    }
+}

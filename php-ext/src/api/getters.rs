@@ -1,0 +1,344 @@
+//! `get()`, the typed getters, `has()`, `getBytes()`, `revision()` and `cfgstore_get()`.
+//!
+//! A getter first tries the cache, which calls no function and cannot fail. Everything else is in separate
+//! functions, so that the fast path needs no stack frame. `TYPE` is the mask of the returned type.
+
+use std::ffi::c_void;
+use std::ptr;
+
+use ext_php_rs::args::Arg;
+use ext_php_rs::builders::FunctionBuilder;
+use ext_php_rs::ffi;
+use ext_php_rs::flags::DataType;
+use ext_php_rs::types::{ZendObject, ZendStr, Zval};
+use ext_php_rs::zend::ExecuteData;
+
+use crate::api::exceptions;
+use crate::engine::class::Class;
+use crate::engine::convert::{Type, string};
+use crate::engine::{arguments, protect, zval};
+use crate::failure::{Failure, Result, boundary};
+use crate::module::globals;
+use crate::read::{Found, Reader, Scope, Slot, describe};
+
+type Handler = extern "C" fn(&mut ExecuteData, &mut Zval);
+
+/// What a getter reads from: a client, a view, or the settings.
+pub trait Origin: 'static {
+    /// Whether reads may follow the newest revision.
+    const FOLLOWS: bool = true;
+
+    /// # Safety
+    /// `object` must be `$this` of a running getter that was registered for this origin.
+    unsafe fn of<'a>(object: *mut ZendObject) -> &'a Self;
+
+    /// Returns the scope whose slots the fast path tries.
+    ///
+    /// # Safety
+    /// No PHP code may run, and no scope may be used otherwise, while the result is alive.
+    unsafe fn cache(&self) -> Option<&Scope>;
+
+    /// Returns whether a slot of this view may be used without checking for a newer one.
+    #[inline(always)]
+    fn is_fixed_at(&self, scope: &Scope, view: u64) -> bool {
+        scope.store.is_fixed_at(view)
+    }
+
+    fn reader(&self) -> Result<Reader>;
+}
+
+/// The origin of `cfgstore_get()`.
+struct Configured;
+
+impl Origin for Configured {
+    #[inline(always)]
+    unsafe fn of<'a>(_: *mut ZendObject) -> &'a Configured {
+        &Configured
+    }
+
+    #[inline(always)]
+    unsafe fn cache(&self) -> Option<&Scope> {
+        // SAFETY: the caller runs nothing that could change the cell.
+        unsafe { (*globals().registry.default.as_ptr()).as_deref() }
+    }
+
+    #[inline(always)]
+    fn reader(&self) -> Result<Reader> {
+        Reader::of(globals().registry.default_scope()?)
+    }
+}
+
+pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 9] {
+    fn typed<O: Origin, const TYPE: u32>(name: &str) -> FunctionBuilder<'static> {
+        signature(name, get::<O, TYPE>, TYPE)
+    }
+    [
+        typed::<O, { Type::MIXED }>("get"),
+        typed::<O, { Type::INT }>("getInt"),
+        typed::<O, { Type::FLOAT }>("getFloat"),
+        typed::<O, { Type::BOOL }>("getBool"),
+        typed::<O, { Type::STRING }>("getString"),
+        typed::<O, { Type::ARRAY }>("getArray"),
+        signature("getBytes", get_bytes::<O>, Type::STRING),
+        FunctionBuilder::new("revision", revision::<O>).returns(DataType::Long, false, false),
+        FunctionBuilder::new("has", has::<O>)
+            .arg(Arg::new("key", DataType::String))
+            .returns(DataType::Bool, false, false),
+    ]
+}
+
+/// Lets the getters of a class take null as their default. If it were declared nullable, ext-php-rs would give
+/// `$default` the default value null.
+pub fn complete(class: Class) {
+    for getter in [
+        "getInt",
+        "getFloat",
+        "getBool",
+        "getString",
+        "getArray",
+        "getBytes",
+    ] {
+        class.widen_parameter(getter, 1, Type::NULL);
+    }
+}
+
+pub fn cfgstore_get() -> FunctionBuilder<'static> {
+    signature("cfgstore_get", get::<Configured, { Type::MIXED }>, Type::MIXED)
+}
+
+fn signature(name: &str, handler: Handler, mask: u32) -> FunctionBuilder<'static> {
+    let returned = Type::of(mask).data_type();
+    FunctionBuilder::new(name, handler)
+        .arg(Arg::new("key", DataType::String))
+        .not_required()
+        .arg(Arg::new("default", returned))
+        .returns(returned, false, true)
+}
+
+#[inline(always)]
+fn origin<'a, O: Origin>(frame: &ExecuteData) -> &'a O {
+    // SAFETY: only getters call this function, with the origin for which they were registered.
+    unsafe { O::of(frame.This.value.obj) }
+}
+
+/// Returns the slot of a name, which may be outdated, and its scope.
+///
+/// # Safety
+/// See [`Origin::cache`].
+#[inline(always)]
+unsafe fn cached<'a>(origin: &'a impl Origin, name: &Zval) -> Option<(&'a Scope, &'a Slot)> {
+    let name = zval::as_string(name)?;
+    // SAFETY: the caller guarantees the same.
+    unsafe {
+        let scope = origin.cache()?;
+        Some((scope, scope.slot(name)?))
+    }
+}
+
+/// Passes the value of a current slot to `present`, or calls `absent` if the name is known not to exist.
+#[inline(always)]
+fn deliver<T>(
+    scope: &Scope,
+    slot: &Slot,
+    present: impl FnOnce(&Zval) -> Option<T>,
+    absent: impl FnOnce() -> Option<T>,
+) -> Option<T> {
+    let stats = &scope.store.stats;
+    // If a callback declines, the slow path counts the read.
+    match slot.value() {
+        Some(value) => present(value).inspect(|_| stats.count_read(true)),
+        None if slot.may_be_path => None,
+        None => absent().inspect(|_| stats.count_read(false)),
+    }
+}
+
+/// Reads a name from the cache if the view is fixed, and otherwise returns `None`. The callbacks are those of
+/// [`deliver`], and must not use a scope or run PHP code.
+#[inline(always)]
+pub fn with_fixed<T>(
+    origin: &impl Origin,
+    name: &Zval,
+    present: impl FnOnce(&Zval) -> Option<T>,
+    absent: impl FnOnce() -> Option<T>,
+) -> Option<T> {
+    // SAFETY: nothing that could change the scope runs before the callback returns.
+    let (scope, slot) = unsafe { cached(origin, name) }?;
+    // The view is checked last, so that the lookup has enough registers without a stack frame.
+    origin
+        .is_fixed_at(scope, slot.view.get())
+        .then(|| deliver(scope, slot, present, absent))?
+}
+
+/// Like [`with_fixed`], for an existing name while reads follow the newest revision.
+#[inline(always)]
+pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval)) -> Option<()> {
+    // SAFETY: nothing that could change the scope runs before the callback returns.
+    let (scope, slot) = unsafe { cached(origin, name) }?;
+    let present = |value: &Zval| {
+        present(value);
+        Some(())
+    };
+    scope
+        .store
+        .is_newest(slot.view.get())
+        .then(|| deliver(scope, slot, present, || None))?
+}
+
+/// Sets the result of a getter with one or two arguments from a current slot, unless that needs the slow path.
+#[inline(always)]
+fn answer<const TYPE: u32>(
+    scope: &Scope,
+    slot: &Slot,
+    frame: &mut ExecuteData,
+    result: &mut Zval,
+) -> Option<()> {
+    let default = || {
+        let default = arguments::of_frame(frame).get(1)?;
+        Type::allows(TYPE | Type::NULL, default).then_some(ptr::from_ref(default))
+    };
+    let stored = |value: &Zval| Type::allows(TYPE, value).then_some(ptr::from_ref(value));
+    // SAFETY: the value is in the slot or in the frame, and both are unchanged.
+    zval::copy(result, unsafe { &*deliver(scope, slot, stored, default)? });
+    Some(())
+}
+
+extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
+    #[inline(never)]
+    extern "C" fn unless_fixed<O: Origin, const TYPE: u32>(
+        frame: &mut ExecuteData,
+        result: &mut Zval,
+        scope: *const c_void,
+        slot: *const c_void,
+    ) {
+        // SAFETY: `get` passes what it has found, and has run nothing since.
+        let (scope, slot) = unsafe { (&*scope.cast::<Scope>(), &*slot.cast::<Slot>()) };
+        if !scope.store.is_newest(slot.view.get()) || answer::<TYPE>(scope, slot, frame, result).is_none() {
+            read::<O, TYPE>(frame, result);
+        }
+    }
+    let origin = origin::<O>(frame);
+    if let [name] | [name, _] = arguments::of_frame(frame)
+        // SAFETY: nothing that could change the scope runs before the result is set.
+        && let Some((scope, slot)) = unsafe { cached(origin, name) }
+    {
+        if origin.is_fixed_at(scope, slot.view.get()) {
+            if answer::<TYPE>(scope, slot, frame, result).is_some() {
+                return;
+            }
+        } else if O::FOLLOWS {
+            return unless_fixed::<O, TYPE>(
+                frame,
+                result,
+                ptr::from_ref(scope).cast(),
+                ptr::from_ref(slot).cast(),
+            );
+        }
+    }
+    read::<O, TYPE>(frame, result);
+}
+
+/// Returns the key and, if `default_type` allows one, the default. Throws if the arguments are invalid.
+#[inline(always)]
+fn parse(frame: &mut ExecuteData, default_type: Option<u32>) -> Option<(&ZendStr, Option<&Zval>)> {
+    let max = 1 + u32::from(default_type.is_some());
+    let (key, rest) = arguments::counted(frame, 1, max)?.split_first_mut()?;
+    let key = zval::as_hashed_string(arguments::coerce(key, Type::STRING)?)?;
+    match rest {
+        [default] => Some((key, Some(arguments::coerce(default, default_type?)?))),
+        _ => Some((key, None)),
+    }
+}
+
+#[inline(never)]
+extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
+    let origin = origin::<O>(frame);
+    let Some((name, default)) = parse(frame, Some(TYPE | Type::NULL)) else {
+        return;
+    };
+    boundary(|| {
+        let reader = origin.reader()?;
+        let Found { value, key_length } = reader.read(name)?;
+        let name = zval::bytes(name);
+        let value = value
+            .as_deref()
+            .or(default)
+            .ok_or_else(|| reader.not_found(name, key_length))?;
+        if Type::allows(TYPE, value) || (value.is_null() && default.is_some_and(Zval::is_null)) {
+            zval::copy(result, value);
+        } else if TYPE == Type::FLOAT
+            && let Some(integer) = value.long()
+        {
+            result.value.dval = integer as f64;
+            result.u1.type_info = ffi::IS_DOUBLE;
+        } else {
+            return Err(wrong_type(&reader.scope, name, key_length, value, TYPE));
+        }
+        Ok(())
+    });
+}
+
+#[cold]
+fn wrong_type(scope: &Scope, name: &[u8], key_length: usize, value: &Zval, expected: u32) -> Failure {
+    let type_name = |mask| match mask {
+        Type::NULL => "null",
+        Type::INT => "an int",
+        Type::FLOAT => "a float",
+        Type::STRING => "a string",
+        Type::ARRAY => "an array",
+        _ => "a bool",
+    };
+    let path = name.get(key_length + 1..).map(String::from_utf8_lossy);
+    let message = format!(
+        "key \"{}\"{} holds {}{}, not {}; put the other type there, or read it with get()",
+        String::from_utf8_lossy(&name[..key_length]),
+        describe(scope.layers.prefixes()),
+        type_name(1 << zval::type_of(value)),
+        path.map(|path| format!(" at \"{path}\"")).unwrap_or_default(),
+        type_name(expected),
+    );
+    Failure::of_class(exceptions::WRONG_TYPE, message)
+}
+
+extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
+    #[inline(never)]
+    fn uncached<O: Origin>(frame: &mut ExecuteData) -> Option<bool> {
+        let origin = origin::<O>(frame);
+        let (name, _) = parse(frame, None)?;
+        boundary(|| Ok(origin.reader()?.read(name)?.value.is_some()))
+    }
+    let origin = origin::<O>(frame);
+    let cached = match arguments::of_frame(frame) {
+        [key] => with_fixed(origin, key, |_| Some(true), || Some(false)),
+        _ => None,
+    };
+    if let Some(exists) = cached.or_else(|| uncached::<O>(frame)) {
+        result.u1.type_info = if exists { ffi::IS_TRUE } else { ffi::IS_FALSE };
+    }
+}
+
+extern "C" fn revision<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
+    if arguments::counted(frame, 0, 0).is_some()
+        && let Some(revision) = boundary(|| Ok(origin::<O>(frame).reader()?.revision()))
+    {
+        zval::init(result, zval::integer(revision));
+    }
+}
+
+extern "C" fn get_bytes<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
+    let origin = origin::<O>(frame);
+    let Some((key, default)) = parse(frame, Some(Type::STRING | Type::NULL)) else {
+        return;
+    };
+    let key = zval::bytes(key);
+    boundary(|| {
+        let reader = origin.reader()?;
+        let value = reader.with_entry(key, |entry| match entry {
+            Some(entry) => reader.with_plaintext(entry, |bytes| protect(|| string(bytes))),
+            None => default
+                .map(Zval::shallow_clone)
+                .ok_or_else(|| reader.no_entry(key)),
+        })?;
+        zval::init(result, value);
+        Ok(())
+    });
+}

@@ -1,0 +1,81 @@
+//! `Cfgstore\View`, which reads one revision.
+
+use ext_php_rs::builders::ClassBuilder;
+use ext_php_rs::flags::MethodFlags;
+use ext_php_rs::types::ZendObject;
+use ext_php_rs::{php_class, php_impl};
+
+use super::entry::Entry;
+use super::getters::{self, Origin};
+use crate::engine::arguments::{EMPTY, Optional, Text};
+use crate::engine::class::{self, private_constructor};
+use crate::engine::convert::{Converted, Map, Return, method};
+use crate::failure::{Failure, Result};
+use crate::read::{Frozen, Reader, Scope};
+
+#[php_class]
+#[php(name = "Cfgstore\\View", modifier = add_raw_methods)]
+#[derive(Default)]
+pub struct View {
+    /// `None` if a client did not create the object.
+    pub frozen: Option<Frozen>,
+}
+
+fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
+    getters::signatures::<View>()
+        .into_iter()
+        .fold(private_constructor(builder), |builder, method| {
+            builder.method(method, MethodFlags::Public)
+        })
+}
+
+impl View {
+    fn read(&self) -> Result<Reader> {
+        let message = r"The Cfgstore\View was not created by Cfgstore\Client::view()";
+        self.frozen
+            .as_ref()
+            .ok_or_else(|| Failure::of_class("Error", message))?
+            .reader()
+    }
+}
+
+impl Origin for View {
+    const FOLLOWS: bool = false;
+
+    #[inline(always)]
+    unsafe fn of<'a>(object: *mut ZendObject) -> &'a View {
+        // SAFETY: the caller passes the object of a method of this class.
+        unsafe { class::native(object) }
+    }
+
+    #[inline(always)]
+    unsafe fn cache(&self) -> Option<&Scope> {
+        Some(&self.frozen.as_ref()?.scope)
+    }
+
+    #[inline(always)]
+    fn is_fixed_at(&self, _: &Scope, view: u64) -> bool {
+        self.frozen.as_ref().is_some_and(|frozen| frozen.is_at(view))
+    }
+
+    fn reader(&self) -> Result<Reader> {
+        self.read()
+    }
+}
+
+#[php_impl]
+impl View {
+    #[php(defaults(prefix = EMPTY))]
+    fn all(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
+        method(|| self.read()?.all(prefix.0).map(Converted::new))
+    }
+
+    #[php(defaults(prefix = EMPTY))]
+    fn tree(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
+        method(|| self.read()?.tree(prefix.0).map(Converted::new))
+    }
+
+    fn entry(&self, key: Text) -> Return<Entry> {
+        method(|| Entry::read(&self.read()?, key.0))
+    }
+}

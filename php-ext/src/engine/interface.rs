@@ -1,0 +1,72 @@
+//! Registers interfaces with the signatures of existing methods. Everything here needs the module to be starting.
+
+use std::ffi::CString;
+
+use ext_php_rs::builders::FunctionBuilder;
+use ext_php_rs::error::Result;
+use ext_php_rs::ffi;
+use ext_php_rs::flags::{ClassFlags, MethodFlags};
+use ext_php_rs::types::Zval;
+use ext_php_rs::zend::ExecuteData;
+
+use super::class::{Class, complete_signature};
+use super::convert::Type;
+use super::zval;
+use crate::failure::{Failure, boundary};
+
+/// Creates the signatures of some methods.
+pub type Signatures = fn() -> Vec<FunctionBuilder<'static>>;
+
+/// Registers an interface with all of the methods, or with those in `selection`, which may change a return type.
+pub fn register(
+    name: &str,
+    signatures: Signatures,
+    selection: Option<&[(&str, Option<Type>)]>,
+) -> Result<Class> {
+    let mut methods = Vec::new();
+    for (method, copy) in signatures().into_iter().zip(signatures()) {
+        let Some(selection) = selection else {
+            methods.push(method);
+            continue;
+        };
+        // A builder tells its name only by being built.
+        // SAFETY: `build` has made the name with `CString::into_raw`.
+        let name = unsafe { CString::from_raw(copy.build()?.0.fname.cast_mut()) };
+        match selection
+            .iter()
+            .find(|(selected, _)| selected.as_bytes() == name.as_bytes())
+        {
+            Some((_, Some(returned))) => {
+                methods.push(method.returns(returned.data_type(), false, returned.mask & Type::NULL != 0));
+            }
+            Some((_, None)) => methods.push(method),
+            None => {}
+        }
+    }
+    let interface = Class::register(name, ClassFlags::Interface, |builder| {
+        let flags = MethodFlags::Public | MethodFlags::Abstract;
+        methods
+            .into_iter()
+            .fold(builder, |builder, method| builder.method(method, flags))
+    })?;
+    for (_, method) in zval::entries(&interface.entry().function_table) {
+        // SAFETY: the table holds the internal functions of this interface, and only one thread runs.
+        unsafe {
+            // The selection means `object` where it says so.
+            complete_signature(method.value.func, selection.is_none());
+            (*method.value.func).internal_function.handler = Some(refuse);
+        }
+    }
+    Ok(interface)
+}
+
+/// Reflection can bind an abstract method to any object of the interface, which the class's handler must not see.
+extern "C" fn refuse(_: *mut ExecuteData, _: *mut Zval) {
+    boundary::<()>(|| Err(Failure::of_class("Error", "Cannot call an abstract method")));
+}
+
+/// Lets a class implement an interface, or an interface extend another.
+pub fn implement(class: Class, interface: Class) {
+    // SAFETY: both are registered, and only one thread runs.
+    unsafe { ffi::zend_do_implement_interface(class.as_ptr(), interface.as_ptr()) };
+}

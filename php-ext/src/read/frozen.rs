@@ -1,0 +1,62 @@
+//! A scope at a view that never moves.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cfgstore_client::ErrorKind;
+use cfgstore_mirror::Snapshot;
+
+use super::{Reader, Scope};
+use crate::failure::{Failure, Result};
+
+pub struct Frozen {
+    /// Its slots serve this view for as long as the store is at it too.
+    pub scope: Rc<Scope>,
+    view: u64,
+    snapshot: Arc<Snapshot>,
+    /// Copied from the snapshot, which keeps the word mapped, so that the fast path is short.
+    validity: (*const AtomicU64, u64),
+    /// The slots for later reads, which must not replace the newer values of the store's view.
+    left_behind: OnceCell<Rc<Scope>>,
+}
+
+impl Frozen {
+    /// Keeps the view that the scope's reads see now.
+    pub fn new(scope: Rc<Scope>) -> Result<Frozen> {
+        scope.store.ensure_view()?;
+        let snapshot = scope.store.snapshot();
+        Ok(Frozen {
+            view: scope.store.view(),
+            validity: (snapshot.withdrawn_before(), snapshot.generation()),
+            snapshot,
+            scope,
+            left_behind: OnceCell::new(),
+        })
+    }
+
+    /// Returns whether a slot of the view with this number may be used.
+    #[inline(always)]
+    pub fn is_at(&self, view: u64) -> bool {
+        let (withdrawn_before, generation) = self.validity;
+        // SAFETY: the snapshot lives as long as `self`.
+        view == self.view && unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation
+    }
+
+    pub fn reader(&self) -> Result<Reader> {
+        if self.snapshot.is_withdrawn() {
+            let message =
+                "the permissions of this process have changed since the view was taken; take a new view";
+            return Err(Failure::new(ErrorKind::Denied, message));
+        }
+        let Scope { store, layers, .. } = &*self.scope;
+        let scope = if store.view() == self.view {
+            &self.scope
+        } else {
+            self.left_behind
+                .get_or_init(|| Rc::new(Scope::new(store.clone(), layers.clone())))
+        };
+        Ok(Reader::at(scope.clone(), self.view, self.snapshot.clone()))
+    }
+}

@@ -1,0 +1,283 @@
+//! Reads the names of a scope in one view, and brings their slots up to date.
+
+use std::cell::Ref;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use arrayvec::ArrayVec;
+use cfgstore_client::ErrorKind;
+use cfgstore_client::paths::{MAX_LAYERS, path};
+use cfgstore_local::from_mirror;
+use cfgstore_mirror::{Entry, Snapshot};
+use ext_php_rs::types::{ZendStr, Zval};
+use zeroize::Zeroizing;
+
+use super::Scope;
+use super::scope::{check_key, denied, describe};
+use super::slots::{Slot, Slots};
+use super::value::Value;
+use super::version::Version;
+use crate::engine::zval::{self, Shared};
+use crate::failure::{Failure, Result};
+use crate::module::globals;
+
+/// The reads of one call.
+pub struct Reader {
+    pub scope: Rc<Scope>,
+    view: u64,
+    /// If `None`, the view is that of the store, whose snapshot is fetched only when a slot is outdated.
+    snapshot: Option<Arc<Snapshot>>,
+}
+
+/// The result of reading a name, which is a key or a path.
+pub struct Found<'a> {
+    pub value: Option<Ref<'a, Zval>>,
+    /// Length of the part of the name that is an existing key, or 0. The rest is the path.
+    pub key_length: usize,
+}
+
+impl Reader {
+    /// Reads the view of the scope's store, which moves first unless it is fixed.
+    #[inline(always)]
+    pub fn of(scope: Rc<Scope>) -> Result<Reader> {
+        scope.store.ensure_view()?;
+        Ok(Reader {
+            view: scope.store.view(),
+            scope,
+            snapshot: None,
+        })
+    }
+
+    pub(super) fn at(scope: Rc<Scope>, view: u64, snapshot: Arc<Snapshot>) -> Reader {
+        let snapshot = Some(snapshot);
+        Reader {
+            scope,
+            view,
+            snapshot,
+        }
+    }
+
+    pub(super) fn snapshot(&self) -> Arc<Snapshot> {
+        self.snapshot
+            .clone()
+            .unwrap_or_else(|| self.scope.store.snapshot())
+    }
+
+    #[inline(always)]
+    pub fn revision(&self) -> i64 {
+        self.snapshot
+            .as_ref()
+            .map_or_else(|| self.scope.store.revision(), |snapshot| snapshot.revision())
+    }
+
+    /// Reads a key or a path. The hash of `name` should be computed already.
+    #[inline(always)]
+    pub fn read(&self, name: &ZendStr) -> Result<Found<'_>> {
+        let slot = match self.current(|slots| slots.get_string(name).filter(|slot| !slot.may_be_path)) {
+            Some(slot) => slot,
+            None => self.resolve(zval::bytes(name))?,
+        };
+        let key_length = slot.key_length;
+        let value = Ref::filter_map(slot, Slot::value).ok();
+        self.scope.store.stats.count_read(value.is_some());
+        Ok(Found { value, key_length })
+    }
+
+    /// Makes the slot of a name current. If it is no key, the longest existing key at its start is the document.
+    /// The read is refused if neither the name nor any possible document may be read.
+    #[inline(never)]
+    fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
+        let mut is_readable = false;
+        if let Some(slot) = self.key_slot(name)? {
+            if !slot.may_be_path {
+                return Ok(slot);
+            }
+            is_readable = true;
+        }
+        let (mut value, mut key_length) = (Value::absent(), 0);
+        for (key, path) in path::documents(name) {
+            let Some(slot) = self.key_slot(key)? else { continue };
+            is_readable = true;
+            if let Some(document) = slot.value_of_key() {
+                let step =
+                    |value, segment: std::borrow::Cow<[u8]>| zval::find(zval::as_array(value)?, &segment);
+                value = path::segments(path)
+                    .try_fold(document, step)
+                    .map_or(value, Value::part);
+                key_length = key.len();
+                break;
+            }
+        }
+        if !is_readable {
+            return Err(denied(self.scope.layers.prefixes(), "key", name));
+        }
+        let hash = zval::hash(name);
+        self.scope
+            .slots
+            .borrow_mut()
+            .set_path(name, hash, self.view, value, key_length);
+        Ok(self
+            .current(|slots| slots.get(name, hash))
+            .expect("the slot was just set"))
+    }
+
+    #[inline(always)]
+    fn current(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
+        let is_current = |slot: &&Slot| slot.view.get() == self.view;
+        Ref::filter_map(self.scope.slots.borrow(), |slots| find(slots).filter(is_current)).ok()
+    }
+
+    /// Returns the current slot of a key, or `None` if it may not be read. That is not cached, so the fast path
+    /// needs no case for it.
+    pub(super) fn key_slot(&self, key: &[u8]) -> Result<Option<Ref<'_, Slot>>> {
+        let hash = zval::hash(key);
+        if let Some(slot) = self.current(|slots| slots.get(key, hash)) {
+            return Ok(Some(slot));
+        }
+        let (snapshot, layers) = (self.snapshot(), &self.scope.layers);
+        let (mut entries, mut unreadable) = (ArrayVec::<_, MAX_LAYERS>::new(), None);
+        for layer in layers.prefixes().chunks(1) {
+            match self.look_up(&snapshot, &layer[0], key)? {
+                None => unreadable = Some(layer),
+                Some(entry) if entries.is_empty() || layers.merges() => entries.extend(entry),
+                Some(_hidden) => {}
+            }
+        }
+        match unreadable {
+            None => self.update_slot(&snapshot, key, hash, &entries).map(Some),
+            Some(_) if entries.is_empty() => Ok(None),
+            Some(layer) => Err(denied(layer, "key", key)),
+        }
+    }
+
+    /// Returns `None` if the key may not be read.
+    fn look_up<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        prefix: &[u8],
+        key: &[u8],
+    ) -> Result<Option<Option<Entry<'a>>>> {
+        check_key(key)?;
+        let mut full_key = self.scope.key_buffer.take();
+        prefix.clone_into(&mut full_key);
+        full_key.extend_from_slice(key);
+        let entry = snapshot.covers(&full_key).then(|| snapshot.get(&full_key));
+        self.scope.key_buffer.set(full_key);
+        Ok(entry.transpose().map_err(|error| from_mirror(&error))?)
+    }
+
+    /// Looks up a key in the first layer.
+    pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
+        let (snapshot, layer) = (self.snapshot(), &self.scope.layers.prefixes()[..1]);
+        let entry = self.look_up(&snapshot, &layer[0], key)?;
+        let entry = entry.ok_or_else(|| denied(layer, "key", key))?;
+        self.scope.store.stats.count_read(entry.is_some());
+        body(entry.as_ref())
+    }
+
+    /// Makes the slot of a key current, given the entries that make up its value. The value is decoded only if it
+    /// has changed.
+    fn update_slot(
+        &self,
+        snapshot: &Snapshot,
+        key: &[u8],
+        hash: u64,
+        entries: &[Entry],
+    ) -> Result<Ref<'_, Slot>> {
+        let find = || Ref::filter_map(self.scope.slots.borrow(), |slots| slots.get(key, hash)).ok();
+        if let Some(slot) = find().filter(|slot| {
+            slot.version
+                .as_ref()
+                .is_some_and(|version| version.is_of(snapshot, entries))
+        }) {
+            slot.view.set(self.view);
+            return Ok(slot);
+        }
+        let value = self.decode(entries)?;
+        if zval::is_refcounted(&value.zval) {
+            self.scope.has_request_values.set(true);
+            globals().registry.has_request_values.set(true);
+        }
+        let version = Version::new(snapshot, entries);
+        self.scope
+            .slots
+            .borrow_mut()
+            .set_key(key, hash, self.view, value, version);
+        Ok(find().expect("the slot was just set"))
+    }
+
+    fn decode(&self, entries: &[Entry]) -> Result<Value> {
+        if entries.is_empty() {
+            return Ok(Value::absent());
+        }
+        self.scope.store.stats.count_decode();
+        if let [entry] = entries {
+            return self.with_plaintext(entry, Value::decode);
+        }
+        let copy = |entry| self.with_plaintext(entry, |bytes| Ok(Zeroizing::new(bytes.to_vec())));
+        let values = entries.iter().map(copy).collect::<Result<Vec<_>>>()?;
+        let merged = self.scope.layers.combine(values.iter().map(|value| &value[..]));
+        Value::decode(&Zeroizing::new(merged.unwrap_or_default().into_owned()))
+    }
+
+    /// Returns the decoded value of an entry in the first layer of `snapshot`, which is that of the view.
+    #[inline(always)]
+    pub(super) fn value_in(&self, snapshot: &Snapshot, entry: &Entry) -> Result<Shared> {
+        let entries = std::slice::from_ref(entry);
+        if self.scope.layers.merges() {
+            // The slot has the merged value.
+            return Ok(Shared::copy_of(&self.decode(entries)?.zval));
+        }
+        let key = &entry.key[self.scope.prefix().len()..];
+        let slot = self.update_slot(snapshot, key, zval::hash(key), entries)?;
+        Ok(Shared::copy_of(slot.value().expect("the key exists")))
+    }
+
+    /// Returns the decoded value of an entry from [`Reader::with_entry`].
+    pub fn value_of(&self, entry: &Entry) -> Result<Shared> {
+        self.value_in(&self.snapshot(), entry)
+    }
+
+    /// Passes the bytes of a value to `body`. A sealed value is opened first, and wiped afterwards.
+    pub fn with_plaintext<T>(&self, entry: &Entry, body: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+        let Some(keyring) = &self.scope.store.keyring else {
+            return body(entry.value);
+        };
+        match keyring
+            .open(entry.key, entry.value)
+            .map_err(cfgstore_client::Error::from)?
+        {
+            Some(plaintext) => body(&Zeroizing::new(plaintext)),
+            None => body(entry.value),
+        }
+    }
+
+    /// Returns the failure for a missing name. See [`Found`] for `key_length`.
+    #[cold]
+    pub fn not_found(&self, name: &[u8], key_length: usize) -> Failure {
+        self.not_found_in(self.scope.layers.prefixes(), name, key_length)
+    }
+
+    /// Returns the failure for a key that [`Reader::with_entry`] did not find.
+    #[cold]
+    pub fn no_entry(&self, key: &[u8]) -> Failure {
+        self.not_found_in(&self.scope.layers.prefixes()[..1], key, 0)
+    }
+
+    fn not_found_in(&self, prefixes: &[Vec<u8>], name: &[u8], key_length: usize) -> Failure {
+        let path = match &name[..key_length] {
+            [] => String::new(),
+            key => format!(
+                ", nor that path in the value of \"{}\"",
+                String::from_utf8_lossy(key)
+            ),
+        };
+        let message = format!(
+            "key \"{}\" does not exist{} at revision {}{path}; put it, or give get() a default",
+            String::from_utf8_lossy(name),
+            describe(prefixes),
+            self.revision(),
+        );
+        Failure::new(ErrorKind::NotFound, message)
+    }
+}

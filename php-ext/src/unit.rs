@@ -1,0 +1,132 @@
+//! Units of work: the jobs and requests of a process that PHP sees as one long request.
+//!
+//! A script marks them with `beginRequest()` and `endRequest()`. FrankenPHP's worker mode starts no PHP request for
+//! them either, but activates the SAPI for each, which its source recommends extensions to hook.
+
+use std::cell::Cell;
+use std::ffi::c_int;
+use std::sync::Mutex;
+
+use cfgstore_common::IgnorePoison;
+use ext_php_rs::ffi;
+
+use crate::engine::{sapi_name, sys};
+use crate::failure::ignore_panic;
+use crate::module::globals;
+use crate::settings::is_web_request;
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum State {
+    /// PHP runs no request on this thread.
+    #[default]
+    Idle,
+    /// PHP's own request is the only unit so far.
+    Request,
+    /// A worker is between units.
+    Between,
+    /// The script has begun a unit.
+    Called,
+    /// FrankenPHP's worker serves a request.
+    Served,
+}
+
+#[derive(Default)]
+pub struct Unit(Cell<State>);
+
+impl Unit {
+    pub fn php_request_begins(&self) {
+        self.0.set(State::Request);
+    }
+
+    pub fn php_request_ends(&self) {
+        self.0.set(State::Idle);
+    }
+
+    /// Returns whether reads stay at the revision of the first one.
+    #[inline(always)]
+    pub fn stays_at_revision(&self) -> bool {
+        globals().settings.revision_per_request.get() || self.0.get() == State::Called
+    }
+
+    /// Implements `beginRequest()`. Frameworks call it under every server, so it leaves a web request whole.
+    pub fn begin(&self) {
+        match self.0.get() {
+            State::Idle | State::Served => {}
+            State::Request if is_web_request() => {}
+            _ => self.open(State::Called),
+        }
+    }
+
+    /// Implements `endRequest()`.
+    pub fn end(&self, has_failed: bool) {
+        if self.0.get() == State::Called {
+            self.close(has_failed);
+        }
+    }
+
+    fn open(&self, state: State) {
+        self.close(false);
+        self.0.set(state);
+        globals().stats.begin();
+        globals().locks.begin_unit();
+    }
+
+    fn close(&self, has_failed: bool) {
+        let globals = globals();
+        if matches!(self.0.replace(State::Between), State::Called | State::Served) {
+            globals.stats.set_outcome(has_failed);
+            globals.stats.end();
+            globals.locks.end_unit();
+        }
+        globals.registry.end_unit();
+    }
+}
+
+type Hook = Option<unsafe extern "C" fn() -> c_int>;
+
+/// The SAPI's own `activate` and `deactivate`.
+static REPLACED: Mutex<[Hook; 2]> = Mutex::new([None; 2]);
+
+/// Hooks FrankenPHP. It may be called only during module startup.
+pub fn hook_server() {
+    if sapi_name() == "frankenphp" {
+        // SAFETY: only one thread runs during startup, and PHP copies the SAPI's table again before it restarts.
+        let sapi = unsafe { &mut *ffi::ext_php_rs_sapi_module() };
+        *REPLACED.lock().ignore_poison() = [
+            sapi.activate.replace(activate),
+            sapi.deactivate.replace(deactivate),
+        ];
+    }
+}
+
+/// PHP calls both hooks outside of its own requests. So a call inside one comes from a worker.
+extern "C" fn activate() -> c_int {
+    let status = call_replaced(0);
+    ignore_panic(|| {
+        let globals = globals();
+        if globals.unit.0.get() != State::Idle {
+            globals.unit.open(State::Served);
+            globals.settings.follow_request(true);
+        }
+    });
+    status
+}
+
+extern "C" fn deactivate() -> c_int {
+    ignore_panic(|| {
+        let globals = globals();
+        if globals.unit.0.get() != State::Idle {
+            // The request that started the worker is not counted.
+            globals.unit.close(sys::cfg_request_has_failed());
+            globals.stats.forget();
+            globals.settings.follow_request(false);
+        }
+    });
+    call_replaced(1)
+}
+
+fn call_replaced(index: usize) -> c_int {
+    let hook = REPLACED.lock().ignore_poison()[index];
+    // SAFETY: PHP would have called the hook at this point.
+    hook.map_or(sys::SUCCESS, |hook| unsafe { hook() })
+}
