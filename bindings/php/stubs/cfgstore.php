@@ -58,6 +58,112 @@ namespace Cfgstore {
     }
 
     /**
+     * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
+     * does not hold its parent's lock and cannot release it.
+     */
+    final class Lock implements LockInterface
+    {
+        /**
+         * Fencing token, greater than that of every earlier holder. Pass it to the protected resource, which should
+         * reject smaller tokens.
+         */
+        public readonly int $token;
+        /** The full key that exists while the lock is held. */
+        public readonly string $key;
+
+        private function __construct() {}
+
+        /**
+         * Returns whether the lock is still held. Returns false, for good, before its lease can have expired.
+         *
+         * If the agent was restarted, this call hands the lock to the new one, so make it at least once per `ttl`.
+         * It then waits for the agent, as it does after a long pause between calls, for at most the client's timeout.
+         */
+        public function isHeld(): bool {}
+
+        /**
+         * Releases the lock and waits for the release to complete. Further calls do nothing.
+         *
+         * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
+         *                                      protected resource. Transaction::ifHeld() detects this before a write.
+         */
+        public function release(): void {}
+
+        /**
+         * Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
+         * keeps its token. A write lock stays as it is.
+         *
+         * @throws Exception\LockBusyException         Other readers remain after $wait seconds, or one of them waits
+         *                                             for this holder. The read lock is still held.
+         * @throws Exception\InvalidArgumentException  The lock is not from readLock() or writeLock().
+         * @throws Exception\LockLostException         The lock is no longer held.
+         */
+        public function upgrade(float $wait = 0.0): void {}
+
+        /**
+         * Turns a write lock into a read lock, without letting another writer in between.
+         *
+         * @throws Exception\ExceptionInterface  See upgrade().
+         */
+        public function downgrade(): void {}
+    }
+
+    /**
+     * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
+     * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
+     */
+    final class Transaction implements TransactionInterface
+    {
+        private function __construct() {}
+
+        /** Requires that the key was last changed at this revision. */
+        public function ifRevision(string $key, int $revision): static {}
+
+        /** Requires that the key exists. */
+        public function ifExists(string $key): static {}
+
+        /** Requires that the key does not exist. */
+        public function ifAbsent(string $key): static {}
+
+        /**
+         * Requires that the lock is still held. The store checks this; if it fails, commit() throws a
+         * LockLostException.
+         */
+        public function ifHeld(LockInterface $lock): static {}
+
+        /**
+         * Writes a value; see Client::put().
+         *
+         * @throws Exception\EncodingException  The value cannot be encoded as JSON.
+         */
+        public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static {}
+
+        /** Writes raw bytes without encoding them. */
+        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static {}
+
+        /** Deletes a key, if it exists. */
+        public function delete(string $key): static {}
+
+        /**
+         * Sets the comment for the history, replacing any earlier one. See Client::put().
+         *
+         * @throws Exception\InvalidArgumentException  The text is longer than 1,024 bytes, or not one line of UTF-8.
+         */
+        public function comment(string $text): static {}
+
+        /**
+         * Commits the transaction. It can be committed only once.
+         *
+         * @return int The revision of its writes.
+         *
+         * @throws Exception\ConflictException   A condition does not hold: nothing was written.
+         * @throws Exception\LockLostException   The lock of ifHeld() is lost: nothing was written.
+         * @throws Exception\ExceptionInterface  See Client::put().
+         */
+        public function commit(): int {}
+    }
+
+    /**
      * A client of the configuration store.
      *
      * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
@@ -1019,57 +1125,6 @@ namespace Cfgstore {
         public function position(): int {}
     }
 
-    /**
-     * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
-     * does not hold its parent's lock and cannot release it.
-     */
-    final class Lock implements LockInterface
-    {
-        /**
-         * Fencing token, greater than that of every earlier holder. Pass it to the protected resource, which should
-         * reject smaller tokens.
-         */
-        public readonly int $token;
-        /** The full key that exists while the lock is held. */
-        public readonly string $key;
-
-        private function __construct() {}
-
-        /**
-         * Returns whether the lock is still held. Returns false, for good, before its lease can have expired.
-         *
-         * If the agent was restarted, this call hands the lock to the new one, so make it at least once per `ttl`.
-         * It then waits for the agent, as it does after a long pause between calls, for at most the client's timeout.
-         */
-        public function isHeld(): bool {}
-
-        /**
-         * Releases the lock and waits for the release to complete. Further calls do nothing.
-         *
-         * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
-         *                                      protected resource. Transaction::ifHeld() detects this before a write.
-         */
-        public function release(): void {}
-
-        /**
-         * Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
-         * keeps its token. A write lock stays as it is.
-         *
-         * @throws Exception\LockBusyException         Other readers remain after $wait seconds, or one of them waits
-         *                                             for this holder. The read lock is still held.
-         * @throws Exception\InvalidArgumentException  The lock is not from readLock() or writeLock().
-         * @throws Exception\LockLostException         The lock is no longer held.
-         */
-        public function upgrade(float $wait = 0.0): void {}
-
-        /**
-         * Turns a write lock into a read lock, without letting another writer in between.
-         *
-         * @throws Exception\ExceptionInterface  See upgrade().
-         */
-        public function downgrade(): void {}
-    }
-
     /** A candidacy in an election. It ends like a Lock. */
     final class LeaderLatch
     {
@@ -1128,61 +1183,6 @@ namespace Cfgstore {
 
         /** Returns the job to its queue, unless it is completed. See Lock::release(). */
         public function release(): void {}
-    }
-
-    /**
-     * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
-     * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
-     */
-    final class Transaction implements TransactionInterface
-    {
-        private function __construct() {}
-
-        /** Requires that the key was last changed at this revision. */
-        public function ifRevision(string $key, int $revision): static {}
-
-        /** Requires that the key exists. */
-        public function ifExists(string $key): static {}
-
-        /** Requires that the key does not exist. */
-        public function ifAbsent(string $key): static {}
-
-        /**
-         * Requires that the lock is still held. The store checks this; if it fails, commit() throws a
-         * LockLostException.
-         */
-        public function ifHeld(LockInterface $lock): static {}
-
-        /**
-         * Writes a value; see Client::put().
-         *
-         * @throws Exception\EncodingException  The value cannot be encoded as JSON.
-         */
-        public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static {}
-
-        /** Writes raw bytes without encoding them. */
-        public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static {}
-
-        /** Deletes a key, if it exists. */
-        public function delete(string $key): static {}
-
-        /**
-         * Sets the comment for the history, replacing any earlier one. See Client::put().
-         *
-         * @throws Exception\InvalidArgumentException  The text is longer than 1,024 bytes, or not one line of UTF-8.
-         */
-        public function comment(string $text): static {}
-
-        /**
-         * Commits the transaction. It can be committed only once.
-         *
-         * @return int The revision of its writes.
-         *
-         * @throws Exception\ConflictException   A condition does not hold: nothing was written.
-         * @throws Exception\LockLostException   The lock of ifHeld() is lost: nothing was written.
-         * @throws Exception\ExceptionInterface  See Client::put().
-         */
-        public function commit(): int {}
     }
 
     /**
