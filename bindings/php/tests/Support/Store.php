@@ -11,9 +11,9 @@ final class Store
 {
     public readonly string $dataDir;
 
-    public function __construct(public readonly ?string $endpoints = null)
+    public function __construct(public readonly ?string $endpoints = null, ?string $dataDir = null)
     {
-        $this->dataDir = Scratch::folder('store');
+        $this->dataDir = $dataDir ?? Scratch::folder('store');
         register_shutdown_function($this->stop(...));
     }
 
