@@ -2,18 +2,14 @@
 """Writes the Composer package of bindings/php into a folder that can serve as an artifact repository.
 
 usage: composer-package.py FOLDER
-
-The archive is a tar file, because Composer needs PHP's zip extension to look into a zip file.
 """
 
-import gzip
-import io
 import json
 import os
 import re
 import sys
-import tarfile
 import time
+import zipfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -23,10 +19,10 @@ FOLDERS = ["polyfill", "src", "stubs", "wordpress"]
 
 def contents(version: str) -> dict[str, bytes]:
     sources = [PACKAGE / "autoload.php", *(file for name in FOLDERS for file in (PACKAGE / name).rglob("*"))]
-    files = {str(file.relative_to(PACKAGE)): file.read_bytes() for file in sources if file.is_file()}
-    readme = (PACKAGE / "README.md").read_text()
+    files = {file.relative_to(PACKAGE).as_posix(): file.read_bytes() for file in sources if file.is_file()}
+    readme = (PACKAGE / "README.md").read_text("utf-8")
     pages = [page for page in ROOT.glob("docs/*.md") if f"](../../docs/{page.name}" in readme]
-    files |= {str(file.relative_to(ROOT)): file.read_bytes() for file in [*ROOT.glob("LICENSE-*"), *pages]}
+    files |= {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in [*ROOT.glob("LICENSE-*"), *pages]}
     files["README.md"] = readme.replace("](../../docs/", "](docs/").encode()
     # An artifact repository has no tags to take the version from.
     manifest = json.loads((PACKAGE / "composer.json").read_text()) | {"version": version}
@@ -38,16 +34,16 @@ def main() -> None:
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
     version = re.findall(r'^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[0]
-    seconds = int(os.environ.get("SOURCE_DATE_EPOCH", time.time()))
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w", format=tarfile.USTAR_FORMAT) as tar:
-        for name, content in sorted(contents(version).items()):
-            member = tarfile.TarInfo(name)
-            member.size, member.mtime = len(content), seconds
-            tar.addfile(member, io.BytesIO(content))
-    file = Path(sys.argv[1], f"cfgstore-cfgstore-{version}.tar.gz")
+    # A zip file has no date before 1980.
+    date = max((1980, 1, 1, 0, 0, 0), time.gmtime(float(os.environ.get("SOURCE_DATE_EPOCH", time.time())))[:6])
+    file = Path(sys.argv[1], f"cfgstore-cfgstore-{version}.zip")
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_bytes(gzip.compress(archive.getvalue(), mtime=0))
+    files = contents(version)
+    with zipfile.ZipFile(file, "w") as archive:
+        for name, content in sorted(files.items()):
+            member = zipfile.ZipInfo(name, date)
+            member.external_attr = 0o100644 << 16
+            archive.writestr(member, content, zipfile.ZIP_DEFLATED)
     print(file)
 
 

@@ -404,7 +404,7 @@ def checksums(algorithm: str, tree: Path, files: Iterable[Path]) -> str:
 
 def results_in(out: Path) -> list[Path]:
     patterns = ["*cfgstore*.deb", "other-php/*.deb", "rpm/*.rpm", "cfgstore-*.tar.gz", "cfgstore-*.whl", "debug/*.xz"]
-    patterns.append("composer/cfgstore-*.tar.gz")
+    patterns.append("composer/cfgstore-*.zip")
     return sorted(file for pattern in patterns for file in out.glob(pattern))
 
 

@@ -2,7 +2,7 @@
 """Writes the Composer package's polyfill/ and stubs/ from php-ext/cfgstore.stub.php. With --check, only compares.
 
 Each declaration goes to one of the two, so that an editor finds it once. polyfill/ has those that the fake needs when
-the extension is not loaded. stubs/ has the others, and is never executed.
+the extension is not loaded. stubs/ has the others, and only editors and analysers read it.
 """
 
 import re
@@ -48,6 +48,8 @@ def generate() -> dict[Path, str]:
             else:
                 others.append(found[0].replace("= UNKNOWN", "= null"))
         if others:
+            # The test that compares the stubs with the extension can load Client only after the classes it returns.
+            others.sort(key=lambda declaration: "final class Client " in declaration)
             stubs.append(f"namespace {namespace}".strip() + " {\n\n" + "\n".join(others) + "}\n")
     files[PACKAGE / "stubs/cfgstore.php"] = HEADER + "\n".join(stubs)
     return files

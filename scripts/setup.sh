@@ -37,7 +37,7 @@ fi
     "phpunit:phpunit" "composer:composer" "php-fpm8.2:php8.2-fpm" "mariadbd:mariadb-server-core"
     "/usr/lib/php/20220829/mbstring.so:php8.2-mbstring" "/usr/lib/php/20220829/dom.so:php8.2-xml" "/usr/lib/php/20220829/intl.so:php8.2-intl"
     "/usr/lib/php/20220829/pdo_sqlite.so:php8.2-sqlite3" "/usr/lib/php/20220829/mysqli.so:php8.2-mysql"
-    "/usr/share/php/Psr/SimpleCache:php-psr-simple-cache" "/usr/share/php/Monolog:php-monolog"
+    "/usr/share/php/Psr/SimpleCache:php-psr-simple-cache" "/usr/share/php/Monolog:php-monolog" "/usr/lib/php/20220829/zip.so:php8.2-zip"
 )
 [[ ${1:-} == @(test|lint) ]] && needed+=(
     "shellcheck:shellcheck" "phpcs:php-codesniffer" "cppcheck:cppcheck" "npm:npm" "go:golang-go"

@@ -164,6 +164,320 @@ namespace Cfgstore {
     }
 
     /**
+     * One change of one key, as recorded in the history.
+     */
+    final class HistoryEntry
+    {
+        public readonly ChangeType $type;
+        /** The key, without the client's prefix. */
+        public readonly string $key;
+        /** The new value; null for a delete. Not initialised if $error is set. */
+        public readonly mixed $value;
+        /** The previous value. Null if it did not exist, is no longer retained, or is sealed with an unknown key. */
+        public readonly mixed $previous;
+        public readonly int $revision;
+        /** The error if the value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+        /** Unix time in seconds, with millisecond precision. It never decreases from one revision to the next. */
+        public readonly float $time;
+        /** The authenticated user, or else the name that the client sent. May be empty. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. If false, the name was not checked. */
+        public readonly bool $verified;
+        /** The name that the client sent (`cfgstore.client_name` in PHP). May be empty. */
+        public readonly string $client;
+        /** The client's address, or `unix:uid=33` for a process on the member's host. May be empty. */
+        public readonly string $address;
+        /** The author's comment. May be empty. */
+        public readonly string $comment;
+
+        private function __construct() {}
+    }
+
+    enum DifferenceType: string
+    {
+        case Added = 'added';
+        case Changed = 'changed';
+        case Deleted = 'deleted';
+    }
+
+    /**
+     * One difference between two revisions.
+     */
+    final class Difference
+    {
+        public readonly DifferenceType $type;
+        /** The key, without the client's prefix. */
+        public readonly string $key;
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
+        public readonly string $path;
+        /** The old value, or null if it was absent. Not initialised if $error is set. */
+        public readonly mixed $before;
+        /**
+         * The new value, or null if it is absent. Not initialised if $error is set. Two arrays may differ only in
+         * order.
+         */
+        public readonly mixed $after;
+        /** The error if a value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A value in a document, with the change that set it.
+     */
+    final class BlamedValue
+    {
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
+        public readonly string $path;
+        public readonly mixed $value;
+        /** The change that set the value, or null if it is no longer retained or cannot be opened. */
+        public readonly ?HistoryEntry $change;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A history retention rule.
+     */
+    final class Retention
+    {
+        /** Key prefix, without the client's prefix. Empty matches all keys. The longest matching prefix applies. */
+        public readonly string $prefix;
+        /** Maximum number of changes per key. 0 disables the history. */
+        public readonly int $count;
+        /** Maximum age of a change in seconds, or 0 for no limit. */
+        public readonly int $maxAge;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A schema that is bound to a pattern.
+     */
+    final class Schema
+    {
+        /** A key, or a prefix followed by "*", without the client's prefix. */
+        public readonly string $pattern;
+        /** The schema, decoded like a value, so an empty object is `[]`. Null if $sealed is true. */
+        public readonly array|bool|null $schema;
+        /** Whether the binding requires sealed values instead of a schema. */
+        public readonly bool $sealed;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A notification rule and its progress.
+     */
+    final class Notification
+    {
+        public readonly string $name;
+        /**
+         * The target, in the form that Client::setNotification() takes. Slack URLs and webhook query strings are
+         * hidden. Null if a newer version wrote the rule and this one cannot read it; $prefix, $kinds and $values are
+         * then meaningless.
+         */
+        public readonly ?array $target;
+        /** The full key prefix, including the client's prefix. Empty matches all keys. */
+        public readonly string $prefix;
+        /** @var list<ChangeType> Empty means all kinds. */
+        public readonly array $kinds;
+        public readonly bool $values;
+        /** Every change up to this revision has been delivered, or has become a dead letter. */
+        public readonly int $doneThroughRevision;
+        /** Number of retained dead letters. */
+        public readonly int $deadLetters;
+        /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
+        public readonly ?string $lastError;
+        /** Another name for `$lastError`. */
+        public readonly ?string $trouble;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A notification that could not be delivered.
+     */
+    final class DeadLetter
+    {
+        /** Id, unique within the rule. */
+        public readonly int $id;
+        /** Name of the rule. */
+        public readonly string $name;
+        /** First revision that the notification covers. */
+        public readonly int $fromRevision;
+        /** Last revision that the notification covers. */
+        public readonly int $toRevision;
+        /** Why it could not be delivered. */
+        public readonly string $reason;
+        /** Unix time in seconds at which delivery was abandoned, with millisecond precision. */
+        public readonly float $time;
+
+        private function __construct() {}
+    }
+
+    /**
+     * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
+     *
+     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
+     * pcntl_async_signals(true), signal handlers run while it waits.
+     */
+    final class Watch implements \Iterator
+    {
+        private function __construct() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        public function current(): ?Change {}
+
+        /** Returns the revision of the current change. */
+        public function key(): ?int {}
+
+        /**
+         * Returns the `fromRevision` with which another watch can resume this one. No change is skipped. Only changes
+         * of that revision itself can be repeated.
+         */
+        public function position(): int {}
+    }
+
+    /**
+     * A source of changes for event loops.
+     */
+    final class Subscription
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the next change, or null on timeout.
+         *
+         * @param float $timeout Seconds to wait. With 0.0, only a change that has already arrived is returned.
+         *
+         * @throws Exception\ExceptionInterface  The same errors as iterating over Client::watch().
+         */
+        public function next(float $timeout = 0.0): ?Change {}
+
+        /**
+         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it becomes readable, call next() until
+         * that returns null. The stream carries no data. After a fork, the child must call this method again.
+         *
+         * @return resource
+         *
+         * @throws Exception\UnavailableException  No file descriptor is available.
+         */
+        public function stream() {}
+
+        /** See Watch::position(). */
+        public function position(): int {}
+    }
+
+    /** A candidacy in an election. It ends like a Lock. */
+    final class LeaderLatch
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
+         * keeps its position. Releasing the lock closes the latch.
+         *
+         * @throws Exception\LockLostException  The candidacy has ended.
+         */
+        public function awaitLeadership(float $wait = 0.0): ?Lock {}
+
+        /** Ends the candidacy, and with it the leadership. See Lock::release(). */
+        public function close(): void {}
+    }
+
+    /** A party that has entered a barrier. */
+    final class DoubleBarrier
+    {
+        /** If this lock ends before leave(), the others do not wait for this party. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /**
+         * Waits until all parties have finished, and ends the lock.
+         *
+         * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
+         * @throws Exception\LockLostException  The others may not have waited for this party.
+         */
+        public function leave(float $wait = 60.0): void {}
+    }
+
+    /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
+    final class Job
+    {
+        /** The id that Client::putJob() returned. */
+        public readonly string $id;
+        /** How often the job has been taken, including this time. */
+        public readonly int $attempts;
+        /** The lock on this job. Its token is greater than that of every earlier attempt. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /** Returns the payload. Like Client::get(), it throws if a sealed value cannot be opened. */
+        public function value(): mixed {}
+
+        /**
+         * Removes the job from its queue and ends the lock. The call can be repeated after a timeout or an outage.
+         *
+         * @throws Exception\LockLostException  This worker no longer holds the job.
+         */
+        public function complete(): void {}
+
+        /** Returns the job to its queue, unless it is completed. See Lock::release(). */
+        public function release(): void {}
+    }
+
+    /**
+     * The state of this host's mirror and agent.
+     */
+    final class Status
+    {
+        /** Whether this host has a copy of the configuration. If false, the numbers below are 0. */
+        public readonly bool $synced;
+        /** Revision that reads see. */
+        public readonly int $revision;
+        /** Generation of the mirror. It increases with every publish on this host. */
+        public readonly int $generation;
+        /** Number of keys in the mirror, across all prefixes. */
+        public readonly int $keys;
+        /** Whether the data comes from the last copy on disk or from a seed, and no member has confirmed it yet. */
+        public readonly bool $restored;
+        /**
+         * Whether the agent sent a heartbeat in the last three seconds. A live agent may still be unable to update the
+         * mirror; see `$lastError`.
+         */
+        public readonly bool $agentAlive;
+        /** The process id that the agent reports, or 0 if unknown. */
+        public readonly int $agentPid;
+        /** Seconds since the agent's last heartbeat, or null if it has sent no heartbeat. */
+        public readonly ?float $silentSeconds;
+        public readonly string $dataDir;
+        public readonly ?string $mirrorDir;
+        /** `immutable` or `refcounted`. */
+        public readonly string $valueMode;
+        /** `request` or `latest`. */
+        public readonly string $consistency;
+        /**
+         * Why reads do not see the newest data (for example, the mirror's file system is full), or why the agent could
+         * not be restarted. Null if there is no error.
+         */
+        public readonly ?string $lastError;
+        /** Another name for `$lastError`. */
+        public readonly ?string $trouble;
+
+        private function __construct() {}
+    }
+
+    /**
      * A client of the configuration store.
      *
      * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
@@ -910,319 +1224,5 @@ namespace Cfgstore {
          * @param string|int $offset
          */
         public function offsetUnset(mixed $offset): void {}
-    }
-
-    /**
-     * One change of one key, as recorded in the history.
-     */
-    final class HistoryEntry
-    {
-        public readonly ChangeType $type;
-        /** The key, without the client's prefix. */
-        public readonly string $key;
-        /** The new value; null for a delete. Not initialised if $error is set. */
-        public readonly mixed $value;
-        /** The previous value. Null if it did not exist, is no longer retained, or is sealed with an unknown key. */
-        public readonly mixed $previous;
-        public readonly int $revision;
-        /** The error if the value is sealed and cannot be opened, otherwise null. */
-        public readonly ?Exception\SealedException $error;
-        /** Unix time in seconds, with millisecond precision. It never decreases from one revision to the next. */
-        public readonly float $time;
-        /** The authenticated user, or else the name that the client sent. May be empty. */
-        public readonly string $author;
-        /** Whether $author is an authenticated user. If false, the name was not checked. */
-        public readonly bool $verified;
-        /** The name that the client sent (`cfgstore.client_name` in PHP). May be empty. */
-        public readonly string $client;
-        /** The client's address, or `unix:uid=33` for a process on the member's host. May be empty. */
-        public readonly string $address;
-        /** The author's comment. May be empty. */
-        public readonly string $comment;
-
-        private function __construct() {}
-    }
-
-    enum DifferenceType: string
-    {
-        case Added = 'added';
-        case Changed = 'changed';
-        case Deleted = 'deleted';
-    }
-
-    /**
-     * One difference between two revisions.
-     */
-    final class Difference
-    {
-        public readonly DifferenceType $type;
-        /** The key, without the client's prefix. */
-        public readonly string $key;
-        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
-        public readonly string $path;
-        /** The old value, or null if it was absent. Not initialised if $error is set. */
-        public readonly mixed $before;
-        /**
-         * The new value, or null if it is absent. Not initialised if $error is set. Two arrays may differ only in
-         * order.
-         */
-        public readonly mixed $after;
-        /** The error if a value is sealed and cannot be opened, otherwise null. */
-        public readonly ?Exception\SealedException $error;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A value in a document, with the change that set it.
-     */
-    final class BlamedValue
-    {
-        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
-        public readonly string $path;
-        public readonly mixed $value;
-        /** The change that set the value, or null if it is no longer retained or cannot be opened. */
-        public readonly ?HistoryEntry $change;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A history retention rule.
-     */
-    final class Retention
-    {
-        /** Key prefix, without the client's prefix. Empty matches all keys. The longest matching prefix applies. */
-        public readonly string $prefix;
-        /** Maximum number of changes per key. 0 disables the history. */
-        public readonly int $count;
-        /** Maximum age of a change in seconds, or 0 for no limit. */
-        public readonly int $maxAge;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A schema that is bound to a pattern.
-     */
-    final class Schema
-    {
-        /** A key, or a prefix followed by "*", without the client's prefix. */
-        public readonly string $pattern;
-        /** The schema, decoded like a value, so an empty object is `[]`. Null if $sealed is true. */
-        public readonly array|bool|null $schema;
-        /** Whether the binding requires sealed values instead of a schema. */
-        public readonly bool $sealed;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A notification rule and its progress.
-     */
-    final class Notification
-    {
-        public readonly string $name;
-        /**
-         * The target, in the form that Client::setNotification() takes. Slack URLs and webhook query strings are
-         * hidden. Null if a newer version wrote the rule and this one cannot read it; $prefix, $kinds and $values are
-         * then meaningless.
-         */
-        public readonly ?array $target;
-        /** The full key prefix, including the client's prefix. Empty matches all keys. */
-        public readonly string $prefix;
-        /** @var list<ChangeType> Empty means all kinds. */
-        public readonly array $kinds;
-        public readonly bool $values;
-        /** Every change up to this revision has been delivered, or has become a dead letter. */
-        public readonly int $doneThroughRevision;
-        /** Number of retained dead letters. */
-        public readonly int $deadLetters;
-        /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
-        public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A notification that could not be delivered.
-     */
-    final class DeadLetter
-    {
-        /** Id, unique within the rule. */
-        public readonly int $id;
-        /** Name of the rule. */
-        public readonly string $name;
-        /** First revision that the notification covers. */
-        public readonly int $fromRevision;
-        /** Last revision that the notification covers. */
-        public readonly int $toRevision;
-        /** Why it could not be delivered. */
-        public readonly string $reason;
-        /** Unix time in seconds at which delivery was abandoned, with millisecond precision. */
-        public readonly float $time;
-
-        private function __construct() {}
-    }
-
-    /**
-     * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
-     *
-     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
-     * pcntl_async_signals(true), signal handlers run while it waits.
-     */
-    final class Watch implements \Iterator
-    {
-        private function __construct() {}
-
-        public function rewind(): void {}
-
-        public function next(): void {}
-
-        public function valid(): bool {}
-
-        public function current(): ?Change {}
-
-        /** Returns the revision of the current change. */
-        public function key(): ?int {}
-
-        /**
-         * Returns the `fromRevision` with which another watch can resume this one. No change is skipped. Only changes
-         * of that revision itself can be repeated.
-         */
-        public function position(): int {}
-    }
-
-    /**
-     * A source of changes for event loops.
-     */
-    final class Subscription
-    {
-        private function __construct() {}
-
-        /**
-         * Returns the next change, or null on timeout.
-         *
-         * @param float $timeout Seconds to wait. With 0.0, only a change that has already arrived is returned.
-         *
-         * @throws Exception\ExceptionInterface  The same errors as iterating over Client::watch().
-         */
-        public function next(float $timeout = 0.0): ?Change {}
-
-        /**
-         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it becomes readable, call next() until
-         * that returns null. The stream carries no data. After a fork, the child must call this method again.
-         *
-         * @return resource
-         *
-         * @throws Exception\UnavailableException  No file descriptor is available.
-         */
-        public function stream() {}
-
-        /** See Watch::position(). */
-        public function position(): int {}
-    }
-
-    /** A candidacy in an election. It ends like a Lock. */
-    final class LeaderLatch
-    {
-        private function __construct() {}
-
-        /**
-         * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
-         * keeps its position. Releasing the lock closes the latch.
-         *
-         * @throws Exception\LockLostException  The candidacy has ended.
-         */
-        public function awaitLeadership(float $wait = 0.0): ?Lock {}
-
-        /** Ends the candidacy, and with it the leadership. See Lock::release(). */
-        public function close(): void {}
-    }
-
-    /** A party that has entered a barrier. */
-    final class DoubleBarrier
-    {
-        /** If this lock ends before leave(), the others do not wait for this party. */
-        public readonly Lock $lock;
-
-        private function __construct() {}
-
-        /**
-         * Waits until all parties have finished, and ends the lock.
-         *
-         * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
-         * @throws Exception\LockLostException  The others may not have waited for this party.
-         */
-        public function leave(float $wait = 60.0): void {}
-    }
-
-    /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
-    final class Job
-    {
-        /** The id that Client::putJob() returned. */
-        public readonly string $id;
-        /** How often the job has been taken, including this time. */
-        public readonly int $attempts;
-        /** The lock on this job. Its token is greater than that of every earlier attempt. */
-        public readonly Lock $lock;
-
-        private function __construct() {}
-
-        /** Returns the payload. Like Client::get(), it throws if a sealed value cannot be opened. */
-        public function value(): mixed {}
-
-        /**
-         * Removes the job from its queue and ends the lock. The call can be repeated after a timeout or an outage.
-         *
-         * @throws Exception\LockLostException  This worker no longer holds the job.
-         */
-        public function complete(): void {}
-
-        /** Returns the job to its queue, unless it is completed. See Lock::release(). */
-        public function release(): void {}
-    }
-
-    /**
-     * The state of this host's mirror and agent.
-     */
-    final class Status
-    {
-        /** Whether this host has a copy of the configuration. If false, the numbers below are 0. */
-        public readonly bool $synced;
-        /** Revision that reads see. */
-        public readonly int $revision;
-        /** Generation of the mirror. It increases with every publish on this host. */
-        public readonly int $generation;
-        /** Number of keys in the mirror, across all prefixes. */
-        public readonly int $keys;
-        /** Whether the data comes from the last copy on disk or from a seed, and no member has confirmed it yet. */
-        public readonly bool $restored;
-        /**
-         * Whether the agent sent a heartbeat in the last three seconds. A live agent may still be unable to update the
-         * mirror; see `$lastError`.
-         */
-        public readonly bool $agentAlive;
-        /** The process id that the agent reports, or 0 if unknown. */
-        public readonly int $agentPid;
-        /** Seconds since the agent's last heartbeat, or null if it has sent no heartbeat. */
-        public readonly ?float $silentSeconds;
-        public readonly string $dataDir;
-        public readonly ?string $mirrorDir;
-        /** `immutable` or `refcounted`. */
-        public readonly string $valueMode;
-        /** `request` or `latest`. */
-        public readonly string $consistency;
-        /**
-         * Why reads do not see the newest data (for example, the mirror's file system is full), or why the agent could
-         * not be restarted. Null if there is no error.
-         */
-        public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
-
-        private function __construct() {}
     }
 }

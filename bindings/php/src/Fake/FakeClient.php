@@ -256,7 +256,7 @@ final class FakeClient implements ClientInterface
         Check::key($this->prefix, $name);
         return $this->store->write(function (State $state) use ($name, $json, $ifRevision, $comment): int {
             $path = Path::resolve($name, fn (string $key): bool => isset($state->records[$this->prefix . $key]));
-            if ($path === null && ($json === null || count(Path::split($name)) > 1)) {
+            if ($path === null && ($json === null || Path::isDotted($name))) {
                 throw $this->notFound($name);
             }
             $key = $path->key ?? $name;

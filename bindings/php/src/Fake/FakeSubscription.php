@@ -62,7 +62,7 @@ final class FakeSubscription
         $changes = [];
         foreach ($state->log[$revision] ?? [] as $full => [$old, $new]) {
             foreach ($this->layers->prefixes as $position => $layer) {
-                if (!str_starts_with((string) $full, $layer . $this->prefix)) {
+                if (!str_starts_with((string) $full, $layer . $this->prefix) || (string) $full === $layer) {
                     continue;
                 }
                 $changes[] = Make::data(Change::class, [

@@ -6,6 +6,7 @@ namespace Cfgstore\Fake;
 
 use Cfgstore\Exception\ConflictException;
 use Cfgstore\Exception\LockLostException;
+use Cfgstore\Exception\TooLargeException;
 use Cfgstore\Fake\Internal\Check;
 use Cfgstore\Fake\Internal\Json;
 use Cfgstore\Fake\Internal\State;
@@ -89,8 +90,9 @@ final class FakeTransaction implements TransactionInterface
         $this->isCommitted = true;
         // A committed transaction must not keep a lock alive.
         [$locks, $this->locks] = [$this->locks, []];
-        $operations = max(count($this->writes), count($this->conditions) + count($locks));
-        Check::that($operations <= self::MAX_OPERATIONS, 'a transaction may have 128 conditions and 128 writes');
+        if (max(count($this->writes), count($this->conditions) + count($locks)) > self::MAX_OPERATIONS) {
+            throw new TooLargeException('a transaction may have 128 conditions and 128 writes; split it');
+        }
         $writes = [];
         $size = 0;
         foreach ($this->writes as [$key, $bytes, $ttl]) {

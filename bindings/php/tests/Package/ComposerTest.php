@@ -40,7 +40,7 @@ final class ComposerTest extends TestCase
         $this->assertSame(2, preg_match_all('/^    composer (.+)$/m', $readme, $commands));
 
         foreach ([...$commands[1], 'dump-autoload --classmap-authoritative --strict-psr'] as $command) {
-            $php('/usr/bin/composer', ...explode(' ', $command));
+            $php('-d', 'extension=zip', '/usr/bin/composer', ...explode(' ', $command));
         }
 
         $installed = "$app/vendor/cfgstore/cfgstore";

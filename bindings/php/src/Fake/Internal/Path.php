@@ -36,12 +36,18 @@ final class Path
         return null;
     }
 
+    /** Returns whether the name would be a path if its start were a key. */
+    public static function isDotted(string $name): bool
+    {
+        return self::resolve($name, static fn (string $key): bool => $key !== $name) !== null;
+    }
+
     /**
      * Splits a name at its unescaped dots. The parts keep their escapes.
      *
      * @return non-empty-list<string>
      */
-    public static function split(string $name): array
+    private static function split(string $name): array
     {
         return preg_split('/\\\\.(*SKIP)(*FAIL)|\./s', $name);
     }
