@@ -39,7 +39,7 @@ final class ComposerTest extends TestCase
         $readme = file_get_contents(self::ROOT . '/bindings/php/README.md');
         $this->assertSame(2, preg_match_all('/^    composer (.+)$/m', $readme, $commands));
 
-        foreach ([...$commands[1], 'dump-autoload --classmap-authoritative --strict-psr'] as $command) {
+        foreach ([...$commands[1], 'dump-autoload --optimize --strict-psr'] as $command) {
             $php('-d', 'extension=zip', '/usr/bin/composer', ...explode(' ', $command));
         }
 

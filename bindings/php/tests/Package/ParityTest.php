@@ -171,8 +171,8 @@ final class ParityTest extends TestCase
             $client->endRequest();
             yield 'held' => fn () => [$outside->isHeld(), $inside->isHeld()];
             yield 'release again' => $inside->release(...);
-            yield 'write' => fn () => $client->transaction()->ifHeld($inside)->put('k', 1)->commit();
             yield 'free' => fn () => $client->lock('inside', wait: 120.0)->isHeld();
+            yield 'write' => fn () => $client->transaction()->ifHeld($inside)->put('k', 1)->commit();
             yield 'upgrade of an exclusive lock' => $outside->upgrade(...);
         });
     }
