@@ -1,0 +1,18 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Symfony;
+
+use Cfgstore\Symfony\DependencyInjection\FrameworkPass;
+use Symfony\Component\DependencyInjection\ContainerBuilder;
+use Symfony\Component\HttpKernel\Bundle\Bundle;
+
+/** The bundle for Symfony 5.4 to 7. See docs/symfony.md. */
+final class CfgstoreBundle extends Bundle
+{
+    public function build(ContainerBuilder $container): void
+    {
+        $container->addCompilerPass(new FrameworkPass());
+    }
+}

@@ -1,0 +1,64 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Symfony\DependencyInjection;
+
+use Cfgstore\ClientInterface;
+use Cfgstore\Connection;
+use Cfgstore\ReaderInterface;
+use Cfgstore\Symfony\Config;
+use Cfgstore\Symfony\EnvVarProcessor;
+use Cfgstore\Symfony\Lock\StoreFactory;
+use Cfgstore\Symfony\Profiler\ReadCollector;
+use Cfgstore\Symfony\Profiler\ReadLog;
+use Cfgstore\Symfony\UnitListener;
+use Symfony\Component\DependencyInjection\Argument\ServiceClosureArgument;
+use Symfony\Component\DependencyInjection\ContainerBuilder;
+use Symfony\Component\DependencyInjection\Extension\Extension;
+use Symfony\Component\DependencyInjection\Reference;
+
+/**
+ * Defines the bundle's services. They get their client through a closure, because `cache:warmup` builds services on
+ * machines that lack the PHP extension.
+ */
+final class CfgstoreExtension extends Extension
+{
+    /** @param array<array<string, mixed>> $configs */
+    public function load(array $configs, ContainerBuilder $container): void
+    {
+        $options = $this->processConfiguration(new Configuration(), $configs);
+        foreach (['cfgstore.client' => 'open', 'cfgstore.state' => 'state'] as $id => $method) {
+            $container->register($id, ClientInterface::class)
+                ->setFactory([Connection::class, $method])
+                ->setArguments([$options])
+                ->setPublic(true);
+        }
+        $container->setAlias(ClientInterface::class, 'cfgstore.client');
+        $container->registerAliasForArgument('cfgstore.state', ClientInterface::class, 'state');
+
+        $client = new ServiceClosureArgument(new Reference('cfgstore.client'));
+        $config = new Reference('cfgstore.config');
+        $services = new Reference('service_container');
+
+        $container->register('cfgstore.config', Config::class)->setArguments([$client])->setPublic(true);
+        $container->setAlias(ReaderInterface::class, 'cfgstore.config');
+
+        $container->register('cfgstore.env_var_processor', EnvVarProcessor::class)
+            ->setArguments([$config, $services])
+            ->addTag('container.env_var_processor');
+
+        $container->register('cfgstore.unit_listener', UnitListener::class)
+            ->setArguments([$client, $config, new Reference('request_stack'), $services])
+            ->addTag('kernel.event_subscriber');
+
+        $container->register('cfgstore.store_factory', StoreFactory::class)
+            ->setArguments([new ServiceClosureArgument(new Reference('cfgstore.state'))]);
+
+        // Without the profiler nothing refers to these two, and the compiler removes them.
+        $container->register('cfgstore.read_log', ReadLog::class);
+        $container->register('cfgstore.data_collector', ReadCollector::class)
+            ->setArguments([new Reference('cfgstore.read_log')])
+            ->addTag('data_collector', ['id' => 'cfgstore', 'template' => '@Cfgstore/profiler.html.twig']);
+    }
+}

@@ -1,0 +1,55 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Symfony\Lock;
+
+use Cfgstore\OwnedLock;
+use Symfony\Component\Lock\Exception\LockConflictedException;
+use Symfony\Component\Lock\Key;
+use Symfony\Component\Lock\PersistingStoreInterface;
+use Symfony\Component\Lock\Store\ExpiringStoreTrait;
+
+/** Exclusive locks that outlive their process and end with their TTL. Whoever has the serialised Key holds the lock. */
+final class ExpiringLockStore extends Store implements PersistingStoreInterface
+{
+    use ExpiringStoreTrait;
+
+    /** Symfony passes a lock's TTL only after save(). Its own stores use the same time until then. */
+    private const INITIAL_TTL_SECS = 300.0;
+
+    public function save(Key $key): void
+    {
+        $key->reduceLifetime(self::INITIAL_TTL_SECS);
+        $lock = $this->lock($key);
+        $owner = self::owner($key);
+        if (!$lock->acquire($owner, self::INITIAL_TTL_SECS) && !$lock->prolong($owner, self::INITIAL_TTL_SECS)) {
+            throw new LockConflictedException("The lock \"$key\" has another holder.");
+        }
+        $this->checkNotExpired($key);
+    }
+
+    public function putOffExpiration(Key $key, float $ttl): void
+    {
+        $key->reduceLifetime($ttl);
+        if (!$this->lock($key)->prolong(self::owner($key), $ttl)) {
+            throw new LockConflictedException("The lock \"$key\" is not held. Acquire it again.");
+        }
+        $this->checkNotExpired($key);
+    }
+
+    public function exists(Key $key): bool
+    {
+        return $this->lock($key)->owner() === self::owner($key);
+    }
+
+    public function delete(Key $key): void
+    {
+        $this->lock($key)->release(self::owner($key));
+    }
+
+    private function lock(Key $key): OwnedLock
+    {
+        return new OwnedLock($this->client(), 'symfony/locks/' . self::name($key));
+    }
+}
