@@ -1,0 +1,9 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Symfony\App;
+
+final class Batched
+{
+}
