@@ -6,6 +6,7 @@ namespace Cfgstore\Fake;
 
 use Cfgstore\Exception\LockBusyException;
 use Cfgstore\Exception\LockLostException;
+use Cfgstore\Exception\UnavailableException;
 use Cfgstore\Fake\Internal\Check;
 use Cfgstore\Fake\Internal\Line;
 use Cfgstore\Fake\Internal\Make;
@@ -43,7 +44,11 @@ final class FakeLock implements LockInterface
 
     public function __destruct()
     {
-        $this->release();
+        try {
+            $this->release();
+        } catch (UnavailableException) {
+            // The store's file is gone, as at the end of a test, and the lock with it.
+        }
     }
 
     public function isHeld(): bool

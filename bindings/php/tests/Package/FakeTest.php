@@ -62,6 +62,20 @@ final class FakeTest extends TestCase
         $this->assertSame([], glob("{$options['fake_file']}.caller*"));
     }
 
+    public function testALockMayEndDuringACommitOrAfterItsFile(): void
+    {
+        $folder = Scratch::folder();
+        $output = Php::code("\$folder = '$folder';" . <<<'PHP'
+            $fake = new Cfgstore\Fake\FakeClient(store: new Cfgstore\Fake\Store("$folder/state"));
+            $fake->transaction()->ifHeld($fake->lock('l'))->put('k', 'written')->commit();
+            $again = $fake->lock('l');
+            echo $fake->get('k');
+            rename($folder, "$folder.gone");
+            PHP)->succeed();
+
+        $this->assertSame('written', $output);
+    }
+
     public function testAnotherFileIsNeverOverwritten(): void
     {
         $file = Scratch::folder() . '/notes';

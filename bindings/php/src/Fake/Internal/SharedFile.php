@@ -16,6 +16,8 @@ final class SharedFile
 {
     private const HEADER = "cfgstore fake 1\n";
 
+    /** @var array<string, State> The states that this process has open, by path. */
+    private static array $open = [];
     /** @var array<int, resource> A locked file for each caller of this process. The system unlocks it after a crash. */
     private array $presences = [];
 
@@ -32,10 +34,14 @@ final class SharedFile
      */
     public function access(\Closure $work): mixed
     {
+        // A lock's destructor can run in the middle of other work, and must not wait for its own process.
+        if (isset(self::$open[$this->path])) {
+            return $work(self::$open[$this->path]);
+        }
         $lock = $this->locked("$this->path.lock");
         try {
             $stored = file_exists($this->path) ? (string) stream_get_contents($this->open($this->path, 'rb')) : '';
-            $state = $stored === '' ? new State() : $this->decode($stored);
+            $state = self::$open[$this->path] = $stored === '' ? new State() : $this->decode($stored);
             $this->removeDeadCallers($state);
             try {
                 return $work($state);
@@ -46,6 +52,7 @@ final class SharedFile
                 }
             }
         } finally {
+            unset(self::$open[$this->path]);
             fclose($lock);
         }
     }
