@@ -2,7 +2,7 @@
 
 /**
  * Compares Laravel with and without the package, behind php-fpm with opcache, cached configuration and Composer's
- * optimised autoloader. CFGSTORE_FRAMEWORK selects the version (see scripts/get-framework.sh); the default is Laravel 10.
+ * optimised autoloader. CFGSTORE_FRAMEWORK selects the version (see scripts/get-framework.sh); default: Laravel 10.
  * usage: laravel.php [ROUNDS]
  */
 
@@ -36,7 +36,8 @@ putenv("COMPOSER_HOME=$folder/composer");
 // Debian's many autoloaders would slow Laravel down, and flatter every ratio. Composer's class map replaces them.
 $run(["$root/examples/laravel/install.sh", $template = "$folder/template"]);
 $libraries = realpath("$template/framework") . '/usr/share/php';
-$loaded = $run([PHP_BINARY, '-r', 'require "vendor/autoload.php"; echo implode("\n", get_included_files());'], $template);
+$listFiles = 'require "vendor/autoload.php"; echo implode("\n", get_included_files());';
+$loaded = $run([PHP_BINARY, '-r', $listFiles], $template);
 $functions = array_filter(explode("\n", $loaded), fn (string $file): bool => str_starts_with($file, $libraries)
     && preg_match('#/(helpers|[fF]unctions?|dump|bootstrap)\.php$#', $file));
 $manifest = json_decode(file_get_contents("$template/composer.json"), true);
@@ -127,7 +128,7 @@ foreach ($variants as $name => $variant) {
 printf("  a minimal request alone: %d instructions, %.0f µs of CPU\n", $instructions['alone'], median($micros['alone']));
 $titles = ['floor' => 'an empty provider', 'store' => 'the package', 'maint' => 'the package and its maintenance mode'];
 foreach ($titles as $name => $title) {
-    $cpu = median(array_map(fn (float $ours, float $alone): float => $ours / $alone, $micros[$name], $micros['alone']));
+    $cpu = median(array_map(fn (float $with, float $bare): float => $with / $bare, $micros[$name], $micros['alone']));
     $line = sprintf('a minimal request with %s / alone, in instructions (CPU time: %.3f)', $title, $cpu);
     $ratio = $instructions[$name] / $instructions['alone'];
     $name === 'store' ? target($line, $ratio, 1.01) : printf("  %-92s %9.3f x\n", $line, $ratio);

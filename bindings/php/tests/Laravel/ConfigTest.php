@@ -51,7 +51,8 @@ final class ConfigTest extends ShopTestCase
             $cache();
             $this->assertStringContainsString("'early' =>", $this->shop->read('bootstrap/cache/config.php'));
             $this->assertStringNotContainsString('stored-', $this->shop->read('bootstrap/cache/config.php'));
-            $this->assertSame([$widget, 'stored-1'], $this->shop->run('return [config("widget"), config("copy.late")];'));
+            $live = $this->shop->run('return [config("widget"), config("copy.late")];');
+            $this->assertSame([$widget, 'stored-1'], $live);
             array_map(unlink(...), glob("{$this->shop->path}/bootstrap/cache/{config,routes}*", GLOB_BRACE));
         }
     }

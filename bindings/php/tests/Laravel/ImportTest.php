@@ -13,7 +13,8 @@ final class ImportTest extends ShopTestCase
         $revision = $client->sync();
         $difference = $this->shop->artisan('cfgstore:import', 'shop', '--dry-run');
         $this->assertSame([
-            '~ shop.theme.colour = "blue" (was "red")', '+ shop.theme.font = "serif"', '+ shop.payment.currency = "EUR"',
+            '~ shop.theme.colour = "blue" (was "red")', '+ shop.theme.font = "serif"',
+            '+ shop.payment.currency = "EUR"',
             '! shop.payment.api_key is left out: it looks like a secret', 'Nothing was written.',
         ], explode("\n", trim($difference)));
         $this->assertSame(1, $this->shop->start('cfgstore:import', 'shop', '--no-interaction')->wait());
@@ -48,7 +49,8 @@ final class ImportTest extends ShopTestCase
         ]');
         $before = $this->shop->run('return array_map(config(...), ["app", "cache", "queue", "view", "widget"]);');
         $output = $this->shop->artisan('cfgstore:import', '--force');
-        $this->assertStringContainsString('odd.\u001b[2J = "<error>\u001b]0;x\u0007\u009b\u202e\u007f</error>"', $output);
+        $text = 'odd.\u001b[2J = "<error>\u001b]0;x\u0007\u009b\u202e\u007f</error>"';
+        $this->assertStringContainsString($text, $output);
         $this->assertStringNotContainsString('hunter', $output);
         $client = $this->store->client('/shop/prod/');
         $client->sync();
@@ -77,7 +79,8 @@ final class ImportTest extends ShopTestCase
         for ($i = 0; $i < 130; $i++) {
             $this->shop->writeConfig($names[] = "many$i", "['n' => $i]");
         }
-        $this->assertStringContainsString('2 transactions', $this->shop->artisan('cfgstore:import', '--force', ...$names));
+        $output = $this->shop->artisan('cfgstore:import', '--force', ...$names);
+        $this->assertStringContainsString('2 transactions', $output);
         $this->assertCount(130, $this->store->client('/shop/prod/')->all());
     }
 

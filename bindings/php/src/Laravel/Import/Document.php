@@ -66,8 +66,10 @@ final class Document
             if ($other === $this->name) {
                 continue;
             }
-            $rest = str_starts_with($dotted, "$other.") ? substr($dotted, strlen($other) + 1) : null;
-            if ($rest === null ? str_starts_with("$other.", "$dotted.") : !is_array($value) || Arr::has($value, $rest)) {
+            $shadows = str_starts_with($dotted, "$other.")
+                ? !is_array($value) || Arr::has($value, substr($dotted, strlen($other) + 1))
+                : str_starts_with("$other.", "$dotted.");
+            if ($shadows) {
                 return true;
             }
         }
