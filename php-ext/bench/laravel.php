@@ -89,7 +89,7 @@ $limits = ['config(), stored key' => 0.5, 'get(), stored key' => 0.5];
 foreach ($reads as $what => $samples) {
     [$ours, $theirs, $ratio] = array_map(fn (int $i): float => median(array_column($samples, $i)), [0, 1, 2]);
     $line = sprintf('%s: %.0f ns / %.0f ns in the cached configuration', $what, $ours, $theirs);
-    str_starts_with($what, 'first')
+    preg_match('/first|floor/', $what)
         ? printf("  %-92s %9.3f x\n", $line, $ratio)
         : target($line, $ratio, $limits[$what] ?? 1.15);
 }

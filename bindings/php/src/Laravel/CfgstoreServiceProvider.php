@@ -25,8 +25,15 @@ final class CfgstoreServiceProvider extends ServiceProvider
 
     public function register(): void
     {
+        // This is cheaper than make() followed by instance().
+        $this->app->extend('config', $this->install(...));
+        Facade::clearResolvedInstance('config');
+    }
+
+    /** Adds the services that the settings ask for, and returns the repository that the application is to use. */
+    private function install(Config $config): Config
+    {
         $app = $this->app;
-        $config = $app->make('config');
         $items = $config->all();
         // The mark is in the cached configuration too, and is cheaper to test than the existence of that file.
         $cached = isset($items['cfgstore']['complete']);
@@ -49,15 +56,14 @@ final class CfgstoreServiceProvider extends ServiceProvider
             $this->commands([ImportCommand::class]);
             $this->publishes([self::DEFAULTS => $app->configPath('cfgstore.php')], 'cfgstore');
             if (\in_array((new ArgvInput())->getFirstArgument(), $settings['offline_commands'], true)) {
-                return;
+                return $config;
             }
         }
         if ($settings['prefix'] || $settings['layers'] || ($settings['fake'] ?? '') !== '') {
             if (!$cached && Caller::isCachingConfig()) {
                 $source->suspendWhileCaching();
             }
-            $app->instance('config', new ConfigRepository($items, $source));
-            Facade::clearResolvedInstance('config');
+            $config = new ConfigRepository($items, $source);
         }
         if ($settings['maintenance'] || ($items['app']['maintenance']['driver'] ?? null) === 'cfgstore') {
             if (interface_exists(MaintenanceMode::class)) {
@@ -66,6 +72,7 @@ final class CfgstoreServiceProvider extends ServiceProvider
                 (new DownFile($source, $app))->register();
             }
         }
+        return $config;
     }
 
     /** @return array<string, mixed> The whole configuration. */

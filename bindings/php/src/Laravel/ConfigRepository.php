@@ -168,6 +168,10 @@ final class ConfigRepository extends Repository
      */
     private static function overlay(array $section, string $name, array $stored): array
     {
+        // Most sections are one document.
+        if (\count($stored) === 1 && isset($stored[$name])) {
+            return [$name => self::merge($section[$name] ?? null, $stored[$name])];
+        }
         $byPath = [];
         foreach ($stored as $key => $value) {
             $byPath[\strtr((string) $key, '/', '.')] = $value;

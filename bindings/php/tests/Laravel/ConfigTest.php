@@ -59,17 +59,19 @@ final class ConfigTest extends ShopTestCase
 
     public function testSealedValuesAreLiveAndOnlyTheirSectionNeedsTheKeyring(): void
     {
-        $keyring = Scratch::folder() . '/keyring';
-        $this->store->cfgctl('--keyring', $keyring, 'keys', 'new', '--pattern', '/shop/prod/shopping/*');
+        $ini = Scratch::folder();
+        $this->shop->env['PHP_INI_SCAN_DIR'] .= ":$ini";
+        foreach ([$keyring = "$ini/right", "$ini/wrong"] as $file) {
+            $this->store->cfgctl('--keyring', $file, 'keys', 'new', '--pattern', '/shop/prod/shopping/*');
+        }
+        file_put_contents("$ini/keyring.ini", "cfgstore.keyring=$ini/wrong\n");
         $this->store->cfgctl('--keyring', $keyring, 'put', '/shop/prod/shopping/token', '"sealed-1"');
         $this->store->put('/shop/prod/shop/theme/colour', 'red');
         $this->assertSame('red', $this->shop->config('shop.theme.colour'));
         $this->assertSame(500, $this->shop->get('/config?key=shopping.token')->status);
         $this->assertStringContainsString('SealedException', $this->shop->read('storage/logs/laravel.log'));
 
-        $ini = Scratch::folder();
         file_put_contents("$ini/keyring.ini", "cfgstore.keyring=$keyring\n");
-        $this->shop->env['PHP_INI_SCAN_DIR'] .= ":$ini";
         $this->shop->artisan('config:cache');
         $this->assertSame('sealed-1', $this->shop->run('return config("shopping.token");'));
         $this->assertStringNotContainsString('sealed-1', $this->shop->read('bootstrap/cache/config.php'));
