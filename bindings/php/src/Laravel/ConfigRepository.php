@@ -13,9 +13,9 @@ use Illuminate\Support\Arr;
  * A section is everything below one first name, such as `shop`. It is combined at its first read, and every read walks
  * that one array, so a path and its parents always agree. `$items`, which all() returns, gets no stored value.
  *
- * The parameters have no types, because those of the parent have none.
+ * The parameters have no types, because those of the parent have none. Config::shouldReceive() needs a subclass.
  */
-final class ConfigRepository extends Repository
+class ConfigRepository extends Repository
 {
     /** Limits each of the two memos, because names may come from a client. */
     private const MAX_REMEMBERED = 4096;
@@ -138,7 +138,8 @@ final class ConfigRepository extends Repository
     /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
     private function combine(string $name): ?array
     {
-        $stored = $name === '' || $name === 'cfgstore' ? [] : $this->source->read($name);
+        $storable = $name !== '' && $name !== 'cfgstore' && !\str_contains($name, '/');
+        $stored = $storable ? $this->source->read($name) : [];
         if ($stored === null) {
             return null;
         }

@@ -66,12 +66,18 @@ final class ImportTest extends ShopTestCase
         $this->assertSame('hunter1', $client->get('odd.dbPassword'));
     }
 
-    public function testRefusesToRoundAStoredInteger(): void
+    public function testRefusesToDamageAStoredDocument(): void
     {
-        $this->store->cfgctl('put', '/shop/prod/shop', $document = '{"id":123456789012345678901234567890}');
-        $this->assertSame(1, $this->shop->start('cfgstore:import', '--force')->wait());
         $client = $this->store->client('/shop/prod/');
-        $this->assertSame([['shop'], $document], [array_keys($client->all()), $client->getBytes('shop')]);
+        foreach (['{"id":123456789012345678901234567890}', '{"$sealed":"v1.x"}', 'plain text'] as $document) {
+            $revision = $client->putBytes('shop', $document);
+            $this->assertSame(1, ($command = $this->shop->start('cfgstore:import', '--force'))->wait());
+            $this->assertStringContainsString('Nothing was written. The key shop ', $command->output());
+            $this->assertSame($revision, $client->sync());
+        }
+        $client->put('shop', ['theme' => 'dark']);
+        $output = $this->shop->artisan('cfgstore:import', '--dry-run');
+        $this->assertStringContainsString('- shop.theme = "dark"', $output);
     }
 
     public function testWritesMoreThanOneTransactionHolds(): void

@@ -23,7 +23,8 @@ final class Document
     private readonly array $stored;
     /** Maps are objects here, so that `{}` does not become `[]`. */
     private mixed $content;
-    private bool $exact = true;
+    /** Why the document cannot be rewritten without a loss, or null. */
+    private readonly ?string $obstacle;
 
     public function __construct(public readonly string $name, ReaderInterface $view, bool $mergesLayers)
     {
@@ -33,7 +34,13 @@ final class Document
         // Unless layers are merged, a new key hides that of a later layer, so it starts as a copy.
         $bytes ??= json_encode($mergesLayers ? null : $this->stored[$name] ?? null, self::JSON);
         $this->content = json_decode($bytes);
-        $this->exact = serialize($this->content) === serialize(json_decode($bytes, flags: JSON_BIGINT_AS_STRING));
+        $this->obstacle = match (true) {
+            json_last_error() !== JSON_ERROR_NONE => 'is not JSON. Delete it',
+            isset($this->content->{'$sealed'}) => 'is sealed. Set cfgstore.keyring',
+            serialize($this->content) !== serialize(json_decode($bytes, flags: JSON_BIGINT_AS_STRING))
+                => 'has an integer that PHP would round. Store it as a string',
+            default => null,
+        };
     }
 
     /**
@@ -76,20 +83,27 @@ final class Document
         return false;
     }
 
-    /** @param list<string> $path */
-    public function set(array $path, #[\SensitiveParameter] mixed $value): void
+    /**
+     * @param list<string> $path
+     *
+     * @return list<string>|null The path of a parent that was not a map and has become one.
+     */
+    public function set(array $path, #[\SensitiveParameter] mixed $value): ?array
     {
-        if (!$this->exact) {
-            throw new EncodingException(
-                "The key $this->name has an integer that PHP would round. Store it as a string, or omit this section.",
-            );
+        if ($this->obstacle !== null) {
+            throw new EncodingException("The key $this->name $this->obstacle, or omit this section.");
         }
         $place = &$this->content;
-        foreach (array_slice($path, 1) as $name) {
-            $place = is_object($place) ? $place : new \stdClass();
+        $replaced = null;
+        foreach (array_slice($path, 1, preserve_keys: true) as $depth => $name) {
+            if (!is_object($place)) {
+                $replaced ??= $place === null || $place === [] ? null : array_slice($path, 0, $depth);
+                $place = new \stdClass();
+            }
             $place = &$place->{$name};
         }
         $place = $value;
+        return $replaced;
     }
 
     public function bytes(): string

@@ -85,10 +85,13 @@ final class ImportCommand extends Command
                 if ($obstacle !== null) {
                     $this->say("! $key is left out: $obstacle");
                 } elseif (($old = $document->find($path)) !== [$value]) {
+                    if ($parent = $document->set($path, $value)) {
+                        $lost = self::show($parent, $document->find($parent)[0] ?? null);
+                        $this->say('- ' . implode('.', $parent) . " = $lost");
+                    }
                     $this->say($old === []
                         ? "+ $key = " . self::show($path, $value)
                         : "~ $key = " . self::show($path, $value) . ' (was ' . self::show($path, $old[0]) . ')');
-                    $document->set($path, $value);
                     $changed[$name] = $document;
                 }
             }
