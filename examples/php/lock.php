@@ -8,7 +8,7 @@ echo "fencing token {$lock->token}\n";                  // increases with each h
 
 try {
     $config->lock('nightly-export');                    // fails at once, because the lock is held
-} catch (Cfgstore\Exception\TimeoutException $e) {
+} catch (Cfgstore\Exception\LockBusyException $e) {
     echo $e->getMessage(), "\n";
 }
 var_dump($lock->isHeld());

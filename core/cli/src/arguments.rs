@@ -6,6 +6,7 @@ mod history;
 mod keyring;
 mod notify;
 mod operate;
+mod paths;
 mod schema;
 mod security;
 mod tls;
@@ -24,6 +25,7 @@ pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Ro
 pub use keyring::KeyringCommand;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
+pub use paths::{InLayers, PathWrite};
 pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
 pub use tls::{TlsCommand, TlsInit};
@@ -227,6 +229,8 @@ pub enum KeysCommand {
         /// Print only the keys
         #[arg(long)]
         keys_only: bool,
+        #[command(flatten)]
+        from: InLayers,
     },
     /// Write a key, and print the new revision
     ///
@@ -244,12 +248,28 @@ pub enum KeysCommand {
         /// Fail if the key exists
         #[arg(long, conflicts_with = "if_revision")]
         if_absent: bool,
+        /// Delete the key after this many seconds [default: never]
+        #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
+        ttl: Option<f64>,
         /// Reason for the change, recorded in the history
         #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
         comment: String,
         #[command(flatten)]
         wait: Wait,
     },
+    /// Write a value at a path in a document, such as database.port, and print the new revision
+    ///
+    /// The rest of the document stays as it is, even if others write it at the same time. Text that is not JSON
+    /// is stored as a string.
+    Set {
+        #[command(flatten)]
+        target: PathWrite,
+        /// The value; - reads it from standard input, @FILE from a file
+        #[arg(allow_hyphen_values = true)]
+        value: OsString,
+    },
+    /// Remove a path from a document, and print the new revision
+    Unset(PathWrite),
     /// Delete a key, and print the new revision
     Del {
         /// The key

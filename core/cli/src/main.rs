@@ -15,6 +15,7 @@ mod mirror;
 mod notify;
 mod operate;
 mod output;
+mod paths;
 mod retry;
 mod schema;
 mod security;
@@ -112,12 +113,20 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
 
 async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     match command {
+        KeysCommand::Get { key, rev, from, .. } if !from.layers.is_empty() => {
+            paths::get(client, &key, rev.unwrap_or(0), from, output).await?;
+        }
+        KeysCommand::Set { target, value } => {
+            paths::write(client, target, Some(value::read(&value)?), output).await?;
+        }
+        KeysCommand::Unset(target) => paths::write(client, target, None, output).await?,
         KeysCommand::Get {
             key,
             prefix,
             rev,
             limit,
             keys_only,
+            ..
         } => {
             let mut range = if prefix {
                 Range::prefix(&key)
@@ -147,6 +156,7 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
             value,
             if_revision,
             if_absent,
+            ttl,
             comment,
             wait,
         } => {
@@ -161,6 +171,7 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
                     &PutOptions {
                         if_revision,
                         comment,
+                        ttl: ttl.map(seconds),
                         ..PutOptions::default()
                     },
                 )
@@ -168,6 +179,7 @@ async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Res
             if let Some(error) = json_error {
                 eprintln!("cfgctl: warning: the value was stored, but it is not valid JSON: {error}");
             }
+            paths::warn_if_shadowing(client, &key).await;
             // A closed output ends the command successfully, so it must not skip the wait.
             let printed = output.written(revision);
             if let Some(waiter) = waiter {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_paths::edit::{self, EditError};
 use cfgstore_paths::path;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_seal::is_envelope;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -107,7 +109,7 @@ impl Client {
         let documents = path::documents(&name[prefix_length..])
             .map(|(key, path)| (&name[..prefix_length + key.len()], Some(path)));
         for (key, path) in std::iter::once((name, None)).chain(documents) {
-            match self.get(key).await {
+            match self.get_for_change(key, path.is_some()).await {
                 Ok(Some(kv)) => {
                     unchanged = unchanged.if_revision(key, kv.mod_revision);
                     let found = Some((kv, path));
@@ -124,6 +126,36 @@ impl Client {
                 found: None,
                 unchanged,
             }),
+        }
+    }
+
+    /// Reads a key. A sealed document is refused unless this client can open it and would seal it again.
+    async fn get_for_change(&self, key: &[u8], needs_value: bool) -> Result<Option<KeyValue>> {
+        let (keyspace, full_key) = (self.keyspace(), self.keyspace().key(key)?);
+        let request = RangeRequest {
+            key: full_key.clone(),
+            keys_only: !needs_value,
+            ..RangeRequest::default()
+        };
+        let Some(stored) = self.range_as_is(request).await?.kvs.pop() else {
+            return Ok(None);
+        };
+        if !needs_value {
+            return Ok(Some(KeyValue::without_value(stored, keyspace)));
+        }
+        if is_envelope(&stored.value) && !is_envelope(&keyspace.seal(&full_key, Bytes::new())?) {
+            let message = format!(
+                "key {} is sealed; change it with a keyring whose patterns cover it",
+                printable(key)
+            );
+            return Err(Error::new(ErrorKind::Sealed, message));
+        }
+        match KeyValue::from_wire(stored, keyspace) {
+            KeyValue {
+                unopened: Some(error),
+                ..
+            } => Err(*error),
+            kv => Ok(Some(kv)),
         }
     }
 }

@@ -1,0 +1,28 @@
+//! The arguments for paths and layers.
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub struct PathWrite {
+    /// A key, a dot, and the path in its value; write a dot in a name as \.
+    pub path: String,
+    /// Fail unless the document was last changed at this revision
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    pub if_revision: Option<i64>,
+    /// Reason for the change, recorded in the history
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    pub comment: String,
+}
+
+#[derive(Debug, Args)]
+pub struct InLayers {
+    /// Read KEY below the first of these prefixes that has it, as a client with layers does
+    #[arg(long, value_delimiter = ',', value_name = "PREFIX,…", conflicts_with_all = ["prefix", "keys_only"])]
+    pub layers: Vec<String>,
+    /// Apply each layer's document to those of the later layers, as a JSON merge patch
+    #[arg(long, requires = "layers")]
+    pub merge: bool,
+    /// Print each path of the value with the layer that it comes from
+    #[arg(long, requires = "layers")]
+    pub explain: bool,
+}

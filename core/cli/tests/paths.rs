@@ -1,0 +1,75 @@
+//! Tests writes by path, layers and keys that expire through `cfgctl`.
+
+mod support;
+
+use support::*;
+
+#[test]
+fn set_and_unset_change_one_path() {
+    for server in [Server::etcd(), Server::cfgstored()] {
+        server.ok(&[
+            "put",
+            "/a.b/db",
+            r#"{"port": 1, "big": 12345678901234567890, "old": {}}"#,
+        ]);
+        server.ok(&["set", "/a.b/db.port", "-2"]);
+        server.ok(&["set", "/a.b/db.host", "db \"2\""]);
+        server.ok(&["unset", "/a.b/db.old"]);
+        let expected = "{\"port\": -2, \"big\": 12345678901234567890, \"host\": \"db \\\"2\\\"\"}\n";
+        assert_eq!(server.ok(&["get", "/a.b/db"]), expected);
+        for wrong in [
+            &["set", "/a.b/db.port", "{broken"][..],
+            &["set", "/a.b/db.port.x", "1"],
+            &["unset", "/a.b/db.old"],
+        ] {
+            assert!(
+                !server.command(wrong).output().unwrap().status.success(),
+                "{wrong:?}"
+            );
+        }
+        assert_eq!(server.ok(&["get", "/a.b/db"]), expected);
+    }
+}
+
+#[test]
+fn a_put_that_hides_a_path_warns() {
+    let server = Server::cfgstored();
+    server.ok(&["put", "db", r#"{"port":1}"#]);
+    let warning =
+        |key| String::from_utf8(server.command(&["put", key, "2"]).output().unwrap().stderr).unwrap();
+    assert!(warning("db.port").contains("`cfgctl set`"));
+    assert_eq!(warning("db.json"), "");
+}
+
+#[test]
+fn layers_are_merged_and_explained() {
+    let server = Server::cfgstored();
+    server.ok(&["put", "/base/db", r#"{"host":"a","pool":{"size":1,"x":2}}"#]);
+    server.ok(&["put", "/prod/db", r#"{"host":"b","pool":{"x":null}}"#]);
+    let get = |more: &[&str]| server.ok(&[&["get", "db", "--layers", "/none/,/prod/,/base/"], more].concat());
+    assert_eq!(get(&[]), "{\"host\":\"b\",\"pool\":{\"x\":null}}\n");
+    assert_eq!(get(&["--merge"]), "{\"host\":\"b\",\"pool\":{\"size\":1}}\n");
+    assert_eq!(
+        get(&["--merge", "--explain"]),
+        "db.host\t/prod/\t\"b\"\ndb.pool.size\t/base/\t1\n"
+    );
+}
+
+#[test]
+fn a_key_with_a_ttl_has_a_lease_of_its_own() {
+    for server in [Server::etcd(), Server::cfgstored()] {
+        server.ok(&["put", "k", "1", "--ttl", "600"]);
+        let lease = json(&server.ok(&["--json", "get", "k"]))["lease"]
+            .as_i64()
+            .unwrap();
+        let refused = server
+            .command(&["put", "k", "2", "--ttl", "600", "--if-absent"])
+            .output();
+        assert!(!refused.unwrap().status.success());
+        assert_eq!(
+            server.ok(&["lease", "list"]).lines().last(),
+            Some(&*format!("{lease:016x}"))
+        );
+        assert_eq!(server.ok(&["lease", "list"]).matches("7ec000").count(), 1);
+    }
+}
