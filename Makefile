@@ -10,7 +10,7 @@ LTO ?= yes
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-zookeeper test-upgrade freeze-release soak
+.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-upgrade freeze-release soak
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
 help:
@@ -26,6 +26,7 @@ help:
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
+	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework (needs root)."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
@@ -95,6 +96,9 @@ test-php-debug: setup-test build
 
 test-php-versions: setup-test build
 	@scripts/test-php-versions.sh
+
+test-frameworks: setup-test build
+	@scripts/test-frameworks.sh --all
 
 test-monitoring: setup-test build
 	@scripts/test-monitoring.sh --full

@@ -39,6 +39,7 @@
    <file name="core/cli/src/arguments/keyring.rs" role="src"/>
    <file name="core/cli/src/arguments/notify.rs" role="src"/>
    <file name="core/cli/src/arguments/operate.rs" role="src"/>
+   <file name="core/cli/src/arguments/paths.rs" role="src"/>
    <file name="core/cli/src/arguments/schema.rs" role="src"/>
    <file name="core/cli/src/arguments/security.rs" role="src"/>
    <file name="core/cli/src/arguments/tls.rs" role="src"/>
@@ -76,6 +77,7 @@
    <file name="core/cli/src/notify.rs" role="src"/>
    <file name="core/cli/src/operate.rs" role="src"/>
    <file name="core/cli/src/output.rs" role="src"/>
+   <file name="core/cli/src/paths.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
    <file name="core/cli/src/schema.rs" role="src"/>
    <file name="core/cli/src/security.rs" role="src"/>
@@ -113,6 +115,7 @@
    <file name="core/client/src/blocking/watch.rs" role="src"/>
    <file name="core/client/src/blocking/watch/background.rs" role="src"/>
    <file name="core/client/src/blocking/watch/on_call.rs" role="src"/>
+   <file name="core/client/src/by_path.rs" role="src"/>
    <file name="core/client/src/call.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
    <file name="core/client/src/cluster.rs" role="src"/>
@@ -125,6 +128,7 @@
    <file name="core/client/src/environment.rs" role="src"/>
    <file name="core/client/src/error.rs" role="src"/>
    <file name="core/client/src/etcd.rs" role="src"/>
+   <file name="core/client/src/expiring.rs" role="src"/>
    <file name="core/client/src/fleet.rs" role="src"/>
    <file name="core/client/src/fleet/merge.rs" role="src"/>
    <file name="core/client/src/fleet/report.rs" role="src"/>
@@ -191,6 +195,7 @@
    <file name="core/client/src/zookeeper.rs" role="src"/>
    <file name="core/common/Cargo.toml" role="src"/>
    <file name="core/common/src/hash.rs" role="src"/>
+   <file name="core/common/src/key_lease.rs" role="src"/>
    <file name="core/common/src/lib.rs" role="src"/>
    <file name="core/common/src/pattern.rs" role="src"/>
    <file name="core/common/src/poison.rs" role="src"/>
@@ -281,6 +286,13 @@
    <file name="core/notify/src/time.rs" role="src"/>
    <file name="core/notify/src/validate.rs" role="src"/>
    <file name="core/notify/src/webhook.rs" role="src"/>
+   <file name="core/paths/Cargo.toml" role="src"/>
+   <file name="core/paths/src/edit.rs" role="src"/>
+   <file name="core/paths/src/json.rs" role="src"/>
+   <file name="core/paths/src/layers.rs" role="src"/>
+   <file name="core/paths/src/lib.rs" role="src"/>
+   <file name="core/paths/src/path.rs" role="src"/>
+   <file name="core/paths/src/tree.rs" role="src"/>
    <file name="core/process/Cargo.toml" role="src"/>
    <file name="core/process/src/child.rs" role="src"/>
    <file name="core/process/src/lib.rs" role="src"/>
@@ -869,10 +881,12 @@
    <file name="php-ext/src/api/client.rs" role="src"/>
    <file name="php-ext/src/api/client/array_access.rs" role="src"/>
    <file name="php-ext/src/api/client/constructor.rs" role="src"/>
-   <file name="php-ext/src/api/client/getters.rs" role="src"/>
    <file name="php-ext/src/api/diff.rs" role="src"/>
+   <file name="php-ext/src/api/entry.rs" role="src"/>
    <file name="php-ext/src/api/exceptions.rs" role="src"/>
+   <file name="php-ext/src/api/getters.rs" role="src"/>
    <file name="php-ext/src/api/history.rs" role="src"/>
+   <file name="php-ext/src/api/interfaces.rs" role="src"/>
    <file name="php-ext/src/api/lock.rs" role="src"/>
    <file name="php-ext/src/api/mod.rs" role="src"/>
    <file name="php-ext/src/api/notifications.rs" role="src"/>
@@ -882,12 +896,14 @@
    <file name="php-ext/src/api/session.rs" role="src"/>
    <file name="php-ext/src/api/status.rs" role="src"/>
    <file name="php-ext/src/api/transaction.rs" role="src"/>
+   <file name="php-ext/src/api/view.rs" role="src"/>
    <file name="php-ext/src/api/watch.rs" role="src"/>
    <file name="php-ext/src/api/watch/changes.rs" role="src"/>
    <file name="php-ext/src/api/watch/readiness.rs" role="src"/>
    <file name="php-ext/src/engine/arguments.rs" role="src"/>
    <file name="php-ext/src/engine/class.rs" role="src"/>
    <file name="php-ext/src/engine/convert.rs" role="src"/>
+   <file name="php-ext/src/engine/interface.rs" role="src"/>
    <file name="php-ext/src/engine/json.rs" role="src"/>
    <file name="php-ext/src/engine/mod.rs" role="src"/>
    <file name="php-ext/src/engine/sys.rs" role="src"/>
@@ -898,8 +914,10 @@
    <file name="php-ext/src/keyring.rs" role="src"/>
    <file name="php-ext/src/lib.rs" role="src"/>
    <file name="php-ext/src/module.rs" role="src"/>
+   <file name="php-ext/src/read/frozen.rs" role="src"/>
+   <file name="php-ext/src/read/list.rs" role="src"/>
    <file name="php-ext/src/read/mod.rs" role="src"/>
-   <file name="php-ext/src/read/path.rs" role="src"/>
+   <file name="php-ext/src/read/reader.rs" role="src"/>
    <file name="php-ext/src/read/registry.rs" role="src"/>
    <file name="php-ext/src/read/scope.rs" role="src"/>
    <file name="php-ext/src/read/slots.rs" role="src"/>
@@ -910,6 +928,7 @@
    <file name="php-ext/src/settings.rs" role="src"/>
    <file name="php-ext/src/stats.rs" role="src"/>
    <file name="php-ext/src/trace.rs" role="src"/>
+   <file name="php-ext/src/unit.rs" role="src"/>
    <file name="scripts/build.sh" role="src"/>
    <file name="scripts/check-tools.sh" role="src"/>
    <file name="scripts/install.sh" role="src"/>

@@ -32,7 +32,7 @@ options=(-n -q --show-diff -j"$(nproc)" --set-timeout 600
 [ -e "$extension_dir/posix.so" ] && options+=(-d extension=posix)
 # These tests start and stop many processes, which takes minutes under valgrind. Other tests cover the same extension
 # code.
-PROCESS_TESTS="agent amp autostart endpoints mirror_full rights signals"
+PROCESS_TESTS="agent amp autostart endpoints expiring frankenphp mirror_full rights signals"
 tests=()
 for argument; do
     case $argument in

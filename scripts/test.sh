@@ -96,6 +96,7 @@ beside "build of the tests" "documentation and its examples" \
 beside "build of the tests" "monitoring" scripts/test-monitoring.sh
 step "extension tests"             php-ext/run-tests.sh
 step "php examples"                scripts/test-examples.sh
+step "Composer package and frameworks" scripts/test-frameworks.sh
 step "python tests"                scripts/test-python.sh
 step "interfaces of earlier releases" scripts/test-compat.sh surface
 step "data of earlier releases"    scripts/test-compat.sh stored

@@ -115,6 +115,8 @@ jobs:
         id: collect
         run: |
           for directory in artifacts/packages-*; do (cd "$directory" && sha256sum --check --quiet SHA256SUMS); done
+          # Every architecture writes the same Composer package.
+          find artifacts -path '*/composer/*' | tail -n +2 | xargs -r rm
           mkdir release
           find artifacts -type f ! -name SHA256SUMS -print0 | xargs -0 ln --target-directory=release
           cd release

@@ -35,6 +35,14 @@ $bound->put('document', $document);
 if ($bound->get('document') !== $document || $bound->checkValue('document', [[]]) === []) {
     fail('the document under a schema could not be read back, or the schema is not enforced');
 }
+// The document is in the last of three layers, and the first changes one of its keys.
+$config->put('/base/document', $document);
+$config->put('/prod/document', ['setting_1' => 1]);
+$layered = new Cfgstore\Client(layers: ['/prod/', '/stage/', '/base/'], merge: true);
+if ($layered->get('document') !== array_replace($document, ['setting_1' => 1])) {
+    fail('the layers were not merged');
+}
+$config->put('shop', ['theme' => ['colour' => 'green']]);
 if ($config->get('document') !== $document || count($config->get('large')) !== 10_000) {
     fail('the documents could not be read back');
 }
@@ -84,6 +92,9 @@ $candidates = [
     '$config->getString(\'word\')' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->getString('word'); } return $x; },
     '$config->getInt(\'number\')' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->getInt('number'); } return $x; },
     'a path: get(\'document.setting_1\')' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->get('document.setting_1'); } return $x; },
+    'a path: get(\'shop.theme.colour\')' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->get('shop.theme.colour'); } return $x; },
+    'three layers: get(\'document\')' => function (int $n) use ($layered) { for ($i = 0; $i < $n; $i++) { $x = $layered->get('document'); } return $x; },
+    'a view: get(\'document\')' => function (int $n) use ($config) { $view = $config->view(); for ($i = 0; $i < $n; $i++) { $x = $view->get('document'); } return $x; },
     'a miss of a path: get(\'document.none\', null)' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->get('document.none', null); } return $x; },
     'a hit with a default: get(\'word\', null)' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->get('word', null); } return $x; },
     'a miss: get(\'none\', null)' => function (int $n) use ($config) { for ($i = 0; $i < $n; $i++) { $x = $config->get('none', null); } return $x; },
@@ -197,16 +208,23 @@ target('getString() / get() of the same string', $ratio('$config->getString(\'wo
 target('getArray() / get() of the array of 100 keys', $ratio('$config->getArray(\'document\')', $array), 1.15);
 target('a sealed document of 100 keys / the same in plaintext', $ratio('sealed: $sealed->get(\'document\')', $array), 1.1);
 target('a document of 100 keys under a schema / the same without', $ratio('under a schema: $bound->get(\'document\')', $array), 1.1);
+target('a merged document of three layers / one without layers', $ratio('three layers: get(\'document\')', $array), 1.05);
+target('a read through a view / through the client', $ratio('a view: get(\'document\')', $array), 1.05);
+foreach (['a path: get(\'document.setting_1\')', 'a path: get(\'shop.theme.colour\')', 'newest: $config->get(\'document\')'] as $name) {
+    target("$name / get() of a key in a request", $ratio($name, $array), 1.3);
+}
 target('a miss / a hit, both with a default', $ratio('a miss: get(\'none\', null)', 'a hit with a default: get(\'word\', null)'), 1.15);
 
 echo "\nA request, in the process (RINIT, RSHUTDOWN and post_deactivate, called in a loop; a read without the engine's call around it):\n";
-target('start and end of a request that reads nothing', median(array_column($requests, 'request')), 100, 'ns');
-target('the first read of a request minus a later one (' . round(median(array_column($requests, 'read'))) . ' ns), when nothing has changed: a load and the clock',
-    median(array_map(fn (array $r) => $r['first'] - $r['read'], $requests)), 50, 'ns');
+[$fetchWord, $fetchArray] = [median($net['apcu_fetch(\'word\')']), median($net['apcu_fetch(\'document\')'])];
+[$request, $first] = [median(array_column($requests, 'request')), median(array_map(fn (array $r) => $r['first'] - $r['read'], $requests))];
+target(sprintf('start and end of a request that reads nothing (%.0f ns) / apcu_fetch of a short string', $request), $request / $fetchWord, 1);
+target(sprintf('what the first read adds when nothing has changed (%.0f ns) / apcu_fetch of a short string', $first), $first / $fetchWord, 0.6);
 
 printf("\nOne document of 100 keys (%d bytes) changes, among %d:\n", strlen(json_encode($document)), OTHERS);
-target('its first read, excluding the mirror refresh', $changed['read'] / 1000, 20, 'µs');
-target('its first read, including the mirror refresh', $changed['both'] / 1000, 20, 'µs');
+foreach (['read' => 'excluding', 'both' => 'including'] as $part => $word) {
+    target(sprintf('its first read, %s the mirror refresh (%.1f µs) / apcu_fetch of it', $word, $changed[$part] / 1000), $changed[$part] / $fetchArray, 5);
+}
 printf("  the same in the first minute, when each value needs new pages from the kernel: %.1f µs, with the refresh %.1f µs\n",
     $young['read'] / 1000, $young['both'] / 1000);
 target('first read of a document that did not change / a first read that decodes', $changed['unchanged'] / $decode, 0.1);

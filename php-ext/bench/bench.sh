@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Benchmarks the extension against its alternatives, and prints each result with its target. It takes a few minutes. A
-# ratio that misses its target fails the run. Absolute times depend on the machine and its load, so they never do.
-# usage: bench.sh [ROUNDS [PART…]]     parts: reads visible mirror memory monitoring; default: all
+# Benchmarks the extension against its alternatives, and prints each result with its target. It takes a few minutes.
+# Every target is a ratio within the run, and a miss fails it.
+# usage: bench.sh [ROUNDS [PART…]]     parts: reads laravel visible mirror memory monitoring; default: all
 #   CFGSTORE_BUILD_DIR: directory with cfgstore.so, cfgstored and cfgctl (a release build); default: build/
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 rounds=${1:-9}
 parts=" ${*:2} "
-[ "$parts" = "  " ] && parts=" reads visible mirror memory monitoring "
+[ "$parts" = "  " ] && parts=" reads laravel visible mirror memory monitoring "
 build=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
 php_config=${PHP_CONFIG:-php-config}
 php=$("$php_config" --php-binary)
@@ -51,6 +51,8 @@ if [[ $parts == *" reads "* ]]; then
     run bench.php "extension=$directory/probe.so" "cfgstore.data_dir=$directory/store-reads" cfgstore.value_mode=immutable cfgstore.consistency=request \
         zend_extension=opcache opcache.enable_cli=1 opcache.validate_timestamps=0 opcache.file_update_protection=0 apc.enable_cli=1 -- "$rounds"
 fi
+
+[[ $parts == *" laravel "* ]] && "$php" php-ext/bench/laravel.php "$rounds"
 
 if [[ $parts == *" visible "* ]]; then
     (cd tests/foreign/go && ../../../scripts/go.sh build -o "$directory/" ./watchers)

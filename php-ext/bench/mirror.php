@@ -105,9 +105,9 @@ $small = $run("$directory/store-small", 'puts', '100');
 $large = $run("$directory/store-large", 'puts', (string) KEYS);
 [$before, $one, $thousand, $many] = $run("$directory/store-large", 'memory');
 
-printf("\nA mirror of %d keys and %d MB; CPU time of cfgstored for a put, minus that of a put to a store of 100 keys (%.2f ms):\n", KEYS, KEYS * BYTES / 1_000_000, $small[0]);
-target('one key, changed repeatedly', $large[0] - $small[0], 3, 'ms');
-target('2,000 keys, one after the other', $large[1] - $small[1], 3, 'ms');
+printf("\nA mirror of %d keys and %d MB; CPU time of cfgstored for a put / that of a put to a store of 100 keys (%.2f ms):\n", KEYS, KEYS * BYTES / 1_000_000, $small[0]);
+target('one key, changed repeatedly', $large[0] / $small[0], 3);
+target('2,000 keys, one after the other', $large[1] / $small[1], 5);
 printf("Memory of a worker:\n");
 target('private memory after reading 10,000 keys / bytes read', ($many[0] - $before[0]) * 1024 / (10_000 * BYTES), 2);
 printf("  private memory for its first key %.1f MB, for 1,000 %.1f MB, for 10,000 %.1f MB\n", ...array_map(fn (array $m) => ($m[0] - $before[0]) / 1024, [$one, $thousand, $many]));

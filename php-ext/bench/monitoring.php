@@ -81,4 +81,4 @@ $added = array_map(fn ($on, $off) => $on - $off, $ns['on'], $ns['off']);
 printf("\nMonitoring of php-fpm, with requests of %.1f µs of CPU time:\n", median($ns['off']) / 1000);
 printf("  counting adds %.0f ns to a request (quartiles of the turns: %.0f and %.0f): %.3f %%\n", median($added), percentile($added, 0.25), percentile($added, 0.75), $in_workers);
 printf("  a scrape costs the embedded store %.2f ms: %.3f %%\n", $scrape_seconds * 1000, $in_agent);
-target('share of one busy core', max(0, $in_workers) + $in_agent, 1, '%');
+target('time of both / time of one busy core', (max(0, $in_workers) + $in_agent) / 100, 0.01);

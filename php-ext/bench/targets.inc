@@ -19,14 +19,11 @@ function percentile(array $values, float $share): float
     return (float) $values[(int) ((count($values) - 1) * $share)];
 }
 
-/**
- * Prints a result with its upper limit. A missed ratio fails the run at the end. A missed time does not, because it
- * depends on the machine and its load.
- */
-function target(string $what, float $value, float $limit, string $unit = 'x'): void
+/** Prints a ratio within this run and its upper limit. A miss fails the run at the end. */
+function target(string $what, float $ratio, float $limit): void
 {
-    printf("  %-92s %9.3f %-2s (target %s: %s)\n", $what, $value, $unit, $limit, $value <= $limit ? 'met' : 'MISSED');
-    if ($value > $limit && $unit === 'x') {
+    printf("  %-92s %9.3f x  (target %s: %s)\n", $what, $ratio, $limit, $ratio <= $limit ? 'met' : 'MISSED');
+    if ($ratio > $limit) {
         file_put_contents(getenv('BENCH_DIR') . '/missed', "$what\n", FILE_APPEND);
     }
 }

@@ -125,8 +125,10 @@ for ($round = 0; $round < ROUNDS; $round++) {
     array_push($theirProcesses, ...delays($writeToProcesses(getenv('BENCH_ETCD'), "processes$round")));
 }
 printf("\nFrom an acknowledged put to visible in all of %d php-fpm workers that wait in subscribe()->next() and then read, %d puts:\n", WORKERS, count($ours));
-target('p50', percentile($ours, 0.5), 1, 'ms');
-target('p99', percentile($ours, 0.99), 5, 'ms');
+printf("  cfgstore: p50 %.3f ms, p99 %.3f ms\n", percentile($ours, 0.5), percentile($ours, 0.99));
 foreach (['in one process' => $theirs, 'in a process each' => $theirProcesses] as $where => $delays) {
     printf("  etcd with %d watchers of its Go client %s: p50 %.3f ms, p99 %.3f ms\n", WORKERS, $where, percentile($delays, 0.5), percentile($delays, 0.99));
+}
+foreach (['p50' => 0.5, 'p99' => 0.99] as $name => $share) {
+    target("$name / that of etcd's watchers in a process each", percentile($ours, $share) / percentile($theirProcesses, $share), 2);
 }

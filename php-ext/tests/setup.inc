@@ -124,3 +124,17 @@ function agent_pid(string $data_dir): int
 {
     return (int) preg_replace('/\D/', '', (string) @file_get_contents("$data_dir/lock"));
 }
+
+/** Runs cfgctl on the test's store and returns what it prints. */
+function cfgctl(string ...$arguments): string
+{
+    $directory = ini_get('cfgstore.data_dir') ?: getenv('CFGSTORE_DATA_DIR');
+    $command = [dirname(getenv('CFGSTORED')) . '/cfgctl', '--timeout', '60', '--data-dir', $directory, ...$arguments];
+    return (string) shell_exec(implode(' ', array_map(escapeshellarg(...), $command)));
+}
+
+/** Returns the counter `cfgstore_php_NAME_total` of a pool. */
+function pool_counter(string $pool, string $name): int
+{
+    return preg_match("/^cfgstore_php_{$name}_total{pool=\"$pool\"} (\d+)/m", cfgctl('metrics'), $found) ? (int) $found[1] : 0;
+}

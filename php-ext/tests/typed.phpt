@@ -103,8 +103,8 @@ ok - no default of getArray where there is a value
 KeyNotFoundException: key "absent" does not exist below "/typed/" at revision %d; put it, or give get() a default
 ok - getFloat accepts an int default
 TypeException: key "null" below "/typed/" holds null, not an int; put the other type there, or read it with get()
-TypeError: Cfgstore\Client::getInt(): Argument #2 ($default) must be of type int, string given
-TypeError: Cfgstore\Client::getString(): Argument #2 ($default) must be of type string, null given
+TypeError: Cfgstore\Client::getInt(): Argument #2 ($default) must be of type ?int, string given
+no failure: NULL
 InvalidArgumentException: the key is empty; name at least one byte
 ArgumentCountError: Cfgstore\Client::getInt() expects at least 1 argument, 0 given
 TypeError: Cfgstore\Client::getInt(): Argument #1 ($key) must be of type string, array given

@@ -164,6 +164,34 @@ namespace Cfgstore {
     }
 
     /**
+     * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
+     *
+     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
+     * pcntl_async_signals(true), signal handlers run while it waits.
+     */
+    final class Watch implements \Iterator
+    {
+        private function __construct() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        public function current(): ?Change {}
+
+        /** Returns the revision of the current change. */
+        public function key(): ?int {}
+
+        /**
+         * Returns the `fromRevision` with which another watch can resume this one. No change is skipped. Only changes
+         * of that revision itself can be repeated.
+         */
+        public function position(): int {}
+    }
+
+    /**
      * One change of one key, as recorded in the history.
      */
     final class HistoryEntry
@@ -316,34 +344,6 @@ namespace Cfgstore {
         public readonly float $time;
 
         private function __construct() {}
-    }
-
-    /**
-     * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
-     *
-     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
-     * pcntl_async_signals(true), signal handlers run while it waits.
-     */
-    final class Watch implements \Iterator
-    {
-        private function __construct() {}
-
-        public function rewind(): void {}
-
-        public function next(): void {}
-
-        public function valid(): bool {}
-
-        public function current(): ?Change {}
-
-        /** Returns the revision of the current change. */
-        public function key(): ?int {}
-
-        /**
-         * Returns the `fromRevision` with which another watch can resume this one. No change is skipped. Only changes
-         * of that revision itself can be repeated.
-         */
-        public function position(): int {}
     }
 
     /**

@@ -58,23 +58,27 @@ impl RequestLocks {
         self.outer.swap(&self.locks);
     }
 
-    /// Releases the locks of the unit without waiting for a response.
+    /// Releases the locks of the unit. It waits for the responses, because the next unit may want the same lock.
     pub fn end_unit(&self) {
-        discard(&self.locks);
-        self.outer.swap(&self.locks);
+        for state in self
+            .locks
+            .replace(self.outer.take())
+            .iter()
+            .filter_map(Weak::upgrade)
+        {
+            // Nobody is left to hear that a lock was lost, and dropping it releases it in any case.
+            let _ = state.take().map(|mut lock| lock.release());
+        }
     }
 
     /// Releases all locks without waiting for a response.
     pub fn release_all(&self) {
-        discard(&self.locks);
-        discard(&self.outer);
-    }
-}
-
-fn discard(locks: &RefCell<Vec<Weak<LockState>>>) {
-    while let Some(state) = locks.borrow_mut().pop() {
-        if let Some(state) = state.upgrade() {
-            state.discard();
+        for locks in [&self.locks, &self.outer] {
+            while let Some(state) = locks.borrow_mut().pop() {
+                if let Some(state) = state.upgrade() {
+                    state.discard();
+                }
+            }
         }
     }
 }
@@ -163,14 +167,17 @@ impl LockState {
 
     /// Releases the lock without waiting for a response.
     pub fn discard(&self) {
+        self.take();
+    }
+
+    fn take(&self) -> Option<blocking::Lock> {
         self.is_lent.set(false);
-        self.lock.take();
+        self.lock.take()
     }
 
     pub fn release(&self) -> Result {
-        self.is_lent.set(false);
         // The lock is taken out first, because a signal handler may use the object during the wait.
-        let Some(mut lock) = self.lock.take() else {
+        let Some(mut lock) = self.take() else {
             return Ok(());
         };
         interrupts::allowing(|| lock.release())

@@ -67,6 +67,12 @@ fn assert_recipes_are_separated(host: &Host) {
 
 fn assert_separated(host: &Host, fpm: &Fpm) {
     assert_recipes_are_separated(host);
+    for layers in ["'daemon/', 'bin/'", "'bin/', 'daemon/'"] {
+        for read in ["get('secret')", "get('missing.path', 1)", "all()"] {
+            let code = format!("(new Cfgstore\\Client(layers: [{layers}]))->{read}");
+            assert_eq!(succeed(&mut php(host, DAEMON, &code)), DENIED, "{code}");
+        }
+    }
     for (own, other) in [("daemon", "bin"), ("bin", "daemon")] {
         let mut find = Command::new("find");
         find.arg("-L").arg(host.data_dir());
@@ -120,9 +126,13 @@ fn assert_withdrawal(host: &Host, etcdctl: impl Fn() -> Command) {
     let watch = "foreach ($c->watch('daemon/', null, 1) as $change) echo \"watching\\n\"";
     let watcher = Process::spawn(&mut php(host, DAEMON, watch));
     watcher.line_with("watching");
+    let view = "$v = $c->view(); echo \"viewing\\n\"; while ($v->get('daemon/secret')) usleep(1000)";
+    let viewer = Process::spawn(&mut php(host, DAEMON, view));
+    viewer.line_with("viewing");
     administer(&etcdctl, "role revoke-permission daemon --prefix daemon/");
     reader.line_with(DENIED);
     watcher.line_with(DENIED);
+    viewer.line_with(DENIED);
     administer(&etcdctl, "role grant-permission daemon read daemon/secret");
     wait_until("the new permission", || {
         read(host, DAEMON, "daemon/secret") == "secret of daemon"

@@ -1,0 +1,48 @@
+/*
+ * A stand-in for FrankenPHP, for frankenphp.phpt. It gives the SAPI that name, and calls the SAPI's hooks around each
+ * request of a worker without ending PHP's own request.
+ */
+#include "php.h"
+#include "SAPI.h"
+
+static ZEND_FUNCTION(worker_request)
+{
+	static bool has_started;
+	zend_fcall_info call;
+	zend_fcall_info_cache cache;
+	zend_long status = 200;
+	ZEND_PARSE_PARAMETERS_START(1, 2)
+		Z_PARAM_FUNC(call, cache)
+		Z_PARAM_OPTIONAL
+		Z_PARAM_LONG(status)
+	ZEND_PARSE_PARAMETERS_END();
+	if (!has_started) {
+		has_started = true;
+		sapi_module.deactivate();
+	}
+	sapi_module.activate();
+	SG(sapi_headers).http_response_code = (int) status;
+	call.retval = return_value;
+	zend_call_function(&call, &cache);
+	sapi_module.deactivate();
+}
+
+ZEND_BEGIN_ARG_INFO_EX(arginfo_request, 0, 0, 1)
+	ZEND_ARG_INFO(0, handler)
+	ZEND_ARG_INFO(0, status)
+ZEND_END_ARG_INFO()
+
+static const zend_function_entry functions[] = {
+	ZEND_FE(worker_request, arginfo_request)
+	ZEND_FE_END
+};
+
+static zend_module_entry entry = {
+	STANDARD_MODULE_HEADER, "stand_in", functions, NULL, NULL, NULL, NULL, NULL, "0", STANDARD_MODULE_PROPERTIES
+};
+
+ZEND_DLEXPORT zend_module_entry *get_module(void)
+{
+	sapi_module.name = "frankenphp";
+	return &entry;
+}
