@@ -33,8 +33,8 @@ await('the counts', fn () => pool_counter('units', 'requests') >= 5);
 echo pool_counter('units', 'requests'), ' units, ', pool_counter('units', 'request_errors'), " failed\n";
 
 $web = php_start($open . '
-    $before = $client->get("k.n");
     $lock = $client->lock("web");
+    $before = $client->get("k.n");
     echo "\nready\n";
     flush();
     fgets(fopen("php://stdin", "r"));
