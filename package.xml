@@ -914,6 +914,7 @@
    <file name="php-ext/src/keyring.rs" role="src"/>
    <file name="php-ext/src/lib.rs" role="src"/>
    <file name="php-ext/src/module.rs" role="src"/>
+   <file name="php-ext/src/read/clock.rs" role="src"/>
    <file name="php-ext/src/read/frozen.rs" role="src"/>
    <file name="php-ext/src/read/list.rs" role="src"/>
    <file name="php-ext/src/read/mod.rs" role="src"/>

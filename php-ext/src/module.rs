@@ -12,7 +12,7 @@ use crate::api::{self, lock::RequestLocks};
 use crate::engine::sys::{self, SUCCESS};
 use crate::failure::ignore_panic;
 use crate::interrupts::InterruptState;
-use crate::read::Registry;
+use crate::read::{Registry, find_clock};
 use crate::settings::{self, Settings};
 use crate::stats::RequestStats;
 use crate::trace::TraceState;
@@ -92,6 +92,7 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
         // SAFETY: only one thread runs at startup.
         unsafe { sys::cfg_trace_startup() };
         unit::hook_server();
+        find_clock();
         api::register()
     })
 }
