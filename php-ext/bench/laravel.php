@@ -98,7 +98,7 @@ foreach ($reads as $what => $samples) {
         default => target($line, $ratios[$what], 1.15),
     };
 }
-target('config(), stored key / floor', $ratios['config(), stored key'] / $ratios['config(), floor'], 1.2);
+target('config(), stored key / floor', $ratios['config(), stored key'] / $ratios['config(), floor'], 1.15);
 
 // The worker's CPU time includes the kernel, but varies by more than the 1 % in question.
 $micros = [];

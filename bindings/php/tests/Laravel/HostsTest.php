@@ -51,6 +51,19 @@ final class HostsTest extends TestCase
         $this->assertSame('expired', $this->a->run('return Cache::lock("a.b/\xff")->block(100, fn () => "expired");'));
     }
 
+    public function testALockAndAValueCanBeProlonged(): void
+    {
+        $this->assertSame([true, false, true, true, false, true], $this->a->run('
+            $state = app(\Cfgstore\Laravel\Source::class)->state();
+            ($lock = Cache::lock("a", 600))->get();
+            Cache::put("a", 1, 600);
+            return [
+                $lock->refresh(9000), Cache::lock("a")->refresh(5), $state->ttl("locks/a") > 600,
+                Cache::getStore()->touch("a", 9000), Cache::getStore()->touch("b", 9000),
+                $state->ttl("laravel-cache/a") > 600,
+            ];'));
+    }
+
     public function testAUniqueJobFromTwoHostsRunsOnce(): void
     {
         foreach ([$this->a->start('shop:report'), $this->b->start('shop:report')] as $dispatcher) {
