@@ -9,7 +9,7 @@ LTO ?= yes
 # PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time.
 PGO ?= no
 
-.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-versions test-monitoring
+.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-upgrade freeze-release soak
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
 
@@ -25,6 +25,7 @@ help:
 	@echo "make test               Builds and runs every test (needs root; about 35 minutes on 2 cores)."
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
+	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework (needs root)."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
@@ -93,6 +94,9 @@ test-packages:
 
 test-php-debug: setup-test build
 	@scripts/test-php-debug.sh
+
+test-php-memory: setup-test build
+	@php-ext/run-tests.sh --valgrind
 
 test-php-versions: setup-test build
 	@scripts/test-php-versions.sh

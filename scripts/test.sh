@@ -89,7 +89,9 @@ step "release build"               scripts/build.sh build
 # Cargo locks its target folder, so the steps that use it run in sequence, and foreground steps do not use cargo.
 beside - "build of the tests"      scripts/build-tests.sh "$checked"
 # Valgrind runs the release build, which is faster there. The build with assertions runs without it.
-beside "build of the tests" "extension tests under valgrind" php-ext/run-tests.sh --valgrind
+# These tests are about the lifetime of values and objects. `make test-php-memory` runs the others too.
+beside "build of the tests" "extension tests under valgrind" php-ext/run-tests.sh --valgrind \
+    tests/{hazards_immutable,hazards_refcounted,json_immutable,layers,memory_limit,path,read,reentrant,requests,watch_lifetime}.phpt
 beside "build of the tests" "extension tests with assertions" env CFGSTORE_BUILD_DIR="$checked" php-ext/run-tests.sh
 beside "build of the tests" "documentation and its examples" \
     env RUSTDOC="$PWD/scripts/rustdoc-and-tests.sh" scripts/cargo-checked.sh "$checked/profile.toml" test --doc
