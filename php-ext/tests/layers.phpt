@@ -66,6 +66,20 @@ foreach (['immutable' => 'request', 'refcounted' => 'latest'] as $mode => $consi
     echo "$mode ", php("\$prefix = '$prefix$mode/'; $model", $settings);
 }
 
+// These reads decode a value that no later request uses, so its memory must be free at once.
+echo php('$client = new Cfgstore\Client(layers: ' . var_export($layers, true) . ', merge: true);
+    $client->put("list", range(1, 5000));
+    $resident = fn () => 4096 * (int) explode(" ", file_get_contents("/proc/self/statm"))[1];
+    for ($n = 0; $n < (getenv("CFGSTORE_VALGRIND") ? 2 : 100); $n++) {
+        $view = $client->view();
+        $client->put("other", $n);
+        $client->get("list");
+        $view->get("list");
+        $client->entry("list");
+        $early ??= $resident();
+    }
+    echo $n < 100 || $resident() - $early < 5_000_000 ? "flat\n" : "grows\n";', ['cfgstore.value_mode' => 'immutable']);
+
 // Each Fiber keeps its revision while the others write.
 $fibers = array_map(fn ($n) => new Fiber(function () use ($client, $n) {
     $client->put('fiber', $n);
@@ -86,4 +100,5 @@ KeyNotFoundException: key "db" does not exist below "/layers/a/" at revision N; 
 [["db",1],["db",2],["db",0]]
 immutable agrees
 refcounted agrees
+flat
 [1,{"fiber":1},1][2,{"fiber":2},2]

@@ -53,6 +53,10 @@ function after_signal(Closure $handler, Closure $wait): string
 $second = $client->leaderLatch('r', ttl: 3);
 echo after_signal(fn () => $second->close(), fn () => $second->awaitLeadership(60));
 
+$readers = [$client->readLock('u', 600), $client->readLock('u', 600)];
+echo after_signal(fn () => throw new LogicException('alarm'), fn () => $readers[0]->upgrade(600));
+check('a canceled upgrade is a read lock', $readers[0]->isHeld() && $client->readLock('u', 600)->isHeld());
+
 // A writer that stayed in the queue would block the reader.
 register_shutdown_function(fn () => check('the canceled wait has ended', $client->readLock('r', 600, 60)->isHeld()));
 after_signal(fn () => eval('function twice() {} function twice() {}'), fn () => $client->writeLock('r', 600, 600));
@@ -74,6 +78,8 @@ ok - jobs have no history
 LockLostException: the lock with token %d was released
 LockLostException: lock %s is no longer held: its key is gone; %s
 LockLostException: %s
+LogicException: alarm
+ok - a canceled upgrade is a read lock
 
 Fatal error: Cannot redeclare %a
 ok - the canceled wait has ended

@@ -763,8 +763,8 @@ namespace Cfgstore {
          * @return int The revision of the write.
          *
          * @throws Exception\KeyNotFoundException      No key matches the start of the path.
-         * @throws Exception\InvalidArgumentException  The path has an empty part, or leads through a scalar or beyond a
-         *                                             list, or the key's value is not JSON.
+         * @throws Exception\InvalidArgumentException  The path has an empty part, or leads through a scalar, beyond a
+         *                                             list or into a missing one, or the key's value is not JSON.
          * @throws Exception\ExceptionInterface        See put() and get().
          */
         public function set(string $path, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = ''): int {}

@@ -28,6 +28,9 @@ pub enum EditError {
         /// The number of items.
         length: usize,
     },
+    /// A number follows a missing part. The result would be an object, and in merged layers would replace a list.
+    #[error("there is no list or object that could contain {0:?}; set the whole list or object instead")]
+    NoList(String),
     /// The result could not be decoded.
     #[error("the result would be nested more than {MAX_DEPTH} levels deep")]
     TooDeep,
@@ -50,6 +53,12 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
         if let Some(position) = container.position(name.as_bytes()) {
             current = container.items[position].value;
             continue;
+        }
+        if let Some(number) = names[depth + 1..]
+            .iter()
+            .find(|name| path::index(name.as_bytes()).is_some())
+        {
+            return Err(EditError::NoList(number.clone()));
         }
         let wrap = |value, name: &String| json::object([(json::quote(name), value)]);
         let value = names[depth + 1..].iter().rfold(value.to_owned(), wrap);

@@ -37,7 +37,7 @@ fn set_leaves_every_other_byte_alone() {
             "b",
             "{\r\n  \"a\": 1,\r\n  \"b\": 7\r\n}\r\n",
         ),
-        ("{ }", "a.b.0", r#"{"a":{"b":{"0":7}} }"#),
+        ("{ }", "0.b.c", r#"{"0":{"b":{"c":7}} }"#),
         (r#"{"a":[]}"#, "a.b", r#"{"a":{"b":7}}"#),
         (r#"{"a":[]}"#, "a.0", r#"{"a":[7]}"#),
         ("[1, 2]", "2", "[1, 2, 7]"),
@@ -73,6 +73,7 @@ fn remove_takes_one_item_and_its_comma() {
 fn a_wrong_path_is_an_error() {
     let document = br#"{"n":null,"l":[1],"e":[]}"#;
     assert_eq!(set(document, b"n.x", b"1"), Err(EditError::Scalar("x".into())));
+    assert_eq!(set(document, b"x.0.y", b"1"), Err(EditError::NoList("0".into())));
     for path in ["l.2", "l.x", "l.01", "l.-1", "e.1"] {
         let refused = set(document, path.as_bytes(), b"1");
         assert!(matches!(refused, Err(EditError::OutsideList { .. })), "{path}");

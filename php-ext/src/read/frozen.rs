@@ -55,7 +55,7 @@ impl Frozen {
             &self.scope
         } else {
             self.left_behind
-                .get_or_init(|| Rc::new(Scope::new(store.clone(), layers.clone())))
+                .get_or_init(|| Rc::new(Scope::new(store.clone(), layers.clone(), false)))
         };
         Ok(Reader::at(scope.clone(), self.view, self.snapshot.clone()))
     }

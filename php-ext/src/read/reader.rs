@@ -193,7 +193,7 @@ impl Reader {
             slot.view.set(self.view);
             return Ok(slot);
         }
-        let value = self.decode(entries)?;
+        let value = self.decode(entries, self.scope.is_kept)?;
         if zval::is_refcounted(&value.zval) {
             self.scope.has_request_values.set(true);
             globals().registry.has_request_values.set(true);
@@ -206,18 +206,18 @@ impl Reader {
         Ok(find().expect("the slot was just set"))
     }
 
-    fn decode(&self, entries: &[Entry]) -> Result<Value> {
+    fn decode(&self, entries: &[Entry], is_kept: bool) -> Result<Value> {
         if entries.is_empty() {
             return Ok(Value::absent());
         }
         self.scope.store.stats.count_decode();
         if let [entry] = entries {
-            return self.with_plaintext(entry, Value::decode);
+            return self.with_plaintext(entry, |bytes| Value::decode(bytes, is_kept));
         }
         let copy = |entry| self.with_plaintext(entry, |bytes| Ok(Zeroizing::new(bytes.to_vec())));
         let values = entries.iter().map(copy).collect::<Result<Vec<_>>>()?;
         let merged = self.scope.layers.combine(values.iter().map(|value| &value[..]));
-        Value::decode(&Zeroizing::new(merged.unwrap_or_default().into_owned()))
+        Value::decode(&Zeroizing::new(merged.unwrap_or_default().into_owned()), is_kept)
     }
 
     /// Returns the decoded value of an entry in the first layer of `snapshot`, which is that of the view.
@@ -226,7 +226,7 @@ impl Reader {
         let entries = std::slice::from_ref(entry);
         if self.scope.layers.merges() {
             // The slot has the merged value.
-            return Ok(Shared::copy_of(&self.decode(entries)?.zval));
+            return Ok(Shared::copy_of(&self.decode(entries, false)?.zval));
         }
         let key = &entry.key[self.scope.prefix().len()..];
         let slot = self.update_slot(snapshot, key, zval::hash(key), entries)?;

@@ -141,7 +141,7 @@ impl Registry {
                 .borrow_mut()
                 .retain(|(_, store)| Rc::strong_count(store) > 1);
         }
-        let scope = Rc::new(Scope::new(store.clone(), layers));
+        let scope = Rc::new(Scope::new(store.clone(), layers, true));
         scopes.push(scope.clone());
         scope
     }

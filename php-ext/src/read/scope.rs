@@ -14,6 +14,8 @@ use crate::failure::{Failure, Result, invalid};
 pub struct Scope {
     pub store: Rc<Store>,
     pub layers: Layers,
+    /// Whether the registry keeps the scope for later requests.
+    pub(super) is_kept: bool,
     pub(super) slots: RefCell<Slots>,
     /// Saves an allocation in each lookup in the mirror.
     pub(super) key_buffer: Cell<Vec<u8>>,
@@ -22,10 +24,11 @@ pub struct Scope {
 }
 
 impl Scope {
-    pub fn new(store: Rc<Store>, layers: Layers) -> Scope {
+    pub fn new(store: Rc<Store>, layers: Layers, is_kept: bool) -> Scope {
         Scope {
             store,
             layers,
+            is_kept,
             slots: RefCell::new(Slots::new()),
             key_buffer: Cell::default(),
             has_request_values: Cell::new(false),

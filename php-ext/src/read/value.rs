@@ -46,10 +46,12 @@ impl Value {
         }
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Value> {
+    /// Only a value that `outlives_request` may be immutable, because its memory is not reused for a minute.
+    pub fn decode(bytes: &[u8], outlives_request: bool) -> Result<Value> {
         let registry = &globals().registry;
-        let immutable =
-            globals().settings.immutable_values.get() && registry.retired.bytes.get() < MAX_RETIRED_BYTES;
+        let immutable = outlives_request
+            && globals().settings.immutable_values.get()
+            && registry.retired.bytes.get() < MAX_RETIRED_BYTES;
         let mut block = Block {
             memory: std::ptr::null_mut(),
             size: 0,

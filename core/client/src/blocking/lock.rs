@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Mode;
 use super::driver::Driver;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::fork::Identity;
 use crate::lock::{self, LockOptions};
 
@@ -82,7 +82,14 @@ impl Lock {
     /// See [`crate::Lock::upgrade`].
     pub fn upgrade(&mut self, wait: Duration) -> Result<()> {
         let driver = self.driver.clone();
-        driver.block_on(self.own()?.upgrade(wait))
+        let upgraded = driver.block_on(self.own()?.upgrade(wait));
+        if upgraded
+            .as_ref()
+            .is_err_and(|error| error.kind == ErrorKind::Canceled)
+        {
+            let _ = self.own().map(|inner| driver.block_on(inner.withdraw_upgrade()));
+        }
+        upgraded
     }
 
     /// See [`crate::Lock::downgrade`].

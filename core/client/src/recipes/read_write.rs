@@ -42,7 +42,12 @@ async fn acquire(
     match admitted(lock, Box::pin(turn)).await? {
         Some((mut lock, ())) => {
             let client = client.clone();
-            lock.read_write = Some(Box::new(ReadWrite { client, me }));
+            let is_writer = !joins.is_empty();
+            lock.read_write = Some(Box::new(ReadWrite {
+                client,
+                me,
+                is_writer,
+            }));
             Ok(lock)
         }
         None => Err(me
@@ -53,33 +58,50 @@ async fn acquire(
 
 impl Lock {
     /// Turns a read lock into a write lock once the other readers have left. It goes ahead of waiting writers and
-    /// keeps its token. If it fails with [`Error::is_busy`], the read lock is still held.
+    /// keeps its token. If it fails with [`Error::is_busy`], the read lock is still held. A caller that drops the
+    /// future should call [`Lock::withdraw_upgrade`].
     pub async fn upgrade(&mut self, wait: Duration) -> Result<()> {
         self.confirm().await?;
         let holder = self.holder()?;
-        if let Err(error) = Box::pin(holder.exclude_readers(wait)).await {
-            // After another error, the caller may be a writer already. Later readers then wait, which is safe.
-            if error.is_busy {
-                Box::pin(holder.leave_writers()).await?;
-            }
-            return Err(error);
+        if holder.is_writer {
+            return Ok(());
         }
+        if let Err(error) = Box::pin(holder.exclude_readers(wait)).await {
+            // If this fails too, later readers wait until the release, which is safe.
+            let withdrawn = self.withdraw_upgrade().await;
+            return if error.is_busy {
+                withdrawn.and(Err(error))
+            } else {
+                Err(error)
+            };
+        }
+        holder.is_writer = true;
         self.confirm().await
+    }
+
+    /// Admits the readers again that an unfinished upgrade keeps waiting.
+    pub async fn withdraw_upgrade(&mut self) -> Result<()> {
+        match self.holder()? {
+            holder if holder.is_writer => Ok(()),
+            holder => Box::pin(holder.leave_writers()).await,
+        }
     }
 
     /// Turns a write lock into a read lock, without letting another writer in between.
     pub async fn downgrade(&mut self) -> Result<()> {
         self.confirm().await?;
-        Box::pin(self.holder()?.leave_writers()).await
+        self.holder()?.is_writer = false;
+        self.withdraw_upgrade().await
     }
 
-    fn holder(&self) -> Result<&ReadWrite> {
-        self.read_write.as_deref().ok_or_else(|| {
-            let name = self.name();
-            Error::invalid(format!(
-                "lock {name} is not a reader-writer lock; acquire a read or write lock"
-            ))
-        })
+    fn holder(&mut self) -> Result<&mut ReadWrite> {
+        let message = format!(
+            "lock {} is not a reader-writer lock; acquire a read or write lock",
+            self.name()
+        );
+        self.read_write
+            .as_deref_mut()
+            .ok_or_else(|| Error::invalid(message))
     }
 }
 
@@ -87,13 +109,16 @@ impl Lock {
 pub(crate) struct ReadWrite {
     client: Client,
     me: Participant,
+    is_writer: bool,
 }
 
 impl ReadWrite {
     async fn exclude_readers(&self, wait: Duration) -> Result<()> {
         let (me, entry) = (&self.me, self.me.entry(WRITERS));
+        // An entry that exists is written again, so that an earlier delete that is still on its way cannot remove it.
+        // A repetition of this write only makes readers wait.
         let join = Step {
-            conditions: vec![written_at(entry.clone(), 0)],
+            conditions: Vec::new(),
             writes: vec![put(entry.clone(), "", me.lease)],
             reads: vec![single(entry)],
         };
@@ -136,11 +161,14 @@ impl ReadWrite {
         }
     }
 
+    /// The delete has a condition, because an attempt that commits late must not undo a later upgrade.
     async fn leave_writers(&self) -> Result<()> {
-        let step = Step {
-            writes: vec![delete(single(self.me.entry(WRITERS)))],
-            ..Step::default()
-        };
-        self.me.send(&self.client, step).await.map(drop)
+        let entry = self.me.entry(WRITERS);
+        let mut step = Step::reading(vec![single(entry.clone())]);
+        while let Some(found) = self.me.send(&self.client, step.clone()).await?.first(0) {
+            step.conditions = vec![written_at(entry.clone(), found.mod_revision)];
+            step.writes = vec![delete(single(entry.clone()))];
+        }
+        Ok(())
     }
 }

@@ -181,7 +181,11 @@ impl Lessor {
         let left = events
             .filter_map(|event| Some(event.prev?.lease()))
             .filter(|&id| is_key_lease(id));
-        for id in left.filter(|&id| state.lease(id).is_some_and(|lease| lease.key_count() == 0)) {
+        for id in left.filter(|&id| {
+            state
+                .lease(id)
+                .is_some_and(|lease| lease.key_count() == 0 && lease.session().is_none())
+        }) {
             let mut deadlines = self.lock();
             if let Some(deadline) = deadlines
                 .by_id

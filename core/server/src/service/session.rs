@@ -41,6 +41,10 @@ pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64)
     // Retry in the unlikely case that the random id is already in use.
     for _ in 0..4 {
         let id = rand::rng().random_range(1..=i64::MAX);
+        // The leader would end such a lease with its last key.
+        if cfgstore_common::is_key_lease(id) {
+            continue;
+        }
         let grant = Command::LeaseGrant(LeaseGrant { id, ttl_secs });
         match ctx.propose(caller.clone(), grant).await {
             Err(status) if status.message() == lease_exists().message() => {}

@@ -33,6 +33,8 @@ final class JsonText
             $index = self::indexOf($name, $items);
             if ($index === null) {
                 foreach (array_reverse($path) as $inner) {
+                    $isName = preg_match('/^(0|[1-9][0-9]{0,18})$/D', $inner) !== 1;
+                    Check::that($isName, "there is no list or object that could contain \"$inner\"");
                     $json = '{' . Json::encode($inner) . ":$json}";
                 }
                 return $this->withNewItem($at, $items, $name, $json);
