@@ -92,7 +92,7 @@ foreach ($reads as $what => $samples) {
     [$ours, $theirs, $ratios[$what]] = array_map(fn (int $i): float => median(array_column($samples, $i)), [0, 1, 2]);
     $line = sprintf('%s: %.0f ns / %.0f ns in the cached configuration', $what, $ours, $theirs);
     match (true) {
-        $what === 'config(), stored key' => $figure($line, $ratios[$what], '(goal 0.5)'),
+        $what === 'config(), stored key' => $figure($line, $ratios[$what], 'goal 0.5'),
         $what === 'get(), stored key' => target($line, $ratios[$what], 0.5),
         $what === 'config(), floor', str_starts_with($what, 'first') => $figure($line, $ratios[$what]),
         default => target($line, $ratios[$what], 1.15),
@@ -136,6 +136,6 @@ $titles = ['floor' => 'an empty provider (floor)', 'store' => 'the package', 'ma
 foreach ($titles as $name => $title) {
     $cpu = median(array_map(fn (float $with, float $bare): float => $with / $bare, $micros[$name], $micros['alone']));
     $line = sprintf('a minimal request with %s / alone, in instructions (CPU time: %.3f)', $title, $cpu);
-    $figure($line, $instructions[$name] / $instructions['alone'], $name === 'store' ? '(goal 1.01)' : '');
+    $figure($line, $instructions[$name] / $instructions['alone'], $name === 'store' ? 'goal 1.01' : '');
 }
 target('a minimal request with the package / floor', $instructions['store'] / $instructions['floor'], 1.03);
