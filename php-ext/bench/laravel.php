@@ -131,7 +131,7 @@ foreach ($variants as $name => $variant) {
     ));
 }
 
-printf("  a minimal request alone: %d instructions, %.0f µs of CPU\n", $instructions['alone'], median($micros['alone']));
+printf("  a request alone: %d instructions, %.0f µs of CPU\n", $instructions['alone'], median($micros['alone']));
 $titles = ['floor' => 'an empty provider (floor)', 'store' => 'the package', 'maint' => 'its maintenance mode too'];
 foreach ($titles as $name => $title) {
     $cpu = median(array_map(fn (float $with, float $bare): float => $with / $bare, $micros[$name], $micros['alone']));
