@@ -43,7 +43,6 @@ $many = $client->transaction();
 array_map(fn ($n) => $many->put("many/$n", $n, 60), range(0, 128));
 echo failure($many->commit(...)), "\n";
 check('nothing has changed', $client->get('kept') === 1 && $leases() === 3);
-?>
 --EXPECT--
 ok - a put
 ok - a delete

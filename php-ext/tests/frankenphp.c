@@ -27,10 +27,8 @@ static ZEND_FUNCTION(worker_request)
 	sapi_module.deactivate();
 }
 
-ZEND_BEGIN_ARG_INFO_EX(arginfo_request, 0, 0, 1)
-	ZEND_ARG_INFO(0, handler)
-	ZEND_ARG_INFO(0, status)
-ZEND_END_ARG_INFO()
+/* One argument is required. The handler parses them. */
+static const zend_internal_arg_info arginfo_request[] = {{.name = (const char *) 1}, {.name = "handler"}};
 
 static const zend_function_entry functions[] = {
 	ZEND_FE(worker_request, arginfo_request)

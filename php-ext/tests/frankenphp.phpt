@@ -42,7 +42,6 @@ for ($n = 2; ($line = fgets($server->output)) !== false; $n++) {
 proc_close($server->handle);
 await('the counts', fn () => pool_counter('franken', 'requests') >= 2);
 echo pool_counter('franken', 'requests'), ' requests, ', pool_counter('franken', 'request_errors'), " failed\n";
-?>
 --EXPECT--
 classic: 1
 classic: 1

@@ -89,7 +89,6 @@ $fibers = array_map(fn ($n) => new Fiber(function () use ($client, $n) {
 }), [1, 2]);
 array_map(fn ($fiber) => $fiber->start(), $fibers);
 array_map(fn ($fiber) => $fiber->resume(), $fibers);
-?>
 --EXPECT--
 InvalidArgumentException: a client has a prefix or layers; put the prefix into each layer
 TypeError: Cfgstore\Client::__construct(): Argument #12 ($layers) must contain strings only, int given

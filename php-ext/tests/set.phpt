@@ -46,7 +46,6 @@ check('it is still sealed', array_keys($client->get('secret')) === ['$sealed'] &
 echo failure(fn () => $client->set('secret.password', 'plain')), "\n";
 echo failure(fn () => $with('other', '/other/*')->set('secret.password', 'plain')), "\n";
 check('and unchanged', $client->getBytes('secret') === $stored);
-?>
 --EXPECT--
 ok - no change is lost
 SchemaException

@@ -70,7 +70,6 @@ echo php($open . '
     }
     $growth = [memory_get_usage() - $early[0], $resident() - $early[1]];
     echo getenv("CFGSTORE_VALGRIND") || max($growth) < 2_000_000 ? "flat" : json_encode($growth);');
-?>
 --EXPECT--
 ok - unit 1 is tagged
 ok - it sees its own write
