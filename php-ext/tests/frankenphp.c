@@ -11,11 +11,9 @@ static ZEND_FUNCTION(worker_request)
 	zend_fcall_info call;
 	zend_fcall_info_cache cache;
 	zend_long status = 200;
-	ZEND_PARSE_PARAMETERS_START(1, 2)
-		Z_PARAM_FUNC(call, cache)
-		Z_PARAM_OPTIONAL
-		Z_PARAM_LONG(status)
-	ZEND_PARSE_PARAMETERS_END();
+	if (zend_parse_parameters(ZEND_NUM_ARGS(), "f|l", &call, &cache, &status) == FAILURE) {
+		return;
+	}
 	if (!has_started) {
 		has_started = true;
 		sapi_module.deactivate();
@@ -31,8 +29,8 @@ static ZEND_FUNCTION(worker_request)
 static const zend_internal_arg_info arginfo_request[] = {{.name = (const char *) 1}, {.name = "handler"}};
 
 static const zend_function_entry functions[] = {
-	ZEND_FE(worker_request, arginfo_request)
-	ZEND_FE_END
+	{.fname = "worker_request", .handler = zif_worker_request, .arg_info = arginfo_request, .num_args = 1},
+	{0}
 };
 
 static zend_module_entry entry = {

@@ -16,8 +16,11 @@ def php_types(text):
     return EVERY_PHP_TYPE if names & {"", "mixed"} else names
 
 
-def php_type_includes(new, old):
-    return php_types(new) == EVERY_PHP_TYPE or php_types(new) >= php_types(old)
+def php_type_includes(new, old, facts):
+    names = php_types(new)
+    return names == EVERY_PHP_TYPE or all(
+        name in names or any(f"class {name} is a {parent}" in facts for parent in names) for name in php_types(old)
+    )
 
 
 def by_function(facts):
@@ -53,7 +56,7 @@ def covers_php_parameter(old, before, now):
     # An optional parameter without a default value differs from every value, so only a required one may gain it.
     was_required = any(int(old[2]) < int(function[2]) for function in matches(FUNCTION, before))
     same = [new for new in matches(PHP_PARAMETER, now) if (new[2], new[4]) == (old[2], old[4])]
-    return any(php_type_includes(new[3], old[3]) and (was_required or new[5] == old[5]) for new in same)
+    return any(php_type_includes(new[3], old[3], now) and (was_required or new[5] == old[5]) for new in same)
 
 
 def covers_python_parameter(old, _before, now):
@@ -91,13 +94,14 @@ def promised(lines):
 def missing(frozen, observed):
     """Returns the frozen facts that the observed ones do not cover."""
     before, now = by_function(frozen), by_function(observed)
+    parents = [fact for fact in observed if " is a " in fact]
 
     def is_widened(fact):
         if fact.startswith("property protected "):
             return fact.replace(" protected", "", 1) in observed
         for pattern, covers in RULES:
             if old := pattern.fullmatch(fact):
-                return covers(old, before[old[1]], now[old[1]])
+                return covers(old, before[old[1]], now[old[1]] + parents)
         return False
 
     return [fact for fact in frozen if fact not in observed and not is_widened(fact)]
