@@ -16,13 +16,17 @@ $checked = $missing = 0;
 $extension = new ReflectionExtension('cfgstore');
 $wanted = array_map(fn ($function) => [$function->name, $function->name . '\('], array_values($extension->getFunctions()));
 foreach ($extension->getClasses() as $class) {
+    // These repeat the methods of other classes.
+    if (preg_match('/^Cfgstore.(View|\w+Interface)$/', $class->name)) {
+        continue;
+    }
     foreach ($class->getMethods(ReflectionMethod::IS_PUBLIC) as $method) {
         // Methods of enums and of exceptions are PHP's, except those of the interface.
         if ($method->class !== $class->name || $class->isEnum() || $class->isSubclassOf(Throwable::class) && !$class->isInterface()) {
             continue;
         }
         $name = "{$class->getShortName()}::$method->name";
-        $wanted[] = [$name, $by_syntax[$name] ?? sprintf($of[$class->getShortName()] ?? exit("check-examples: how is $class->name used?\n"), $method->name)];
+        $wanted[] = [$name, $by_syntax[$name] ?? sprintf($of[$class->getShortName()] ?? throw new Exception("how is $class->name used?"), $method->name)];
     }
 }
 foreach ($wanted as [$name, $pattern]) {
