@@ -7,6 +7,7 @@ namespace Cfgstore;
 use Cfgstore\Exception\InvalidArgumentException;
 use Cfgstore\Exception\UnavailableException;
 use Cfgstore\Fake\FakeClient;
+use Cfgstore\Fake\Internal\Check;
 use Cfgstore\Fake\Store;
 
 /**
@@ -14,13 +15,17 @@ use Cfgstore\Fake\Store;
  *
  * In the options, null and '' mean "not set", and other names are ignored:
  * - `prefix`, `merge`, `endpoints`: see the constructor of Client.
- * - `layers`: a list, or a string with commas. It takes the place of `prefix`.
+ * - `layers`: a list, or a string with commas. Set either this or `prefix`.
  * - `state_prefix`: see state().
  * - `fake`: an array of values or a directory, which a FakeClient serves below the (first) prefix.
  * - `fake_file`: with `fake`, a file through which the clients of state() share their keys between processes.
+ * - `fake_store`: with `fake`, a Fake\Store that gives the clients of open() and state() one clock and one revision.
  */
 final class Connection
 {
+    /** The store's limit. State that has no end is written with it, because a key with a ttl has no history. */
+    public const LONGEST_TTL_SECS = 10 * 365 * 86400;
+
     /**
      * Returns the client for the application's configuration.
      *
@@ -31,15 +36,18 @@ final class Connection
      */
     public static function open(#[\SensitiveParameter] array $options): ClientInterface
     {
-        $layers = self::layers($options);
-        $prefix = $layers === null ? self::option($options, 'prefix', 'string') : null;
-        $merge = filter_var($options['merge'] ?? false, FILTER_VALIDATE_BOOL, FILTER_NULL_ON_FAILURE)
-            ?? throw new InvalidArgumentException('The cfgstore option "merge" must be true or false.');
+        $arguments = self::arguments($options);
         $fake = self::option($options, 'fake', 'array', 'string');
+        if ($fake === null) {
+            return self::client($options, ...$arguments);
+        }
+        $arguments['store'] = self::option($options, 'fake_store', Store::class);
         return match (true) {
-            is_array($fake) => new FakeClient($fake, $prefix, $layers, $merge),
-            is_string($fake) => FakeClient::fromDirectory($fake, $prefix, $layers, $merge),
-            default => self::client($options, prefix: $prefix, layers: $layers, merge: $merge),
+            is_array($fake) => new FakeClient($fake, ...$arguments),
+            is_dir($fake) => FakeClient::fromDirectory($fake, ...$arguments),
+            default => throw new InvalidArgumentException(
+                "The cfgstore option \"fake\" must be an array of values or a directory. \"$fake\" is not a directory.",
+            ),
         };
     }
 
@@ -47,7 +55,7 @@ final class Connection
      * Returns the client for what a running application writes: locks, maintenance mode and cached values.
      *
      * Its prefix is `state_prefix`. The default lies beside the configuration, so that watches, exports and
-     * `cfgctl apply --prune` do not see it: `/shop/prod/` has `/shop/prod.state/`.
+     * `cfgctl apply --prune` do not see it: `/shop/prod/` has `/shop/prod.state/`. Several layers have no default.
      *
      * @param array<string, mixed> $options
      *
@@ -55,15 +63,107 @@ final class Connection
      */
     public static function state(#[\SensitiveParameter] array $options): ClientInterface
     {
-        $prefix = self::option($options, 'state_prefix', 'string') ?? self::beside(
-            self::layers($options)[0]
-                ?? self::option($options, 'prefix', 'string')
-                ?? (string) ini_get('cfgstore.prefix'),
-        );
-        if (self::option($options, 'fake', 'array', 'string') !== null) {
-            return new FakeClient(prefix: $prefix, store: new Store(self::option($options, 'fake_file', 'string')));
+        $prefix = self::statePrefix($options);
+        if (self::option($options, 'fake', 'array', 'string') === null) {
+            return self::client($options, prefix: $prefix);
         }
-        return self::client($options, prefix: $prefix);
+        $file = self::option($options, 'fake_file', 'string');
+        $store = $file === null ? self::option($options, 'fake_store', Store::class) : new Store($file);
+        return new FakeClient(prefix: $prefix, store: $store);
+    }
+
+    /**
+     * Finds mistakes in the options before their first use. It needs neither the extension nor a store.
+     *
+     * @param array<string, mixed> $options
+     * @param bool $needsSlash Whether prefixes must end with a slash, because the caller chooses the keys below them.
+     *
+     * @throws InvalidArgumentException
+     */
+    public static function check(#[\SensitiveParameter] array $options, bool $needsSlash = false): void
+    {
+        ['prefix' => $prefix, 'layers' => $layers] = self::arguments($options);
+        self::option($options, 'fake', 'array', 'string');
+        self::option($options, 'endpoints', 'array', 'string');
+        try {
+            Check::layers($layers ?? ['']);
+        } catch (InvalidArgumentException $error) {
+            throw new InvalidArgumentException("The cfgstore option \"layers\" is invalid: {$error->getMessage()}.");
+        }
+        foreach ([$prefix, ...$layers ?? [], self::option($options, 'state_prefix', 'string')] as $name) {
+            if ($needsSlash && ($name ?? '') !== '' && !str_ends_with($name, '/')) {
+                throw new InvalidArgumentException("The cfgstore prefix \"$name\" must end with a slash: \"$name/\".");
+            }
+        }
+    }
+
+    /**
+     * Returns the prefix, or the layers, of the client of open(). It writes below the first.
+     *
+     * @param array<string, mixed> $options
+     *
+     * @return non-empty-list<string>
+     */
+    public static function prefixes(#[\SensitiveParameter] array $options): array
+    {
+        ['prefix' => $prefix, 'layers' => $layers] = self::arguments($options);
+        return $layers ?? [$prefix ?? (string) ini_get('cfgstore.prefix')];
+    }
+
+    /**
+     * Returns the prefix of the client of state().
+     *
+     * @param array<string, mixed> $options
+     *
+     * @throws InvalidArgumentException There are several layers, and neither `state_prefix` nor `fake`.
+     */
+    public static function statePrefix(#[\SensitiveParameter] array $options): string
+    {
+        $prefix = self::option($options, 'state_prefix', 'string');
+        if ($prefix !== null) {
+            return $prefix;
+        }
+        $prefixes = self::prefixes($options);
+        // The first layer may be a host's own, and the last may be shared with other environments.
+        if (count($prefixes) > 1 && self::option($options, 'fake', 'array', 'string') === null) {
+            throw new InvalidArgumentException(
+                'With several layers, cfgstore cannot tell which hosts share locks and other state. Set the option '
+                . '"state_prefix" (in Laravel, CFGSTORE_STATE_PREFIX) to the same prefix on all of them, such as '
+                . '"/shop/prod.state/".',
+            );
+        }
+        return self::beside($prefixes[0]);
+    }
+
+    /**
+     * Returns whether a key's value, or a part of it that a layer adds, is sealed and was opened for $view.
+     *
+     * @param array<string, mixed> $options The options of the view's client.
+     *
+     * @internal
+     */
+    public static function isSealed(#[\SensitiveParameter] array $options, ReaderInterface $view, string $key): bool
+    {
+        return self::option($options, 'fake', 'array', 'string') === null
+            && self::client($options, ...self::arguments($options), keyring: '')->get($key, null)
+                !== $view->get($key, null);
+    }
+
+    /**
+     * @param array<string, mixed> $options
+     *
+     * @return array{prefix: ?string, layers: ?list<string>, merge: bool}
+     */
+    private static function arguments(#[\SensitiveParameter] array $options): array
+    {
+        $prefix = self::option($options, 'prefix', 'string');
+        $layers = self::layers($options);
+        if ($prefix !== null && $layers !== null) {
+            throw new InvalidArgumentException('The cfgstore options "prefix" and "layers" are both set. Remove one.');
+        }
+        $merge = filter_var($options['merge'] ?? false, FILTER_VALIDATE_BOOL, FILTER_NULL_ON_FAILURE)
+            ?? throw new InvalidArgumentException('The cfgstore option "merge" must be true or false.');
+        return ['prefix' => $prefix, 'layers' => $layers, 'merge' => $merge];
     }
 
     private static function beside(string $prefix): string

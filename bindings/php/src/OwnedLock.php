@@ -12,7 +12,7 @@ use Cfgstore\Exception\KeyNotFoundException;
  * A lock that outlives its process: an expiring key whose value is the owner. Any process that knows the owner can
  * prolong or release it. Unlike Client::lock(), it has no fencing token, and nothing keeps it alive.
  *
- * An owner is UTF-8 text that no other contender uses. A `$ttl` is in seconds, and null means no expiry. If the store
+ * An owner is UTF-8 text that no other contender uses. A `$ttl` is in seconds, and null means ten years. If the store
  * cannot be asked, every method throws instead of answering from this host's copy. All but acquire() can be repeated.
  */
 final class OwnedLock
@@ -32,7 +32,7 @@ final class OwnedLock
     public function acquire(string $owner, ?float $ttl): bool
     {
         try {
-            $this->client->put($this->key, $owner, ifRevision: 0, ttl: $ttl);
+            $this->client->put($this->key, $owner, ifRevision: 0, ttl: $ttl ?? Connection::LONGEST_TTL_SECS);
             return true;
         } catch (ConflictException) {
             return false;
@@ -44,6 +44,7 @@ final class OwnedLock
     /** Lets the lock expire $ttl seconds from now. Returns false if $owner does not have it. */
     public function prolong(string $owner, ?float $ttl): bool
     {
+        $ttl ??= Connection::LONGEST_TTL_SECS;
         $write = fn (int $revision): int => $this->client->put($this->key, $owner, $revision, ttl: $ttl);
         return $this->writeAs($owner, $write);
     }

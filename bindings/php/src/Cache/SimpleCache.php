@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Cache;
 
 use Cfgstore\ClientInterface;
+use Cfgstore\Connection;
 use Cfgstore\Exception\ExceptionInterface;
 use Psr\SimpleCache\CacheInterface;
 
@@ -20,7 +21,6 @@ use Psr\SimpleCache\CacheInterface;
 final class SimpleCache implements CacheInterface
 {
     private const MAX_KEY_BYTES = 1024;
-    private const MAX_STORE_TTL_SECS = 10 * 365 * 86400;
     private const DELETES_PER_TRANSACTION = 128;
 
     private readonly ClientInterface $client;
@@ -112,7 +112,7 @@ final class SimpleCache implements CacheInterface
         }
         // The store rounds a ttl up and starts it again after a restart, so it only cleans up. This time decides.
         $end = $seconds === null ? 'never' : sprintf('%.3F', ($this->clock)() + $seconds);
-        $ttl = $seconds === null || $seconds > self::MAX_STORE_TTL_SECS ? null : $seconds;
+        $ttl = min($seconds ?? PHP_INT_MAX, Connection::LONGEST_TTL_SECS);
         return self::succeeds(fn (): int => $this->client->putBytes($key, "$end $serialized", ttl: $ttl));
     }
 

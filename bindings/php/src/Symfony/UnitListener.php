@@ -9,7 +9,8 @@ use Cfgstore\Exception\UnavailableException;
 use Symfony\Component\DependencyInjection\ContainerInterface;
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpFoundation\RequestStack;
-use Symfony\Component\HttpKernel\Event\RequestEvent;
+use Symfony\Component\HttpKernel\Event\KernelEvent;
+use Symfony\Component\HttpKernel\Event\ResponseEvent;
 use Symfony\Component\HttpKernel\Event\TerminateEvent;
 use Symfony\Component\HttpKernel\KernelEvents;
 use Symfony\Component\Messenger\Event\WorkerMessageFailedEvent;
@@ -28,6 +29,7 @@ final class UnitListener implements EventSubscriberInterface
     private ?ClientInterface $began = null;
     private bool $inMessage = false;
     private bool $failed = false;
+    private int $runningCommands = 0;
 
     /** @param \Closure(): ClientInterface $client */
     public function __construct(
@@ -43,7 +45,11 @@ final class UnitListener implements EventSubscriberInterface
     {
         return [
             KernelEvents::REQUEST => ['onRequest', self::FIRST],
+            KernelEvents::RESPONSE => ['onResponse', self::LAST],
+            KernelEvents::FINISH_REQUEST => ['onFinishRequest', self::LAST],
             KernelEvents::TERMINATE => ['onTerminate', self::LAST],
+            'console.command' => ['onCommand', self::FIRST],
+            'console.terminate' => ['onCommandEnd', self::FIRST],
             WorkerMessageReceivedEvent::class => ['onMessage', self::FIRST],
             WorkerMessageFailedEvent::class => ['onMessageFailed', self::FIRST],
             WorkerRunningEvent::class => ['onWorkerRunning', self::LAST],
@@ -51,11 +57,38 @@ final class UnitListener implements EventSubscriberInterface
         ];
     }
 
-    public function onRequest(RequestEvent $event): void
+    public function onRequest(KernelEvent $event): void
     {
-        if ($event->isMainRequest() && !$this->inMessage && $this->requests->getParentRequest() === null) {
+        if ($this->isUnit($event)) {
             $this->begin();
+            // A request that throws has no response.
+            $this->failed = true;
         }
+    }
+
+    public function onResponse(ResponseEvent $event): void
+    {
+        if ($this->isUnit($event)) {
+            $this->failed = $event->getResponse()->isServerError();
+        }
+    }
+
+    /** A command that renders pages rarely terminates them. What it does between them must not join their units. */
+    public function onFinishRequest(KernelEvent $event): void
+    {
+        if ($this->runningCommands > 0 && $this->isUnit($event)) {
+            $this->end();
+        }
+    }
+
+    public function onCommand(): void
+    {
+        $this->runningCommands++;
+    }
+
+    public function onCommandEnd(): void
+    {
+        $this->runningCommands = max(0, $this->runningCommands - 1);
     }
 
     public function onTerminate(TerminateEvent $event): void
@@ -93,6 +126,11 @@ final class UnitListener implements EventSubscriberInterface
         if (!$this->inRequest()) {
             $this->end();
         }
+    }
+
+    private function isUnit(KernelEvent $event): bool
+    {
+        return $event->isMainRequest() && !$this->inMessage && $this->requests->getParentRequest() === null;
     }
 
     private function inRequest(): bool

@@ -4,7 +4,6 @@ declare(strict_types=1);
 
 namespace Cfgstore\WordPress;
 
-use Cfgstore\Client;
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\Exception\KeyNotFoundException;
@@ -24,8 +23,8 @@ final class Config
     private array $sections = [];
     private int $openJobs = 0;
 
-    /** @param array{prefix: ?string, layers: ?list<string>, merge: bool, endpoints: ?string} $arguments */
-    private function __construct(public readonly ClientInterface $client, private readonly array $arguments)
+    /** @param array<string, mixed> $options See Connection. */
+    private function __construct(public readonly ClientInterface $client, private readonly array $options)
     {
     }
 
@@ -44,9 +43,10 @@ final class Config
         ?string $endpoints = null,
         #[\SensitiveParameter] array|string|null $fake = null,
     ): self {
-        $arguments = ['prefix' => null, 'layers' => null, 'merge' => $merge, 'endpoints' => $endpoints ?: null];
-        $arguments[is_array($prefix) ? 'layers' : 'prefix'] = $prefix ?: null;
-        $config = new self(Connection::open($arguments + ['fake' => $fake]), $arguments);
+        $options = ['merge' => $merge, 'endpoints' => $endpoints, 'fake' => $fake];
+        $options[is_array($prefix) ? 'layers' : 'prefix'] = $prefix;
+        Connection::check(['layers' => Connection::prefixes($options)], needsSlash: true);
+        $config = new self(Connection::open($options), $options);
         $config->defineConstants();
         return self::$current = $config;
     }
@@ -60,8 +60,7 @@ final class Config
     /** @return non-empty-list<string> The prefix, or the layers. */
     public function prefixes(): array
     {
-        $layers = $this->arguments['layers'] ?? [$this->arguments['prefix'] ?? (string) ini_get('cfgstore.prefix')];
-        return array_values($layers);
+        return Connection::prefixes($this->options);
     }
 
     /** Returns whether the process may outlive a request. Between its jobs, it reads the newest revision. */
@@ -109,10 +108,7 @@ final class Config
     /** Returns whether a key's value, or a part of it that a layer adds, is sealed. */
     public function isSealed(string $key): bool
     {
-        if (!$this->client instanceof Client) {
-            return false;
-        }
-        return (new Client(...$this->arguments, keyring: ''))->get($key, null) !== $this->view()->get($key);
+        return Connection::isSealed($this->options, $this->view(), $key);
     }
 
     /** Runs $work at one revision and returns its result. Inside a web request or another job, it belongs to that. */

@@ -16,8 +16,8 @@ final class ConnectionTest extends TestCase
         $store = new Store();
         $cases = [
             '/shop/prod.state/k' => ['prefix' => '/shop/prod/', 'layers' => '', 'state_prefix' => null],
-            '/top.state/k' => ['prefix' => '/ignored/', 'layers' => '/top/, /base/'],
-            '/own/k' => ['prefix' => '/shop/prod/', 'state_prefix' => '/own/'],
+            '/top.state/k' => ['layers' => '/top/'],
+            '/own/k' => ['layers' => '/top/, /base/', 'state_prefix' => '/own/'],
             '.state/shop:k' => ['prefix' => 'shop:'],
             '.state/k' => [],
         ];
@@ -45,8 +45,27 @@ final class ConnectionTest extends TestCase
 
     public function testInvalidOptionsAreRejected(): void
     {
-        foreach ([['prefix' => 5], ['merge' => 'maybe'], ['fake' => true], ['layers' => '/a/,/a/b/']] as $options) {
+        $cases = [
+            ['prefix' => 5], ['merge' => 'maybe'], ['fake' => true], ['layers' => '/a/,/a/b/'], ['layers' => '/a/,'],
+            ['layers' => range('a', 'i')], ['prefix' => '/a/', 'layers' => '/b/'],
+        ];
+        foreach ($cases as $options) {
+            $this->assertSame('InvalidArgumentException', Outcome::of(fn () => Connection::check($options)));
             $this->assertSame('InvalidArgumentException', Outcome::of(fn () => Connection::open($options)));
         }
+    }
+
+    public function testSeveralLayersNeedAStatePrefixUnlessTheyAreFaked(): void
+    {
+        $options = ['layers' => '/shop/web1/,/shop/prod/'];
+        $this->assertSame([], Connection::state($options + ['fake' => []])->all());
+        $this->expectExceptionMessage('Set the option "state_prefix"');
+        Connection::state($options);
+    }
+
+    public function testAMissingDirectoryNamesTheOption(): void
+    {
+        $this->expectExceptionMessage('cfgstore option "fake"');
+        Connection::open(['fake' => __FILE__]);
     }
 }

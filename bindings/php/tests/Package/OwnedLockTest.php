@@ -31,7 +31,7 @@ final class OwnedLockTest extends TestCase
         $this->assertSame('1', $acquire('two'));
         $this->assertSame([false, false], [$lock->release('one'), $lock->prolong('one', 60)]);
         $this->assertTrue($lock->prolong('two', null));
-        $this->assertNull($client->ttl('l'));
+        $this->assertGreaterThan(9 * 365 * 86400, $client->ttl('l'));
         $lock->forceRelease();
         $this->assertNull($lock->owner());
         $cluster->stop();

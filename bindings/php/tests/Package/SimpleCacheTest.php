@@ -103,4 +103,22 @@ final class SimpleCacheTest extends TestCase
             }
         }
     }
+
+    public function testAnItemWithoutAnEndLeavesNoHistoryAndAReadMovesNoRevision(): void
+    {
+        $store = new Store();
+        $client = $store->client('/app/');
+        $cache = new SimpleCache($client);
+        $cache->set('token', 'secret');
+        $cache->delete('token');
+        $this->assertSame([], $client->history('cache/token'));
+
+        $client->pin();
+        $store->cfgctl('put', '/app/cache/done', 'never b:1;');
+        $this->assertFalse($cache->has('done'));
+        $client->sync();
+        $this->assertTrue($cache->has('done'));
+        $client->unpin();
+        $store->stop();
+    }
 }

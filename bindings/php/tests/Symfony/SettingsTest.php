@@ -91,6 +91,19 @@ final class SettingsTest extends ShopTestCase
         $this->assertSame(Exception\InvalidArgumentException::class, $class);
     }
 
+    /**
+     * @testWith ["layers: [/a/b/, /a/]", "lies inside"]
+     *           ["prefix: /a/, layers: [/b/]", "both set"]
+     */
+    public function testInvalidSettingsFailTheWarmUp(string $settings, string $message): void
+    {
+        file_put_contents($file = Scratch::folder() . '/settings.yaml', "cfgstore: { $settings }");
+        $env = ['APP_SETTINGS' => $file, 'APP_VAR_DIR' => Scratch::folder()] + Php::withoutExtension();
+        $command = $this->shopWith($env)->console('cache:warmup');
+        $this->assertNotSame(0, $command->wait());
+        $this->assertStringContainsString($message, preg_replace('/\s+/', ' ', $command->output()));
+    }
+
     public function testTheFakeNeedsNoExtension(): void
     {
         // The example's environment "test" sets `fake`. Where it exists, framework.semaphore is tested along with it.

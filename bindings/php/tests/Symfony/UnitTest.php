@@ -121,4 +121,26 @@ final class UnitTest extends ShopTestCase
             return intdiv($serve() - $serve(), 4096);
         '));
     }
+
+    public function testARequestInsideACommandEndsWithoutBeingTerminated(): void
+    {
+        $this->assertSame([1, 2, true, true], $this->shop->run('
+            $console = new Symfony\Bundle\FrameworkBundle\Console\Application($kernel);
+            $console->setAutoExit(false);
+            $console->register("render")->setCode(function () use ($kernel, $container, &$seen): int {
+                $render = fn (string $action) => json_decode(
+                    $kernel->handle(Request::create("/probe/$action"))->getContent(),
+                );
+                $seen = [$render("read")];
+                $container->get("cfgstore.client")->put("n", 2);
+                $seen[] = $container->get("cfgstore.config")->get("n");
+                ($lock = $container->get("locks")->createLock("command"))->acquire();
+                $seen[] = $render("disturb") === [2, 2, 2, 2, 2, 2, true];
+                $seen[] = $lock->isAcquired();
+                return 0;
+            });
+            $console->run(new Symfony\Component\Console\Input\StringInput("render"));
+            return $seen;
+        '));
+    }
 }

@@ -37,6 +37,14 @@ final class WpConfigTest extends TestCase
         $this->assertFailure('/InvalidArgumentException/', $response);
     }
 
+    public function testAPrefixWithoutItsSlashIsRefused(): void
+    {
+        foreach (["'/blog'", "['/prod/', '/blog']"] as $prefix) {
+            $response = self::request((new Store())->env(), "define('DB_NAME', 'own'); Config::load($prefix);");
+            $this->assertFailure('#InvalidArgumentException.*end with a slash: "/blog/"#', $response);
+        }
+    }
+
     public function testASealedConstantNeedsTheKeyring(): void
     {
         [$store, $keyring] = [new Store(), Scratch::folder() . '/keys.json'];

@@ -28,6 +28,9 @@ final class CfgstoreExtension extends Extension
     public function load(array $configs, ContainerBuilder $container): void
     {
         $options = $this->processConfiguration(new Configuration(), $configs);
+        // The value of an environment variable is known only at run time.
+        $isKnown = static fn (mixed $value): bool => $container->resolveEnvPlaceholders($value) === $value;
+        Connection::check(array_filter($options, $isKnown));
         foreach (['cfgstore.client' => 'open', 'cfgstore.state' => 'state'] as $id => $method) {
             $container->register($id, ClientInterface::class)
                 ->setFactory([Connection::class, $method])

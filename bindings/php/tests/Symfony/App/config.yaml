@@ -1,9 +1,11 @@
 cfgstore:
-    layers: '%env(default::APP_LAYERS)%'
+    prefix: ~
+    layers: '%env(APP_LAYERS)%'
     merge: true
 
 parameters:
     fallback: 7
+    env(APP_LAYERS): /shop/prod/
 
 framework:
     # A setting of another bundle accepts a stored value.
