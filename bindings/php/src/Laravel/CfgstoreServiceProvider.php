@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Laravel;
 
 use Cfgstore\ClientInterface;
+use Cfgstore\Exception\InvalidArgumentException;
 use Cfgstore\Laravel\Cache\Store;
 use Cfgstore\Laravel\Import\ImportCommand;
 use Cfgstore\Laravel\Maintenance\DownFile;
@@ -16,7 +17,6 @@ use Illuminate\Contracts\Container\Container;
 use Illuminate\Contracts\Foundation\MaintenanceMode;
 use Illuminate\Support\Facades\Facade;
 use Illuminate\Support\ServiceProvider;
-use Symfony\Component\Console\Input\ArgvInput;
 
 /** Connects Laravel to cfgstore. register() runs in every request, so it loads as little as it can. */
 final class CfgstoreServiceProvider extends ServiceProvider
@@ -55,11 +55,21 @@ final class CfgstoreServiceProvider extends ServiceProvider
         if ($console) {
             $this->commands([ImportCommand::class]);
             $this->publishes([self::DEFAULTS => $app->configPath('cfgstore.php')], 'cfgstore');
-            if (\in_array((new ArgvInput())->getFirstArgument(), $settings['offline_commands'], true)) {
+        }
+        $offline = $console && Settings::isOfflineCommand($settings);
+        if (!$cached && (!$offline || Caller::isCachingConfig())) {
+            try {
+                Settings::check($items);
+            } catch (InvalidArgumentException $error) {
+                // Laravel cannot show an error until all providers are registered.
+                $app->booting(static fn () => throw $error);
                 return $config;
             }
         }
-        if ($settings['prefix'] || $settings['layers'] || ($settings['fake'] ?? '') !== '') {
+        if ($offline) {
+            return $config;
+        }
+        if ($settings['prefix'] || $settings['layers'] || isset($settings['fake'])) {
             if (!$cached && Caller::isCachingConfig()) {
                 $source->suspendWhileCaching();
             }
@@ -78,7 +88,8 @@ final class CfgstoreServiceProvider extends ServiceProvider
     /** @return array<string, mixed> The whole configuration. */
     private function addDefaults(Config $config): array
     {
-        $config->set('cfgstore', ['complete' => true] + $config->get('cfgstore', []) + require self::DEFAULTS);
+        $settings = $config->get('cfgstore', []) + require self::DEFAULTS;
+        $config->set('cfgstore', ['complete' => true] + Settings::resolveFake($settings, $this->app->basePath()));
         if (!$config->has('cache.stores.cfgstore')) {
             $config->set('cache.stores.cfgstore', ['driver' => 'cfgstore']);
         }
@@ -90,7 +101,11 @@ final class CfgstoreServiceProvider extends ServiceProvider
         if ($cache instanceof CacheManager) {
             // Laravel binds the closure to the manager, so it cannot be static.
             $cache->extend('cfgstore', fn (Container $app, array $config): Cache => $cache->repository(
-                new Store($source, $app->make('config')->get('cache.serializable_classes') ?? true),
+                new Store(
+                    $source,
+                    (string) ($config['prefix'] ?? $app->make('config')->get('cache.prefix')),
+                    $app->make('config')->get('cache.serializable_classes') ?? true,
+                ),
                 $config,
             ));
         }

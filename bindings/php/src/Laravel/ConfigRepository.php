@@ -42,8 +42,13 @@ class ConfigRepository extends Repository
 
     public function get($key, $default = null): mixed
     {
-        if (!$this->source->held) {
-            $this->source->follow();
+        try {
+            if (!$this->source->held) {
+                $this->source->follow();
+            }
+        } catch (\Error $error) {
+            // Config::partialMock() skips the constructor. Unlike a test for that, a catch costs a read nothing.
+            return isset($this->source) ? throw $error : parent::get($key, $default);
         }
         if (\is_string($key)) {
             return $this->results[$key] ?? $this->find($key, $default);

@@ -8,6 +8,7 @@ use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\Exception\ExceptionInterface;
 use Cfgstore\Exception\SealedException;
+use Cfgstore\Fake\Store;
 use Cfgstore\ReaderInterface;
 
 /**
@@ -33,6 +34,9 @@ final class Source
     public function __construct(#[\SensitiveParameter] private array $settings, public bool $held)
     {
         $this->repositories = new \WeakMap();
+        if (isset($settings['fake'])) {
+            $this->settings['fake_store'] = new Store();
+        }
     }
 
     public function client(): ClientInterface
@@ -48,10 +52,16 @@ final class Source
     /** @param array<string, mixed>|string $values Values by key, or a directory. */
     public function fake(#[\SensitiveParameter] array|string $values): ClientInterface
     {
-        $this->settings = ['fake' => $values, 'fake_file' => null] + $this->settings;
+        $this->settings = ['fake' => $values, 'fake_file' => null, 'fake_store' => new Store()] + $this->settings;
         $this->client = $this->state = null;
         $this->reset();
         return $this->client();
+    }
+
+    /** @return array<string, mixed> The options of the clients; see Connection. */
+    public function options(): array
+    {
+        return $this->settings;
     }
 
     public function attach(ConfigRepository $repository): void

@@ -11,6 +11,7 @@ use Illuminate\Queue\Events\JobExceptionOccurred;
 use Illuminate\Queue\Events\JobProcessed;
 use Illuminate\Queue\Events\JobProcessing;
 use Illuminate\Queue\Events\Looping;
+use Illuminate\Queue\Jobs\SyncJob;
 
 /**
  * Makes each job of a queue worker, and each request, task and tick of Octane, a unit of work.
@@ -46,7 +47,8 @@ final class Units
         if ($this->source->held) {
             return;
         }
-        $this->begin();
+        // The command that runs a job synchronously may have a unit or a pin of its own, which must go on.
+        $job instanceof SyncJob ? $this->source->hold(true) : $this->begin();
         $this->job = $job;
         if ($this->listensForEnds) {
             return;
@@ -62,7 +64,13 @@ final class Units
 
     private function endJob(?object $job, bool $threw): void
     {
-        if ($job !== null && $job === $this->job) {
+        if ($job === null || $job !== $this->job) {
+            return;
+        }
+        if ($job instanceof SyncJob) {
+            $this->job = null;
+            $this->source->hold(false);
+        } else {
             $this->end($threw || $job->hasFailed());
         }
     }

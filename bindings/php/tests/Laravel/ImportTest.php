@@ -4,6 +4,8 @@ declare(strict_types=1);
 
 namespace Cfgstore\Tests\Laravel;
 
+use Cfgstore\Tests\Support\Scratch;
+
 final class ImportTest extends ShopTestCase
 {
     public function testShowsTheDifferenceAndWritesOnlyAfterConsent(): void
@@ -13,6 +15,7 @@ final class ImportTest extends ShopTestCase
         $revision = $client->sync();
         $difference = $this->shop->artisan('cfgstore:import', 'shop', '--dry-run');
         $this->assertSame([
+            'The keys are written below "/shop/prod/".',
             '~ shop.theme.colour = "blue" (was "red")', '+ shop.theme.font = "serif"',
             '+ shop.payment.currency = "EUR"',
             '! shop.payment.api_key is left out: it looks like a secret', 'Nothing was written.',
@@ -64,6 +67,41 @@ final class ImportTest extends ShopTestCase
         $this->assertStringNotContainsString('hunter', $output);
         $client->sync();
         $this->assertSame('hunter1', $client->get('odd.dbPassword'));
+    }
+
+    public function testLeavesOutSecretsOfManyFormsAndNulls(): void
+    {
+        $this->shop->writeConfig('odd', var_export([
+            'headers' => ['Authorization' => 'hunter'], 'password_hash' => 'hunter', 'smtppassword' => 'hunter',
+            'accesstoken' => 'hunter', 'token_v2' => 'hunter', 'key2' => 'hunter', 'a' => 'Bearer hunter',
+            'b' => 'https://example.org/?x=1&access_token=hunter', 'c' => 'https://example.org/api/webhooks/1/hunter',
+            'd' => 'https://hooks.example.org/services/hunter', 'e' => 'host=db;Password=hunter', 'unset' => null,
+            'keyboard' => 'https://example.org/?page=2', 'plan' => 'Basic plan',
+        ], true));
+        $this->assertStringNotContainsString('hunter', $this->shop->artisan('cfgstore:import', 'odd', '--force'));
+        ($client = $this->store->client('/shop/prod/'))->sync();
+        $this->assertSame(['keyboard', 'plan'], array_keys($client->get('odd')));
+    }
+
+    public function testShowsNoValueOfASealedDocumentAndDoesNotCopyItFromALayer(): void
+    {
+        $ini = Scratch::folder();
+        $this->shop->env['PHP_INI_SCAN_DIR'] .= ":$ini";
+        file_put_contents("$ini/keyring.ini", "cfgstore.keyring=$ini/keys\n");
+        $this->store->cfgctl('--keyring', "$ini/keys", 'keys', 'new', '--pattern', '/shop/prod/*');
+        $document = '{"theme": "hunter1", "payment": {"currency": "hunter2"}}';
+        $this->store->cfgctl('--keyring', "$ini/keys", 'put', '/shop/prod/shop', $document);
+
+        $layered = new Shop($this->shop->env, 'CFGSTORE_LAYERS=/shop/web1/,/shop/prod/');
+        $this->assertSame(1, ($command = $layered->start('cfgstore:import', 'shop', '--force'))->wait());
+        $this->assertStringContainsString('sealed in a later layer', $command->output());
+
+        $output = $this->shop->artisan('cfgstore:import', 'shop', '--force');
+        $this->assertStringContainsString('- shop.theme = [hidden]', $output);
+        $this->assertStringContainsString('~ shop.payment.currency = [hidden] (was [hidden])', $output);
+        $this->assertDoesNotMatchRegularExpression('/hunter|blue/', $output . $command->output());
+        ($client = $this->store->client())->sync();
+        $this->assertArrayHasKey('$sealed', $client->get('/shop/prod/shop'));
     }
 
     public function testRefusesToDamageAStoredDocument(): void

@@ -32,6 +32,14 @@ final class RepositoryTest extends TestCase
         self::$store->stop();
     }
 
+    /** Config::partialMock() makes such an instance. */
+    public function testAnInstanceWithoutItsConstructorBehavesAsLaravelsDoes(): void
+    {
+        $config = (new \ReflectionClass(ConfigRepository::class))->newInstanceWithoutConstructor();
+        $config->set('a.b', 1);
+        $this->assertSame([1, 2, true], [$config->get('a.b'), $config->get('c', 2), $config->has('a')]);
+    }
+
     public function rules(): iterable
     {
         $theme = fn (string $colour) => ['colour' => $colour, 'font' => 'serif'];

@@ -23,6 +23,32 @@ final class WorkerTest extends ShopTestCase
         ], explode("\n", trim($worker->succeed())));
     }
 
+    public function testASynchronousJobLeavesTheUnitOfItsCommandAlone(): void
+    {
+        $this->assertSame([true, 2], $this->shop->run('
+            Cfgstore::beginRequest();
+            $lock = Cfgstore::lock("command");
+            ob_start();
+            dispatch(new App\ProbeJob("inner"))->onConnection("sync");
+            ob_end_clean();
+            config("shop.n");
+            Cfgstore::put("shop/n", 2);
+            return [$lock->isHeld(), config("shop.n")];'));
+    }
+
+    public function testAJobCanWaitForACachedValueAndKeepsItsConfiguration(): void
+    {
+        $this->store->put('/shop/prod/shop/n', 1);
+        $this->store->put('/shop/prod/other/n', 1);
+        $this->shop->run('dispatch(new App\ProbeJob("poll"));');
+        $worker = $this->shop->start('queue:work', '--once', '--timeout=0', '--quiet');
+        $worker->waitFor('poll begins 1');
+        $this->store->put('/shop/prod/other/n', 2);
+        $this->shop->run('Cache::store("cfgstore")->put("done", true, 600);');
+        $worker->waitFor('poll ends');
+        $this->assertStringContainsString('poll ends 1', $worker->succeed());
+    }
+
     /** Octane is not in Debian. This dispatches its events by name, and clones the repository as it does. */
     public function testTheEventsOfOctaneBeginAndEndAUnit(): void
     {

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Laravel\Cache;
 
+use Cfgstore\Connection;
 use Cfgstore\Exception\ConflictException;
 use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\Exception\TypeException;
@@ -23,26 +24,28 @@ final class Store implements StoreContract, LockProvider
 {
     use RetrievesMultipleKeys;
 
-    private const VALUES = 'laravel-cache/';
-    private const LOCKS = 'locks/';
-    private const MAX_TTL_SECS = 10 * 365 * 86400;
+    private const VALUES = 'laravel-cache';
+    private const LOCKS = 'locks';
     private const MAX_WRITES = 128;
     private const MAX_ATTEMPTS = 1000;
 
     /** @param bool|list<class-string> $classes The classes that may be unserialized. */
-    public function __construct(private readonly Source $source, private readonly bool|array $classes = true)
-    {
+    public function __construct(
+        private readonly Source $source,
+        private readonly string $prefix = '',
+        private readonly bool|array $classes = true,
+    ) {
     }
 
     /** Laravel means "for ever" by 0, and accepts times that are longer than the store's limit. */
-    public static function ttl(int|float $seconds): ?float
+    public static function ttl(int|float $seconds): float
     {
-        return $seconds > 0 ? (float) min($seconds, self::MAX_TTL_SECS) : null;
+        return min($seconds > 0 ? $seconds : INF, Connection::LONGEST_TTL_SECS);
     }
 
     public function lock($name, $seconds = 0, $owner = null): Lock
     {
-        $lock = new OwnedLock($this->source->state(), self::key($name, self::LOCKS));
+        $lock = new OwnedLock($this->source->state(), $this->key($name, self::LOCKS));
         return new Lock($lock, (string) $name, $seconds + 0, $owner === null ? null : (string) $owner);
     }
 
@@ -53,20 +56,23 @@ final class Store implements StoreContract, LockProvider
 
     public function get($key): mixed
     {
-        $bytes = $this->source->state()->getBytes(self::key($key), null);
+        $state = $this->source->state();
+        // A job may be waiting for another process to write the value. config() has a view, which this does not move.
+        $state->refresh();
+        $bytes = $state->getBytes($this->key($key), null);
         return $bytes === null ? null : $this->decode($bytes);
     }
 
     public function put($key, #[\SensitiveParameter] $value, $seconds): bool
     {
-        $this->source->state()->putBytes(self::key($key), self::encode($value), ttl: self::ttl($seconds));
+        $this->source->state()->putBytes($this->key($key), self::encode($value), ttl: self::ttl($seconds));
         return true;
     }
 
     public function add($key, #[\SensitiveParameter] $value, $seconds): bool
     {
         try {
-            $this->source->state()->putBytes(self::key($key), self::encode($value), 0, ttl: self::ttl($seconds));
+            $this->source->state()->putBytes($this->key($key), self::encode($value), 0, ttl: self::ttl($seconds));
             return true;
         } catch (ConflictException) {
             return false;
@@ -81,7 +87,7 @@ final class Store implements StoreContract, LockProvider
     public function touch($key, $seconds): bool
     {
         try {
-            $this->source->state()->expire(self::key($key), self::ttl($seconds) ?? self::MAX_TTL_SECS);
+            $this->source->state()->expire($this->key($key), self::ttl($seconds));
             return true;
         } catch (KeyNotFoundException) {
             return false;
@@ -92,7 +98,7 @@ final class Store implements StoreContract, LockProvider
     {
         for ($attempt = 1;; $attempt++) {
             try {
-                return $this->tryToAdd(self::key($key), (int) $value);
+                return $this->tryToAdd($this->key($key), (int) $value);
             } catch (ConflictException | KeyNotFoundException $error) {
                 if ($attempt === self::MAX_ATTEMPTS) {
                     throw $error;
@@ -109,7 +115,7 @@ final class Store implements StoreContract, LockProvider
 
     public function forget($key): bool
     {
-        $this->source->state()->delete(self::key($key));
+        $this->source->state()->delete($this->key($key));
         return true;
     }
 
@@ -118,7 +124,7 @@ final class Store implements StoreContract, LockProvider
     {
         $state = $this->source->state();
         $state->sync();
-        foreach (array_chunk(array_keys($state->all(self::VALUES)), self::MAX_WRITES) as $keys) {
+        foreach (array_chunk(array_keys($state->all($this->key(''))), self::MAX_WRITES) as $keys) {
             $transaction = $state->transaction();
             foreach ($keys as $key) {
                 $transaction->delete($key);
@@ -130,7 +136,7 @@ final class Store implements StoreContract, LockProvider
 
     public function getPrefix(): string
     {
-        return '';
+        return $this->prefix;
     }
 
     private function tryToAdd(string $key, int $amount): int
@@ -139,7 +145,7 @@ final class Store implements StoreContract, LockProvider
         $view = $state->view();
         $bytes = $view->getBytes($key, null);
         if ($bytes === null) {
-            $state->put($key, $amount, ifRevision: 0);
+            $state->put($key, $amount, ifRevision: 0, ttl: Connection::LONGEST_TTL_SECS);
             return $amount;
         }
         $old = $this->decode($bytes);
@@ -151,10 +157,16 @@ final class Store implements StoreContract, LockProvider
         return $sum;
     }
 
-    /** A name may be any bytes. Dots are encoded too, because the client would take them for a path. */
-    private static function key(mixed $name, string $prefix = self::VALUES): string
+    /** Each prefix has a folder of its own, so that flush() of `t1` spares `t10`. */
+    private function key(mixed $name, string $kind = self::VALUES): string
     {
-        return $prefix . strtr(rawurlencode((string) $name), ['.' => '%2E', '%3A' => ':']);
+        return $kind . ($this->prefix === '' ? '' : ':' . self::escape($this->prefix)) . '/' . self::escape($name);
+    }
+
+    /** A name may be any bytes. Dots are encoded too, because the client would take them for a path. */
+    private static function escape(mixed $name): string
+    {
+        return strtr(rawurlencode((string) $name), ['.' => '%2E', '%3A' => ':']);
     }
 
     private static function encode(#[\SensitiveParameter] mixed $value): string

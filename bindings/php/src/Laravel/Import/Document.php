@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Laravel\Import;
 
+use Cfgstore\Connection;
 use Cfgstore\Exception\EncodingException;
 use Cfgstore\ReaderInterface;
 use Illuminate\Support\Arr;
@@ -19,6 +20,8 @@ final class Document
 
     /** The key's revision in the first layer, or 0 if it is not there. */
     public readonly int $revision;
+    /** Whether the keyring has opened the stored value. Then none of the document's values may be shown. */
+    public readonly bool $isSealed;
     /** @var array<array-key, mixed> The stored keys that begin with the name, through all layers. */
     private readonly array $stored;
     /** Maps are objects here, so that `{}` does not become `[]`. */
@@ -26,8 +29,14 @@ final class Document
     /** Why the document cannot be rewritten without a loss, or null. */
     private readonly ?string $obstacle;
 
-    public function __construct(public readonly string $name, ReaderInterface $view, bool $mergesLayers)
-    {
+    /** @param array<string, mixed> $options The options of the view's client; see Connection. */
+    public function __construct(
+        public readonly string $name,
+        ReaderInterface $view,
+        #[\SensitiveParameter] array $options,
+    ) {
+        $mergesLayers = filter_var($options['merge'], FILTER_VALIDATE_BOOL);
+        $this->isSealed = Connection::isSealed($options, $view, $name);
         $this->stored = $view->all($name);
         $bytes = $view->getBytes($name, null);
         $this->revision = $bytes === null ? 0 : $view->entry($name)->revision;
@@ -37,6 +46,8 @@ final class Document
         $this->obstacle = match (true) {
             json_last_error() !== JSON_ERROR_NONE => 'is not JSON. Delete it',
             isset($this->content->{'$sealed'}) => 'is sealed. Set cfgstore.keyring',
+            $this->isSealed && $this->revision === 0 && !$mergesLayers
+                => 'is sealed in a later layer, and its copy might not be. Write it to the first layer yourself',
             serialize($this->content) !== serialize(json_decode($bytes, flags: JSON_BIGINT_AS_STRING))
                 => 'has an integer that PHP would round. Store it as a string',
             default => null,

@@ -5,9 +5,11 @@ declare(strict_types=1);
 namespace Cfgstore\Laravel\Import;
 
 use Cfgstore\ClientInterface;
+use Cfgstore\Connection;
 use Cfgstore\Exception\ConflictException;
 use Cfgstore\Exception\ExceptionInterface;
 use Cfgstore\Laravel\ConfigRepository;
+use Cfgstore\Laravel\Source;
 use Illuminate\Console\Command;
 use Symfony\Component\Console\Output\OutputInterface;
 
@@ -69,7 +71,9 @@ final class ImportCommand extends Command
     private function compare(ClientInterface $client, ConfigRepository $config, array $names): array
     {
         $selection = new Selection($config, $this->laravel->basePath(), $this->option('with-secrets'));
-        $mergesLayers = filter_var($config->get('cfgstore.merge'), FILTER_VALIDATE_BOOL);
+        $options = $this->laravel->make(Source::class)->options();
+        $where = isset($options['fake']) ? ' of a fake store, which forgets them' : '';
+        $this->say('The keys are written below "' . Connection::prefixes($options)[0] . "\"$where.");
         $client->sync();
         $view = $client->view();
         $changed = [];
@@ -78,7 +82,8 @@ final class ImportCommand extends Command
                 $this->say("! $name is left out: its name would become a path");
                 continue;
             }
-            $document = new Document($name, $view, $mergesLayers);
+            $document = new Document($name, $view, $options);
+            $show = $document->isSealed ? static fn (): string => '[hidden]' : self::show(...);
             foreach ($selection->values([$name], $config->all()[$name]) as [$path, $value, $obstacle]) {
                 $key = implode('.', $path);
                 $obstacle ??= $document->isShadowed($path) ? 'a longer key in the store overrides it' : null;
@@ -86,12 +91,12 @@ final class ImportCommand extends Command
                     $this->say("! $key is left out: $obstacle");
                 } elseif (($old = $document->find($path)) !== [$value]) {
                     if ($parent = $document->set($path, $value)) {
-                        $lost = self::show($parent, $document->find($parent)[0] ?? null);
+                        $lost = $show($parent, $document->find($parent)[0] ?? null);
                         $this->say('- ' . implode('.', $parent) . " = $lost");
                     }
                     $this->say($old === []
-                        ? "+ $key = " . self::show($path, $value)
-                        : "~ $key = " . self::show($path, $value) . ' (was ' . self::show($path, $old[0]) . ')');
+                        ? "+ $key = " . $show($path, $value)
+                        : "~ $key = " . $show($path, $value) . ' (was ' . $show($path, $old[0]) . ')');
                     $changed[$name] = $document;
                 }
             }

@@ -14,10 +14,13 @@ use Cfgstore\Laravel\ConfigRepository;
 final class Selection
 {
     private const READ_EARLY = ['app.aliases', 'app.env', 'app.maintenance', 'app.providers', 'app.timezone'];
-    private const SECRET_NAME = '/secret|(^|[_.-])(pass|passwd|password|passphrase|pwd|tokens?|keys?|apikey|dsn|salt'
-        . '|credentials|webhook|webhook_url)$/';
-    /** A URL with a login, a webhook's URL, or a private key. */
-    private const SECRET_TEXT = '#://[^/\s]*@|://hooks\.|PRIVATE KEY-----#';
+    private const SECRET_NAME = '/secret|passw|passphrase|token|credential|authori[sz]ation|bearer|webhook'
+        . '|(api|access|app|auth|private|signing|encryption|licen[cs]e)[_.-]?key'
+        . '|(^|[_.-])(pass|pwd?|keys?|dsn|salt|pepper)([_.-]?v?\d+)?$/';
+    /** A URL with a login, a webhook's URL, a secret parameter, the value of a login header, or a private key. */
+    private const SECRET_TEXT = '#://[^/\s]*@|://hooks\.|://\S*webhook|/bot\d+:'
+        . '|(^|[?&;\s])[\w-]*(token|key|secret|password|pass|pwd|sig|signature)='
+        . '|\bBearer\s+\S|^Basic\s+[\w+/]{8,}=*$|Authorization:|PRIVATE KEY( BLOCK)?-----#i';
     private const MAX_DEPTH = 64;
 
     public function __construct(
@@ -46,16 +49,15 @@ final class Selection
                 yield from $this->values([...$path, (string) $name], $member);
             }
         } else {
-            $secret = !$this->withSecrets && self::isSecret($path, $value);
-            yield [$path, $value, $this->obstacle([$path, $value]) ?? ($secret ? 'it looks like a secret' : null)];
+            yield [$path, $value, $this->obstacle([$path, $value]) ?? match (true) {
+                !$this->withSecrets && self::isSecret($path, $value) => 'it looks like a secret',
+                $value === null => 'a stored null would hide what other hosts set in .env',
+                default => null,
+            }];
         }
     }
 
-    /**
-     * An unset secret counts too: a stored null would hide the value that a host has in its `.env`.
-     *
-     * @param list<string> $path
-     */
+    /** @param list<string> $path */
     public static function isSecret(array $path, #[\SensitiveParameter] mixed $value): bool
     {
         if (!is_bool($value) && preg_grep(self::SECRET_NAME, array_map(self::words(...), $path))) {
@@ -68,7 +70,7 @@ final class Selection
                 }
             }
         }
-        return is_string($value) && preg_match(self::SECRET_TEXT, $value);
+        return is_string($value) && preg_match(self::SECRET_TEXT, $value) !== 0;
     }
 
     private static function words(string $name): string

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Laravel\Maintenance;
 
+use Cfgstore\Connection;
 use Cfgstore\Laravel\Source;
 
 /**
@@ -22,12 +23,13 @@ class Flag
     /** @param array<string, mixed> $payload */
     public function activate(#[\SensitiveParameter] array $payload): void
     {
-        $this->source->state()->put(self::KEY, $payload, comment: 'artisan down');
+        // The ttl keeps the secret of `artisan down` out of the history.
+        $this->source->state()->put(self::KEY, $payload, ttl: Connection::LONGEST_TTL_SECS);
     }
 
     public function deactivate(): void
     {
-        $this->source->state()->delete(self::KEY, comment: 'artisan up');
+        $this->source->state()->delete(self::KEY);
     }
 
     public function active(): bool

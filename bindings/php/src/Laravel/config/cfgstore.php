@@ -12,17 +12,19 @@ return [
     'endpoints' => env('CFGSTORE_ENDPOINTS'),
 
     // The prefix of locks, cached values and maintenance mode. For /shop/prod/, the default is /shop/prod.state/.
+    // Several layers have no default.
     'state_prefix' => env('CFGSTORE_STATE_PREFIX'),
 
     // Whether `artisan down` and `artisan up` apply to all hosts.
     'maintenance' => env('CFGSTORE_MAINTENANCE', false),
 
-    // A directory or an array of values in place of the store, and a file for the locks of that fake.
+    // A directory, an array of values, or true for none, in place of the store, and a file for that fake's locks.
     'fake' => env('CFGSTORE_FAKE'),
     'fake_file' => env('CFGSTORE_FAKE_FILE'),
 
     // These artisan commands read only the files, so they work without a store and without the extension.
     'offline_commands' => [
-        'clear-compiled', 'config:cache', 'config:clear', 'key:generate', 'package:discover', 'vendor:publish',
+        'clear-compiled', 'completion', 'config:cache', 'config:clear', 'event:clear', 'help', 'key:generate', 'list',
+        'package:discover', 'route:clear', 'vendor:publish',
     ],
 ];

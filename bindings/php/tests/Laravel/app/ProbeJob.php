@@ -28,6 +28,11 @@ final class ProbeJob implements ShouldQueue
             Cache::store('cfgstore')->lock('in-job', 60)->get();
             dispatch(new self('inner'))->onConnection('sync');
             echo 'slow ends ', config('shop.n'), ' ', config('other.n'), "\n";
+        } elseif ($this->name === 'poll') {
+            while (!Cache::store('cfgstore')->has('done')) {
+                usleep(10_000);
+            }
+            echo 'poll ends ', config('other.n'), "\n";
         } elseif ($this->name === 'fail') {
             self::$forgotten[] = Cfgstore::lock('forgotten');
             Cfgstore::put('shop/n', 3);

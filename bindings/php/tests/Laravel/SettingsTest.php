@@ -1,0 +1,123 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Laravel;
+
+use Cfgstore\Tests\Support\Php;
+
+final class SettingsTest extends ShopTestCase
+{
+    /**
+     * @testWith ["CFGSTORE_PREFIX=/shop/prod", "must end with a slash"]
+     *           ["CFGSTORE_LAYERS=/shop/prod/,/shop/base", "must end with a slash"]
+     *           ["CFGSTORE_PREFIX=/a/\nCFGSTORE_LAYERS=/b/", "both set"]
+     *           ["CFGSTORE_LAYERS=/a/,/b/\nCACHE_STORE=cfgstore", "CFGSTORE_STATE_PREFIX"]
+     */
+    public function testAMistakeFailsTheCachingOfTheConfiguration(string $settings, string $message): void
+    {
+        $shop = new Shop(Php::withoutExtension(), $settings);
+        $this->assertSame(1, ($command = $shop->start('config:cache'))->wait());
+        $this->assertStringContainsString($message, $shop->read('storage/logs/laravel.log'), $command->output());
+        $this->assertFileDoesNotExist("$shop->path/bootstrap/cache/config.php");
+    }
+
+    public function testAMistakeFailsAPageButNotAnInstallation(): void
+    {
+        $shop = new Shop($this->shop->env, 'CFGSTORE_PREFIX=/shop/prod');
+        $response = $shop->get();
+        $this->assertSame([500, ''], [$response->status, $response->errors]);
+        $this->assertStringContainsString('must end with a slash', $shop->read('storage/logs/laravel.log'));
+        $shop->artisan('package:discover');
+    }
+
+    public function testHarmlessCommandsNeedNoExtension(): void
+    {
+        $shop = new Shop(Php::withoutExtension());
+        foreach (['list', '--version', 'optimize:clear'] as $name) {
+            $this->assertSame(0, ($command = $shop->start($name))->wait(), $command->output());
+        }
+        $this->assertSame(1, $shop->start('route:cache')->wait());
+    }
+
+    public function testFalseIsNoFake(): void
+    {
+        $shop = new Shop(Php::withoutExtension(), 'CFGSTORE_FAKE=false');
+        $this->assertSame('blue', $shop->run('return config("shop.theme.colour");'));
+    }
+
+    public function testPathsAreRelativeToTheApplication(): void
+    {
+        $settings = "CFGSTORE_FAKE=values\nCFGSTORE_FAKE_FILE=storage/fake\nCFGSTORE_MAINTENANCE=true";
+        $shop = new Shop(Php::withoutExtension(), $settings);
+        mkdir("$shop->path/values");
+        file_put_contents("$shop->path/values/shop.json", '{"theme": {"colour": "red"}}');
+        $this->assertSame('red', $shop->config('shop.theme.colour'));
+        $shop->artisan('down');
+        $this->assertSame(503, $shop->get()->status);
+    }
+
+    /**
+     * PHPUnit turns "true" into "1".
+     *
+     * @testWith [true, "1"]
+     *           [false, "true"]
+     */
+    public function testOneSettingIsolatesTests(bool $extension, string $value): void
+    {
+        $env = ['CFGSTORE_FAKE' => $value] + ($extension ? [] : Php::withoutExtension()) + $this->shop->env;
+        $settings = "CFGSTORE_PREFIX=/shop/prod/\nCACHE_STORE=cfgstore\nCFGSTORE_MAINTENANCE=true\n";
+        $shop = new Shop($env, "{$settings}CFGSTORE_FAKE_FILE=shared");
+        $this->assertSame([200, 1, null], $shop->run('
+            Cache::put("a", 1, 60);
+            $page = app(Illuminate\Contracts\Http\Kernel::class)->handle(Illuminate\Http\Request::create("/"));
+            $seen = [$page->getStatusCode(), Cache::get("a")];
+            Cfgstore::advance(61);
+            return [...$seen, Cache::get("a")];'));
+        $this->assertSame([], glob("{$this->store->dataDir}/*"));
+        $this->assertFileDoesNotExist("$shop->path/shared");
+    }
+
+    public function testTheFakesClockEndsLocksAndValues(): void
+    {
+        $this->assertSame([false, 1, true, null], (new Shop($this->shop->env, 'CACHE_STORE=cfgstore'))->run('
+            $fake = Cfgstore::fake();
+            Cache::lock("q", 600)->get();
+            Cache::put("c", 1, 600);
+            $seen = [Cache::lock("q", 600)->get(), Cache::get("c")];
+            $fake->advance(601);
+            return [...$seen, Cache::lock("q", 600)->get(), Cache::get("c")];'));
+    }
+
+    public function testCacheStoresWithDifferentPrefixesShareNothing(): void
+    {
+        $this->shop->writeConfig('cache', '["default" => "cfgstore", "prefix" => "t", "stores" => [
+            "a" => ["driver" => "cfgstore", "prefix" => "t1"], "b" => ["driver" => "cfgstore", "prefix" => ""],
+        ]]');
+        $this->assertSame([['t', true], ['t1', true], ['', true], [null, 1, null]], $this->shop->run('
+            $stores = [Cache::store(), Cache::store("a"), Cache::store("b")];
+            foreach ($stores as $i => $cache) {
+                $cache->put("k", $i, 600);
+                $seen[] = [$cache->getPrefix(), $cache->lock("l", 600)->get()];
+            }
+            $stores[0]->flush();
+            $stores[2]->flush();
+            return [...$seen, array_map(fn ($cache) => $cache->get("k"), $stores)];'));
+    }
+
+    public function testStateLeavesNoHistory(): void
+    {
+        $shop = new Shop($this->shop->env, "CFGSTORE_PREFIX=/a/\nCACHE_STORE=cfgstore\nCFGSTORE_MAINTENANCE=true");
+        $shop->artisan('down', '--secret=open-sesame');
+        $this->assertSame(4, $shop->run('
+            Cache::forever("token", "secret");
+            Cache::increment("n");
+            Cache::increment("n");
+            Cache::lock("l")->get();
+            $count = count(app(\Cfgstore\Laravel\Source::class)->state()->all());
+            Cache::forget("token");
+            Artisan::call("up");
+            return $count;'));
+        $this->assertSame([], $this->store->client()->history('/a.state/', prefix: true));
+    }
+}
