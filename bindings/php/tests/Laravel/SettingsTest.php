@@ -120,4 +120,12 @@ final class SettingsTest extends ShopTestCase
             return $count;'));
         $this->assertSame([], $this->store->client()->history('/a.state/', prefix: true));
     }
+
+    public function testMaintenanceModeOutlivesARestartOfTheStore(): void
+    {
+        $shop = new Shop($this->shop->env, "CFGSTORE_PREFIX=/a/\nCFGSTORE_MAINTENANCE=true");
+        $shop->artisan('down');
+        $this->store->stop();
+        $this->assertTrue($shop->run('Cfgstore::put("n", 1); return app()->isDownForMaintenance();'));
+    }
 }
