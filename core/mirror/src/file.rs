@@ -9,7 +9,7 @@ use crate::format::{
 };
 use crate::sys::Content;
 use crate::trust;
-use crate::{KeyRanges, ReadError};
+use crate::{Entry, KeyRanges, ReadError};
 
 /// A base or delta file, mapped or copied. Offsets are bounds-checked even though the tables passed their
 /// checksum.
@@ -86,6 +86,7 @@ impl SnapshotFile {
         self.ranges.is_some().into()
     }
 
+    #[inline]
     pub(crate) fn header(&self) -> &Header {
         &self.header
     }
@@ -98,6 +99,7 @@ impl SnapshotFile {
         self.content.bytes()
     }
 
+    #[cold]
     fn damaged(&self, offset: u64, what: &'static str) -> ReadError {
         ReadError::damaged(&self.path, offset, what)
     }
@@ -136,6 +138,7 @@ impl SnapshotFile {
     }
 
     /// Returns a value without verifying its checksum.
+    #[inline]
     pub(crate) fn unverified_value(&self, record: &Record) -> Result<&[u8], ReadError> {
         self.slice(record.value_offset, record.value_size)
             .ok_or_else(|| self.damaged(record.value_offset, "value outside of the file"))
@@ -162,6 +165,16 @@ impl SnapshotFile {
     /// Looks up `key` in the index. `hash` must be its hash.
     #[inline]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Result<Option<(Record, &[u8])>, ReadError> {
+        self.find_by(hash, |stored| stored == key)
+    }
+
+    /// Looks up the key that has this hash and that `is_key` accepts.
+    #[inline(always)]
+    pub(crate) fn find_by(
+        &self,
+        hash: u64,
+        is_key: impl Fn(&[u8]) -> bool,
+    ) -> Result<Option<(Record, &[u8])>, ReadError> {
         let mask = self.header.slot_count - 1;
         let tag = (hash >> 32) as u32;
         let mut slot = hash as u32 & mask;
@@ -182,13 +195,64 @@ impl SnapshotFile {
             };
             if word as u32 == tag {
                 let found = self.record_at(position)?;
-                if found.1 == key {
+                if is_key(found.1) {
                     return Ok(Some(found));
                 }
             }
             slot = (slot + 1) & mask;
         }
         Err(self.damaged(self.header.index_offset, "index without an empty slot"))
+    }
+
+    /// Returns the position of the first record that [`SnapshotFile::find`] would compare, or `None` if there is
+    /// none. For a damaged index, it returns a position outside the file.
+    #[inline(always)]
+    pub(crate) fn first_candidate(&self, hash: u64) -> Option<u64> {
+        const OUTSIDE: Option<u64> = Some(1 << 56);
+        let (bytes, mask) = (self.content.bytes(), self.header.slot_count.wrapping_sub(1));
+        let mut slot = hash as u32;
+        for _ in 0..self.header.slot_count {
+            let offset = self.header.index_offset as usize + (slot & mask) as usize * SLOT_BYTES;
+            let Some(word) = bytes
+                .get(offset..)
+                .and_then(|rest| rest.first_chunk::<SLOT_BYTES>())
+            else {
+                return OUTSIDE;
+            };
+            let word = u64::from_le_bytes(*word);
+            let position = (word >> 32).checked_sub(1)?;
+            if word as u32 == (hash >> 32) as u32 {
+                return Some(position);
+            }
+            slot = slot.wrapping_add(1);
+        }
+        OUTSIDE
+    }
+
+    /// Returns the entry at `position` if it is live, and its value has been verified.
+    #[inline(always)]
+    pub(crate) fn verified_entry(&self, position: u64) -> Option<Entry<'_>> {
+        let offset = usize::try_from(self.header.records_offset + position * POSITION_UNIT as u64).ok()?;
+        let (record, rest) = self
+            .content
+            .bytes()
+            .get(offset..)?
+            .split_first_chunk::<RECORD_BYTES>()?;
+        let record = Record::decode(record);
+        let verified = self
+            .verified
+            .get(record.number as usize / 64)?
+            .load(Ordering::Relaxed);
+        if verified & 1 << (record.number % 64) == 0 || record.is_tombstone() {
+            return None;
+        }
+        Some(Entry {
+            key: rest.get(..record.key_size as usize)?,
+            value: self.slice(record.value_offset, record.value_size)?,
+            create_revision: record.create_revision,
+            mod_revision: record.mod_revision,
+            version: record.version,
+        })
     }
 
     /// Returns the number of entries whose key is less than `key`.

@@ -12,18 +12,124 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
     let mut h = (key.len() as u64).wrapping_mul(M);
     let (words, tail) = key.as_chunks::<8>();
     for word in words {
-        let mut k = u64::from_le_bytes(*word).wrapping_mul(M);
-        k ^= k >> R;
-        h = (h ^ k.wrapping_mul(M)).wrapping_mul(M);
+        h = absorb(h, mix(u64::from_le_bytes(*word)));
     }
     if !tail.is_empty() {
-        let mut last = [0; 8];
-        last[..tail.len()].copy_from_slice(tail);
-        h = (h ^ u64::from_le_bytes(last)).wrapping_mul(M);
+        h = absorb(h, partial_word(tail));
     }
-    h ^= h >> R;
-    h = h.wrapping_mul(M);
+    finish(h)
+}
+
+/// The common start of many keys, prepared so that [`Snapshot::get_below`](crate::Snapshot::get_below) need not
+/// assemble a key.
+#[derive(Clone, Debug)]
+pub struct KeyPrefix {
+    bytes: Box<[u8]>,
+    /// The whole words, mixed. They cannot be absorbed in advance, because the hash begins with the length.
+    mixed: Box<[u64]>,
+    tail: u64,
+}
+
+impl KeyPrefix {
+    /// Prepares a prefix, which may be empty.
+    pub fn new(bytes: &[u8]) -> KeyPrefix {
+        let (words, tail) = bytes.as_chunks::<8>();
+        KeyPrefix {
+            bytes: bytes.into(),
+            mixed: words.iter().map(|word| mix(u64::from_le_bytes(*word))).collect(),
+            tail: partial_word(tail),
+        }
+    }
+
+    /// Returns the prefix.
+    #[inline]
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Returns the [`hash`] of this prefix followed by `rest`.
+    #[inline(always)]
+    pub(crate) fn hash_with(&self, rest: &[u8]) -> u64 {
+        let length = self.bytes.len() + rest.len();
+        let mut h = (length as u64).wrapping_mul(M);
+        for &mixed in &self.mixed {
+            h = absorb(h, mixed);
+        }
+        // Each word of `rest` completes one word of the key, and leaves `carried` bytes for the next.
+        let carried = self.bytes.len() % 8;
+        let left_over = |word: u64| (word >> 1) >> (63 - 8 * carried);
+        let mut pending = self.tail;
+        let (words, tail) = rest.as_chunks::<8>();
+        for word in words {
+            let word = u64::from_le_bytes(*word);
+            h = absorb(h, mix(pending | word << (8 * carried)));
+            pending = left_over(word);
+        }
+        let word = partial_word(tail);
+        pending |= word << (8 * carried);
+        if carried + tail.len() >= 8 {
+            h = absorb(h, mix(pending));
+            pending = left_over(word);
+        }
+        if length % 8 != 0 {
+            h = absorb(h, pending);
+        }
+        finish(h)
+    }
+
+    /// Returns whether `key` is this prefix followed by `rest`.
+    #[inline(always)]
+    pub(crate) fn joins_to(&self, rest: &[u8], key: &[u8]) -> bool {
+        key.split_at_checked(self.bytes.len())
+            .is_some_and(|(start, end)| is_equal(end, rest) && is_equal(start, &self.bytes))
+    }
+}
+
+#[inline(always)]
+fn mix(word: u64) -> u64 {
+    let k = word.wrapping_mul(M);
+    (k ^ (k >> R)).wrapping_mul(M)
+}
+
+#[inline(always)]
+fn absorb(h: u64, word: u64) -> u64 {
+    (h ^ word).wrapping_mul(M)
+}
+
+#[inline(always)]
+fn finish(h: u64) -> u64 {
+    let h = (h ^ (h >> R)).wrapping_mul(M);
     h ^ (h >> R)
+}
+
+/// Returns fewer than eight bytes as a little-endian number. Overlapping loads avoid a call of `memcpy`.
+#[inline(always)]
+fn partial_word(bytes: &[u8]) -> u64 {
+    let length = bytes.len();
+    if let (Some(low), Some(high)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        u64::from(u32::from_le_bytes(*low)) | u64::from(u32::from_le_bytes(*high)) << (8 * (length - 4))
+    } else if length > 0 {
+        let at = |index: usize| u64::from(bytes[index]) << (8 * index);
+        at(0) | at(length / 2) | at(length - 1)
+    } else {
+        0
+    }
+}
+
+/// Compares like `==`, but without a call of `memcmp` for the usual lengths.
+#[inline(always)]
+fn is_equal(a: &[u8], b: &[u8]) -> bool {
+    #[inline(always)]
+    fn ends_are_equal<const N: usize>(a: &[u8], b: &[u8]) -> bool {
+        a.first_chunk::<N>() == b.first_chunk::<N>() && a.last_chunk::<N>() == b.last_chunk::<N>()
+    }
+    a.len() == b.len()
+        && match a.len() {
+            ..4 => partial_word(a) == partial_word(b),
+            4..8 => ends_are_equal::<4>(a, b),
+            8..=16 => ends_are_equal::<8>(a, b),
+            _ => a == b,
+        }
 }
 
 #[cfg(test)]
@@ -63,6 +169,24 @@ mod tests {
         let text: Vec<u8> = (0..=255).collect();
         for len in 0..text.len() {
             assert_eq!(hash(&text[..len]), published(&text[..len]), "length {len}");
+        }
+    }
+
+    #[test]
+    fn a_key_in_two_parts_hashes_and_compares_like_the_whole() {
+        let text: Vec<u8> = (200..=240).collect();
+        for key in (0..text.len()).map(|length| &text[..length]) {
+            for (start, rest) in (0..=key.len()).map(|at| key.split_at(at)) {
+                let prefix = KeyPrefix::new(start);
+                assert_eq!(prefix.hash_with(rest), published(key), "{start:?} {rest:?}");
+                assert!(prefix.joins_to(rest, key));
+                assert!(!prefix.joins_to(rest, &text[..=key.len()]));
+                for changed in 0..key.len() {
+                    let mut other = key.to_vec();
+                    other[changed] ^= 1;
+                    assert!(!prefix.joins_to(rest, &other) && !prefix.joins_to(rest, &key[..changed]));
+                }
+            }
         }
     }
 

@@ -36,6 +36,7 @@ pub mod workers;
 
 pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};
+pub use hash::KeyPrefix;
 pub use options::{Change, FileKind, Location, Origin, Published, PublisherOptions, RewritePolicy};
 pub use publisher::Publisher;
 pub use ranges::KeyRanges;

@@ -14,7 +14,7 @@ use crate::directory::remove_if_exists;
 use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::SnapshotFile;
 use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Header, Record};
-use crate::hash::hash;
+use crate::hash::{KeyPrefix, hash};
 use crate::sys::Content;
 use crate::trust::Directory;
 use crate::{KeyRanges, PublishError, ReadError};
@@ -170,6 +170,7 @@ impl Snapshot {
         })
     }
 
+    #[inline]
     pub(crate) fn newest(&self) -> &SnapshotFile {
         self.delta.as_ref().unwrap_or(&self.base)
     }
@@ -189,6 +190,7 @@ impl Snapshot {
     }
 
     /// Returns the generation number, starting at 1.
+    #[inline]
     pub fn generation(&self) -> u64 {
         self.newest().header().generation
     }
@@ -273,20 +275,23 @@ impl Snapshot {
         self.base.header().file_size + self.delta().map_or(0, |delta| delta.header().file_size)
     }
 
-    /// Returns the file, record and stored key of the live entry for `key`.
-    #[inline]
+    /// Returns the file, record and stored key of the live entry that has this hash and that `is_key` accepts.
+    #[inline(always)]
     #[allow(clippy::type_complexity, reason = "callers destructure the tuple immediately")]
-    fn find(&self, key: &[u8]) -> Result<Option<(&SnapshotFile, Record, &[u8])>, ReadError> {
-        let hash = hash(key);
+    fn find(
+        &self,
+        hash: u64,
+        is_key: impl Fn(&[u8]) -> bool + Copy,
+    ) -> Result<Option<(&SnapshotFile, Record, &[u8])>, ReadError> {
         if let Some(delta) = &self.delta
-            && let Some((record, key)) = delta.find(hash, key)?
+            && let Some((record, key)) = delta.find_by(hash, is_key)?
         {
             return Ok((!record.is_tombstone()).then_some((delta, record, key)));
         }
         Ok(self
             .base
-            .find(hash, key)?
-            .filter(|_| !key.is_empty() || self.base.hidden_entries() == 0)
+            .find_by(hash, is_key)?
+            .filter(|(_, key)| !key.is_empty() || self.base.hidden_entries() == 0)
             .map(|(record, key)| (&*self.base, record, key)))
     }
 
@@ -297,16 +302,43 @@ impl Snapshot {
     /// `Damaged` if the value does not match its checksum. Other keys stay readable.
     #[inline]
     pub fn get(&self, key: &[u8]) -> Result<Option<Entry<'_>>, ReadError> {
-        match self.find(key)? {
+        match self.find(hash(key), |stored| stored == key)? {
             Some((file, record, key)) => entry_of(file, &record, key).map(Some),
             None => Ok(None),
         }
     }
 
+    /// Like [`Snapshot::get`], for the key that consists of `prefix` and `rest`.
+    pub fn get_below(&self, prefix: &KeyPrefix, rest: &[u8]) -> Result<Option<Entry<'_>>, ReadError> {
+        match self.find(prefix.hash_with(rest), |stored| prefix.joins_to(rest, stored))? {
+            Some((file, record, key)) => entry_of(file, &record, key).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the result of [`Snapshot::get_below`] in the usual cases, and faster. It returns `None` at the first
+    /// read of a value, for a key that a delta has deleted, and for damage.
+    #[inline(always)]
+    pub fn try_get_below(&self, prefix: &KeyPrefix, rest: &[u8]) -> Option<Option<Entry<'_>>> {
+        // The first candidate is nearly always the key. Comparing it once, outside the loops that probe, keeps
+        // their state in registers.
+        let hash = prefix.hash_with(rest);
+        let in_delta = (self.delta.as_deref()).and_then(|delta| Some((delta, delta.first_candidate(hash)?)));
+        let (file, position) = match in_delta {
+            Some(candidate) => candidate,
+            None => match self.base.first_candidate(hash) {
+                Some(position) => (&*self.base, position),
+                None => return Some(None),
+            },
+        };
+        let entry = file.verified_entry(position)?;
+        (!rest.is_empty() && prefix.joins_to(rest, entry.key)).then_some(Some(entry))
+    }
+
     /// Returns whether `key` exists, without reading its value.
     #[inline]
     pub fn contains(&self, key: &[u8]) -> Result<bool, ReadError> {
-        Ok(self.find(key)?.is_some())
+        Ok(self.find(hash(key), |stored| stored == key)?.is_some())
     }
 
     /// Iterates over the entries whose key starts with `prefix`, in bytewise key order.

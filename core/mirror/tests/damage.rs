@@ -48,6 +48,7 @@ fn open_bytes(dir: &TempDir, bytes: &[u8]) -> Result<Snapshot, ReadError> {
 fn read_all(snapshot: &Snapshot, model: &Model) -> bool {
     let mut complete = true;
     for (key, (value, revision)) in model {
+        support::assert_same_in_parts(snapshot, key);
         match snapshot.get(key) {
             Ok(found) => assert_eq!(
                 found.map(|e| (e.value, e.mod_revision)),
@@ -346,6 +347,7 @@ proptest! {
             // With recomputed checksums the content may be wrong, but reads must stay in bounds.
             for key in model.keys() {
                 let _ = snapshot.get(key);
+                let _ = snapshot.try_get_below(&cfgstore_mirror::KeyPrefix::new(b""), key);
             }
             for prefix in [&b""[..], b"app/", b"app/1", b"\xff"] {
                 prop_assert!(snapshot.iter_prefix(prefix).count() <= 2 * model.len());

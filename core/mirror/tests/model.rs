@@ -89,6 +89,9 @@ proptest! {
             }
             let snapshot = reader.snapshot().unwrap();
             assert_same(&snapshot, &model);
+            for key in held.last().into_iter().flat_map(|(_, earlier): &(_, Model)| earlier.keys()) {
+                support::assert_same_in_parts(&snapshot, key);
+            }
             for prefix in [&b""[..], b"a", b"a/", b"b", b"zz", b"\xff"] {
                 let listed: Vec<_> = snapshot.iter_prefix(prefix).map(|entry| entry.unwrap().key).collect();
                 let expected: Vec<_> = model.keys().filter(|key| key.starts_with(prefix)).collect();

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cfgstore_mirror::{Change, Entry, Origin, Publisher, PublisherOptions, RewritePolicy, Snapshot};
+use cfgstore_mirror::{
+    Change, Entry, KeyPrefix, Origin, Publisher, PublisherOptions, RewritePolicy, Snapshot,
+};
 use tempfile::TempDir;
 
 pub const CLUSTER_ID: u64 = 0xc105_7e12;
@@ -81,7 +83,22 @@ pub fn assert_same(snapshot: &Snapshot, model: &Model) {
         );
         assert_eq!(snapshot.get(key).expect("readable").as_ref(), Some(entry));
         assert!(snapshot.contains(key).expect("readable"));
+        assert_same_in_parts(snapshot, key);
     }
+}
+
+/// Asserts that a key in two parts is read like the whole, whether it exists or not.
+pub fn assert_same_in_parts(snapshot: &Snapshot, key: &[u8]) {
+    let (prefix, rest) = key.split_at(key.len() / 2);
+    let prefix = KeyPrefix::new(prefix);
+    let (quick, whole) = (snapshot.try_get_below(&prefix, rest), snapshot.get(key).ok());
+    assert!(quick.is_none() || quick == whole);
+    assert_eq!(snapshot.get_below(&prefix, rest).ok(), whole);
+    let is_found = matches!(whole, Some(Some(_)));
+    assert_eq!(
+        matches!(snapshot.try_get_below(&prefix, rest), Some(Some(_))),
+        is_found && !rest.is_empty()
+    );
 }
 
 /// Names of the files in a mirror's directory, sorted.
