@@ -45,16 +45,16 @@
  * Ownership. The caller owns an object that is returned through a `T **`, and frees it with the function that
  *            its type names. On failure the pointer is set to NULL. Freeing NULL does nothing. Use after free
  *            is not detected.
- * Nesting.   Watches, locks, transactions and pinned stores may outlive the store that they came from, and
- *            keep its connection open. Results are independent of all other handles.
+ * Nesting.   Watches, locks, transactions, views and pinned stores may outlive the store that they came from,
+ *            and keep its connection open. Results are independent of all other handles.
  * Threads.   Many threads may use any handle at once. Calls on one watch or one transaction are serialized. A
  *            handle must not be freed while another call is using it.
  * Time.      Times are milliseconds, as int64_t. Each request to a server is bounded by call_timeout_ms, and
  *            so is a wait for the mirror. Other waits have their own parameter.
  * Signals.   A signal does not interrupt a call. Signal handlers must not call these functions. The
  *            background threads block all signals. SIGPIPE is never raised.
- * Fork.      After fork(), the child may continue to use stores and results. It opens its own connection and
- *            does not affect the parent's. A watch continues independently in both processes. Locks stay with
+ * Fork.      After fork(), the child may continue to use stores, views and results. It opens its own connection
+ *            and does not affect the parent's. A watch continues independently in both processes. Locks stay with
  *            the parent: the child gets CFGSTORE_LOCK_LOST, and releasing there only frees the handle. An
  *            in-process member (embedded:/dir) stays with the parent too. The child can reach it while the
  *            parent lives, but cannot start its own (CFGSTORE_UNSUPPORTED). During fork(), other threads may

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Measures reads in C and Python beside a dictionary look-up and Redis. Usage: bench.py BUILD_DIRECTORY
 
-Each number is the median of 21 batches. Local reads are measured in CPU time, and requests in elapsed time.
+Each number is the median of 41 rounds, and each target is a ratio to a peer in the same rounds.
+Local reads are measured in CPU time, and requests in elapsed time.
 Redis is used through a bare socket, which is faster than a client library. Exits with 1 if a target is missed.
 """
 
@@ -27,13 +28,17 @@ NESTED = {f"section_{n}": dict(list(DOCUMENT.items())[:10]) for n in range(10)}
 missed = []
 
 
-def report(name, cost_ns, target_ns=None):
-    verdict = ""
-    if target_ns:
-        verdict = f"   target {target_ns:,.0f}: {'met' if cost_ns <= target_ns else 'MISSED'}"
-        if cost_ns > target_ns:
-            missed.append(name)
-    print(f"  {name:<52}{cost_ns:>10,.0f} ns{verdict}", flush=True)
+def report(costs, targets):
+    """`costs` has the nanoseconds of each round by name, and `targets` the peer and the highest ratio."""
+    for name, rounds in costs.items():
+        verdict = ""
+        if name in targets:
+            peer, limit = targets[name]
+            ratio = statistics.median(own / theirs for own, theirs in zip(rounds, costs[peer]))
+            verdict = f"{ratio:>7.2f} × {peer}, target {limit}: {'met' if ratio <= limit else 'MISSED'}"
+            if ratio > limit:
+                missed.append(name)
+        print(f"  {name:<52}{statistics.median(rounds):>10,.0f} ns{verdict}", flush=True)
 
 
 def start(stack, command, ready):
@@ -50,31 +55,46 @@ def measure_c(directory, address, port):
     source, program = pathlib.Path(__file__).with_name("reads.c"), directory / "reads"
     library = [f"-I{BUILD}", f"-L{BUILD}", f"-Wl,-rpath,{BUILD}", "-lcfgstore"]
     subprocess.run(["cc", "-O2", "-Wall", "-o", program, source, *library], check=True)
-    for line in subprocess.check_output([program, address, str(port)], text=True).splitlines():
-        cost, name = line.split(" ", 1)
-        report(name, float(cost), 100 if name.startswith("cfgstore") else None)
+    lines = subprocess.check_output([program, address, str(port)], text=True).splitlines()
+    costs = {name: list(map(float, rounds.split())) for name, rounds in (line.split("\t") for line in lines)}
+    report(costs, {"cfgstore_view_get": ("hsearch", 2), "cfgstore_get, item and free": ("hsearch", 7)})
 
 
 def measure_python(**names):
     print("Python")
     names.update(document=DOCUMENT, nested=NESTED, copy=copy, json=json, document_json=json.dumps(DOCUMENT))
-
-    def measure(statement, target_ns=None, count=20_000, clock=time.thread_time):
-        seconds = statistics.median(timeit.repeat(statement, timer=clock, repeat=21, number=count, globals=names))
-        report(statement, seconds / count * 1e9, target_ns)
-        return seconds / count * 1e9
-
-    measure("document['setting_1']")
-    for read in ["has('scalar')", "get_bytes('scalar')", "get('scalar')", "get('absent', None)"]:
-        measure("config." + read, 300)
-    measure("config.get('document', frozen=True)", 300)
-    # A mutable document costs one look-up and one copy.
-    measure("config.get('document')", 300 + measure("document.copy()"))
-    measure("copy.deepcopy(document)", count=100)
-    measure("json.loads(document_json)", count=500)
-    measure("config.get('nested')", measure("copy.deepcopy(nested)", count=100))
-    measure("linearizable.get('scalar')", count=100, clock=time.perf_counter)
-    measure(r"redis.send(b'GET scalar\r\n'); redis.recv(64)", count=100, clock=time.perf_counter)
+    look_up, flat_copy, deep_copy = "document['setting_1']", "document.copy()", "copy.deepcopy(nested)"
+    targets = {
+        "view['scalar']": (look_up, 2.5),
+        "view['document.setting_0']": (look_up, 2.5),
+        "view.get('scalar')": (look_up, 2.5),
+        "config['scalar']": (look_up, 2.5),
+        "config.get('scalar')": (look_up, 2.5),
+        "config.get_int('document.setting_0')": (look_up, 2.5),
+        "config.get('absent', None)": (look_up, 2.5),
+        "config.has('scalar')": (look_up, 2.5),
+        "layered.get('scalar')": ("config.get('scalar')", 1.2),
+        "config.get_bytes('scalar')": (look_up, 7),
+        "config.get('document', frozen=True)": (look_up, 5),
+        # A mutable document costs one look-up and one copy.
+        "config.get('document')": (flat_copy, 2.5),
+        "config.get('nested')": (deep_copy, 0.1),
+    }
+    requests = ["linearizable.get('scalar')", r"redis.send(b'GET scalar\r\n'); redis.recv(64)"]
+    slow = [deep_copy, "json.loads(document_json)", "config.get('nested')", *requests]
+    timers = {
+        statement: timeit.Timer(
+            statement, timer=time.perf_counter if statement in requests else time.thread_time, globals=names
+        )
+        for statement in [look_up, *targets, flat_copy, "config.view()", *slow]
+    }
+    costs = {statement: [] for statement in timers}
+    # Each round measures every statement, so that a change in the machine's speed affects all alike.
+    for _ in range(41):
+        for statement, timer in timers.items():
+            count = 100 if statement in slow else 20_000
+            costs[statement].append(timer.timeit(count) / count * 1e9)
+    report(costs, targets)
 
 
 def main(stack):
@@ -92,6 +112,8 @@ def main(stack):
     address = f"unix://{store}/cfgstore.sock"
     config = stack.enter_context(cfgstore.open(address, prefix="/bench/"))
     linearizable = stack.enter_context(cfgstore.open(address, prefix="/bench/", linearizable=True))
+    layered = stack.enter_context(cfgstore.open(address, layers=["/prod/", "/stage/", "/bench/"]))
+    config.put("small", {"host": "db1", "port": 15432})
     config.transaction().put("scalar", 12345).put("document", DOCUMENT).put("nested", NESTED).commit()
     for batch in range(10):
         transaction = config.transaction()
@@ -99,7 +121,7 @@ def main(stack):
             transaction.put(f"other/{batch}/{n}", n)
         transaction.commit()
     measure_c(directory, address, port)
-    measure_python(config=config, linearizable=linearizable, redis=redis)
+    measure_python(config=config, view=config.view(), layered=layered, linearizable=linearizable, redis=redis)
 
 
 with contextlib.ExitStack() as cleanup:

@@ -1,4 +1,5 @@
-/* The C part of bench.py. Usage: reads ADDRESS REDIS_PORT. Prints "nanoseconds name" for each measurement. */
+/* The C part of bench.py. Usage: reads ADDRESS REDIS_PORT. Each line of its output has a name, a tab, and the
+ * nanoseconds of each round. */
 #define _XOPEN_SOURCE 700
 #include <arpa/inet.h>
 #include <assert.h>
@@ -11,6 +12,7 @@
 #include "cfgstore.h"
 
 static cfgstore_t *store;
+static cfgstore_view_t *view;
 static int redis;
 
 static int store_get(void) {
@@ -21,6 +23,21 @@ static int store_get(void) {
     char first = cfgstore_result_item(result, 0)->value[0];
     cfgstore_result_free(result);
     return first == '1';
+}
+
+static int view_read(const char *name, size_t name_length) {
+    const char *value;
+    size_t length;
+    cfgstore_error_t error;
+    return cfgstore_view_get(view, name, name_length, &value, &length, &error) == CFGSTORE_OK && *value == '1';
+}
+
+static int view_get(void) {
+    return view_read(CFGSTORE_TEXT("scalar"));
+}
+
+static int view_get_path(void) {
+    return view_read(CFGSTORE_TEXT("small.port"));
 }
 
 static int table_get(void) {
@@ -38,22 +55,38 @@ static double now_ns(clockid_t clock) {
     return time.tv_sec * 1e9 + time.tv_nsec;
 }
 
-static int compare(const void *a, const void *b) {
-    return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
-}
+enum { ROUNDS = 41 };
 
-static void measure(const char *name, int (*get)(void), clockid_t clock, int count) {
-    enum { BATCHES = 21 };
-    double costs[BATCHES];
-    for (int batch = 0; batch < BATCHES; batch++) {
-        double began = now_ns(clock);
-        for (int i = 0; i < count; i++)
-            if (!get())
-                abort();
-        costs[batch] = (now_ns(clock) - began) / count;
+static struct {
+    const char *name;
+    int (*get)(void);
+    clockid_t clock;
+    int count;
+    double costs[ROUNDS];
+} reads[] = {
+    {"hsearch", table_get, CLOCK_THREAD_CPUTIME_ID, 100000},
+    {"cfgstore_view_get", view_get, CLOCK_THREAD_CPUTIME_ID, 100000},
+    {"cfgstore_view_get of a path", view_get_path, CLOCK_THREAD_CPUTIME_ID, 10000},
+    {"cfgstore_get, item and free", store_get, CLOCK_THREAD_CPUTIME_ID, 50000},
+    {"Redis GET on loopback", redis_get, CLOCK_MONOTONIC, 50},
+};
+
+/* Each round measures every read, so that a change in the machine's speed affects all alike. */
+static void measure(void) {
+    const size_t count = sizeof reads / sizeof *reads;
+    for (int round = 0; round < ROUNDS; round++)
+        for (size_t r = 0; r < count; r++) {
+            double began = now_ns(reads[r].clock);
+            for (int i = 0; i < reads[r].count; i++)
+                if (!reads[r].get())
+                    abort();
+            reads[r].costs[round] = (now_ns(reads[r].clock) - began) / reads[r].count;
+        }
+    for (size_t r = 0; r < count; r++) {
+        printf("%s\t", reads[r].name);
+        for (int round = 0; round < ROUNDS; round++)
+            printf("%f%c", reads[r].costs[round], round + 1 < ROUNDS ? ' ' : '\n');
     }
-    qsort(costs, BATCHES, sizeof *costs, compare);
-    printf("%f %s\n", costs[BATCHES / 2], name);
 }
 
 int main(int argc, char **argv) {
@@ -71,9 +104,10 @@ int main(int argc, char **argv) {
     hcreate(1000);
     hsearch((ENTRY){"scalar", "12345"}, ENTER);
 
-    measure("hsearch", table_get, CLOCK_THREAD_CPUTIME_ID, 100000);
-    measure("cfgstore_get, item and free", store_get, CLOCK_THREAD_CPUTIME_ID, 100000);
-    measure("Redis GET on loopback", redis_get, CLOCK_MONOTONIC, 100);
+    if (cfgstore_view_open(store, &view, NULL))
+        return 1;
+    measure();
+    cfgstore_view_close(view);
     cfgstore_close(store);
     return 0;
 }

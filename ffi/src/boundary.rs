@@ -25,6 +25,7 @@ pub(crate) fn writing(error: *mut cfgstore_error_t, body: impl FnOnce() -> Resul
 }
 
 /// Runs the body of a function that cannot fail. Returns `otherwise` after a panic.
+#[inline(always)]
 pub(crate) fn unfailing<T>(otherwise: T, body: impl FnOnce() -> T) -> T {
     // The closure's state is discarded after a panic, and the client protects the state of the handle.
     catch_unwind(AssertUnwindSafe(body)).unwrap_or(otherwise)
@@ -79,19 +80,35 @@ pub(crate) fn invalid(message: impl Into<String>) -> Error {
 /// Borrows `length` bytes at `pointer`, which may be NULL if `length` is 0. Checks `limit` first.
 #[inline]
 pub(crate) fn bytes<'a>(pointer: *const c_void, length: usize, limit: usize, name: &str) -> Result<&'a [u8]> {
-    if length == 0 {
-        return Ok(&[]);
+    match valid_bytes(pointer, length, limit) {
+        Some(bytes) => Ok(bytes),
+        None if length == 0 => Ok(&[]),
+        None if pointer.is_null() => Err(invalid(format!("{name} is NULL, but its length is {length}"))),
+        None => {
+            let message = format!("{name} has {length} bytes; at most {limit} are possible");
+            Err(Error::new(ErrorKind::TooLarge, message))
+        }
     }
-    if pointer.is_null() {
-        return Err(invalid(format!("{name} is NULL, but its length is {length}")));
-    }
-    if length > limit {
-        let message = format!("{name} has {length} bytes; at most {limit} are possible");
-        return Err(Error::new(ErrorKind::TooLarge, message));
-    }
+}
+
+/// Borrows `length` bytes at `pointer`, unless it is NULL or they are more than `limit`.
+#[inline(always)]
+pub(crate) fn valid_bytes<'a>(pointer: *const c_void, length: usize, limit: usize) -> Option<&'a [u8]> {
     // SAFETY: not NULL, so by the rule above readable for `length` bytes, which is below isize::MAX, while the
     // call lasts; callers copy what they keep.
-    Ok(unsafe { std::slice::from_raw_parts(pointer.cast(), length) })
+    (!pointer.is_null() && length <= limit)
+        .then(|| unsafe { std::slice::from_raw_parts(pointer.cast(), length) })
+}
+
+/// Borrows `count` structs at `pointer`. Checks `limit` first.
+pub(crate) fn array<'a, T>(pointer: *const T, count: usize, limit: usize, name: &str) -> Result<&'a [T]> {
+    if pointer.is_null() || count > limit {
+        return Err(invalid(format!(
+            "{name} must point to at most {limit} items, but is NULL or has {count}"
+        )));
+    }
+    // SAFETY: not NULL, so by the rule above aligned and readable for `count` items while the call lasts.
+    Ok(unsafe { std::slice::from_raw_parts(pointer, count) })
 }
 
 /// Like [`bytes()`], but requires UTF-8.

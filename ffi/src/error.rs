@@ -4,6 +4,7 @@ use std::ffi::c_char;
 
 use cfgstore_client::Error;
 
+use crate::boundary::optional;
 use crate::status::cfgstore_status_t;
 
 /// Capacity of a message, including its terminating NUL.
@@ -22,7 +23,7 @@ pub struct cfgstore_error_t {
     /// For CFGSTORE_CONFLICT, the revision of the last change of the first conflicting key, or 0 if that key
     /// does not exist. Otherwise 0.
     pub current_revision: i64,
-    /// Zero.
+    /// For the library. See cfgstore_error_is_busy().
     pub reserved: [i64; 2],
     /// An English description of the failure and its remedy, as NUL-terminated UTF-8. It never contains a
     /// stored value. A long message is truncated at a character boundary.
@@ -36,10 +37,17 @@ impl cfgstore_error_t {
             status: cfgstore_status_t::of(error),
             message_length: length as u32,
             current_revision: error.conflicts.first().map_or(0, |conflict| conflict.current),
-            reserved: [0; 2],
+            reserved: [error.is_busy.into(), 0],
             message,
         }
     }
+}
+
+/// Returns whether a failure with CFGSTORE_TIMEOUT means that another client holds the lock or all permits, and
+/// not that the store did not respond. Returns false for any other failure, and for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_error_is_busy(error: *const cfgstore_error_t) -> bool {
+    optional(error).is_some_and(|error| error.reserved[0] == 1)
 }
 
 /// Returns `text` as a NUL-terminated string, truncated if necessary, and its length.

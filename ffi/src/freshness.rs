@@ -110,6 +110,22 @@ pub unsafe extern "C" fn cfgstore_pinned(
     })
 }
 
+/// Begins a unit of work, such as a job, and ends the previous one. Reads of this store stay at the revision of
+/// the first of them, as with cfgstore_pin(). The call reads nothing, and works without a server. NULL is allowed.
+///
+/// The unit applies to all threads. Give each thread that has its own units a store from cfgstore_pinned().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_begin_request(store: *const cfgstore_t) {
+    unfailing(None, || optional(store).map(|store| store.store.begin_request()));
+}
+
+/// Ends the unit of work, if there is one. It unpins the store, and releases the locks, jobs, candidacies and
+/// barriers that were acquired through it in the unit. Their handles must still be freed. NULL is allowed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_end_request(store: *const cfgstore_t) {
+    unfailing(None, || optional(store).map(|store| store.store.end_request()));
+}
+
 /// Reports the state of this host's mirror. This starts nothing and contacts only the host's agent, for at most
 /// half a second. It fails only if `store` or `status` is NULL.
 #[unsafe(no_mangle)]

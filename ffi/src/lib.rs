@@ -12,10 +12,12 @@
 
 mod boundary;
 mod error;
+mod expiry;
 mod freshness;
 mod info;
 mod lock;
 mod options;
+mod path;
 mod queue;
 mod recipes;
 mod result;
@@ -24,13 +26,16 @@ mod store;
 mod trace;
 mod txn;
 mod version;
+mod view;
 mod watch;
 
 pub use error::*;
+pub use expiry::*;
 pub use freshness::*;
 pub use info::*;
 pub use lock::*;
 pub use options::*;
+pub use path::*;
 pub use queue::*;
 pub use recipes::*;
 pub use result::*;
@@ -39,4 +44,5 @@ pub use store::*;
 pub use trace::*;
 pub use txn::*;
 pub use version::*;
+pub use view::*;
 pub use watch::*;

@@ -1,13 +1,11 @@
 //! Locks.
 
 use std::ffi::c_char;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use cfgstore_client::blocking::Lock;
-use cfgstore_client::{LockOptions, MAX_KEY_BYTES, Result, Txn};
-use cfgstore_common::IgnorePoison;
-use cfgstore_local::Store;
+use cfgstore_client::{LockOptions, MAX_KEY_BYTES, Result};
+use cfgstore_local::{HeldLock, Store};
 
 use crate::boundary::{bytes, handle, invalid, optional, out, reading, take, unfailing};
 use crate::error::cfgstore_error_t;
@@ -19,34 +17,14 @@ use crate::store::cfgstore_t;
 /// handle. If the process exits, a lock taken over a unix socket is released immediately, and any other lock
 /// after its time to live.
 pub struct cfgstore_lock_t {
-    token: i64,
-    key: Vec<u8>,
-    lock: Mutex<Lock>,
-    /// Keeps an in-process member running. It must be dropped after the lock.
-    pub(crate) store: Store,
+    pub(crate) held: HeldLock,
 }
 
 impl cfgstore_lock_t {
     pub(crate) fn new(store: &Store, lock: Lock) -> cfgstore_lock_t {
         cfgstore_lock_t {
-            token: lock.token(),
-            key: lock.key().to_vec(),
-            lock: Mutex::new(lock),
-            store: store.clone(),
+            held: store.hold(lock),
         }
-    }
-
-    /// Adds the condition that this lock is held.
-    pub(crate) fn guard(&self, txn: Txn) -> Txn {
-        txn.if_held(&self.key, self.token)
-    }
-
-    pub(crate) fn check(&self) -> Result<()> {
-        self.lock.lock().ignore_poison().check()
-    }
-
-    pub(crate) fn release(&self) -> Result<()> {
-        self.lock.lock().ignore_poison().release()
     }
 }
 
@@ -77,8 +55,8 @@ pub(crate) fn duration(ms: i64, name: &str) -> Result<Duration> {
 /// `ttl_ms` is how long the lock outlives a holder that crashes, and must be positive. Servers round it up to
 /// whole seconds and to their own minimum. `wait_ms` is how long to wait for another holder, and may be 0.
 ///
-/// Fails with CFGSTORE_TIMEOUT if another client still holds the lock after the wait. After any failure, the
-/// caller does not hold the lock.
+/// Fails with CFGSTORE_TIMEOUT if another client still holds the lock after the wait, and
+/// cfgstore_error_is_busy() is then true. After any failure, the caller does not hold the lock.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_acquire(
     store: *const cfgstore_t,
@@ -102,7 +80,7 @@ pub unsafe extern "C" fn cfgstore_lock_acquire(
 /// the protected resource, which should reject smaller tokens.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_token(lock: *const cfgstore_lock_t) -> i64 {
-    unfailing(0, || optional(lock).map_or(0, |lock| lock.token))
+    unfailing(0, || optional(lock).map_or(0, |lock| lock.held.token()))
 }
 
 /// Returns CFGSTORE_OK if the lock is still held. Before its lease can have expired, it returns
@@ -113,7 +91,33 @@ pub unsafe extern "C" fn cfgstore_lock_is_held(
     lock: *const cfgstore_lock_t,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
-    reading(error, || handle(lock, "lock")?.check())
+    reading(error, || handle(lock, "lock")?.held.check())
+}
+
+/// Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
+/// keeps its token. A write lock stays as it is.
+///
+/// Fails with CFGSTORE_TIMEOUT and cfgstore_error_is_busy() if other readers remain after `wait_ms`, or if one
+/// of them waits for this holder. The read lock is then still held. Fails with CFGSTORE_INVALID_ARGUMENT if this
+/// is no reader-writer lock, or if another thread is changing it.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_lock_upgrade(
+    lock: *const cfgstore_lock_t,
+    wait_ms: i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        handle(lock, "lock")?.held.upgrade(duration(wait_ms, "wait_ms")?)
+    })
+}
+
+/// Turns a write lock into a read lock, without letting another writer in between. See cfgstore_lock_upgrade().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_lock_downgrade(
+    lock: *const cfgstore_lock_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || handle(lock, "lock")?.held.downgrade())
 }
 
 /// Releases the lock and waits until it is free. The handle is freed even on failure. NULL is allowed.
@@ -126,7 +130,7 @@ pub unsafe extern "C" fn cfgstore_lock_release(
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
     reading(error, || match take(lock) {
-        Some(lock) => lock.release(),
+        Some(lock) => lock.held.release(),
         None => Ok(()),
     })
 }

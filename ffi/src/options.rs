@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_client::paths::MAX_LAYERS;
 use cfgstore_client::seal::Source;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result, Secret, SecuritySettings, Selection};
 use cfgstore_local::ReadOptions;
 
-use crate::boundary::{bytes, invalid, text};
+use crate::boundary::{array, bytes, invalid, text};
 
 /// Whether to start cfgstored if the address is the embedded store or an agent, and it is not running.
 #[repr(C)]
@@ -134,6 +135,24 @@ pub struct cfgstore_options_t {
     pub server_name: *const c_char,
     /// Its length in bytes.
     pub server_name_length: usize,
+    /// 1 to 8 prefixes in place of `prefix`, none of which begins with another. A read takes the first that has
+    /// the key, and a watch covers all. Everything else uses the first. See docs/layers.md. Default: none.
+    pub layers: *const cfgstore_text_t,
+    /// Their number.
+    pub layer_count: usize,
+    /// 1 applies a document to those of later layers as a JSON merge patch (RFC 7396). Default: 0, which hides
+    /// them.
+    pub merge: i64,
+}
+
+/// A string in a list. Initialize it as {CFGSTORE_TEXT("literal")}.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct cfgstore_text_t {
+    /// The bytes.
+    pub text: *const c_char,
+    /// Their number.
+    pub length: usize,
 }
 
 /// Size of the struct in its first version. It never changes, because compiled programs pass it.
@@ -216,10 +235,16 @@ impl ParsedOptions {
                 given.reserved
             )));
         }
+        let mut reads = read_options(given)?;
+        reads.set_layers(
+            layers(given)?,
+            flag(given.merge, "options->merge")?,
+            &mut options.prefix,
+        )?;
         Ok(ParsedOptions {
             address,
             options,
-            reads: read_options(given)?,
+            reads,
         })
     }
 }
@@ -264,20 +289,31 @@ fn security(given: &cfgstore_options_t) -> Result<SecuritySettings> {
 fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
     let mut limit = Duration::ZERO;
     set_duration(&mut limit, given.max_staleness_ms, "options->max_staleness_ms")?;
-    let linearizable = match given.linearizable {
-        // A program whose header lacks the field relies on linearizable reads, which also report leases.
-        0 => given.size <= offset_of!(cfgstore_options_t, linearizable),
-        1 => true,
-        other => {
-            return Err(invalid(format!(
-                "options->linearizable is {other}; it must be 0 or 1"
-            )));
-        }
-    };
+    // A program whose header lacks the field relies on linearizable reads, which also report leases.
+    let is_older = given.size <= offset_of!(cfgstore_options_t, linearizable);
     Ok(ReadOptions {
-        linearizable,
+        linearizable: flag(given.linearizable, "options->linearizable")? || is_older,
         max_staleness: (!limit.is_zero()).then_some(limit),
+        layers: None,
     })
+}
+
+fn flag(value: i64, name: &str) -> Result<bool> {
+    match value {
+        0 | 1 => Ok(value == 1),
+        other => Err(invalid(format!("{name} is {other}; it must be 0 or 1"))),
+    }
+}
+
+fn layers(given: &cfgstore_options_t) -> Result<Option<Vec<Vec<u8>>>> {
+    if given.layer_count == 0 {
+        return Ok(None);
+    }
+    let layers = array(given.layers, given.layer_count, MAX_LAYERS, "options->layers")?.iter();
+    layers
+        .map(|layer| Ok(bytes(layer.text.cast(), layer.length, MAX_KEY_BYTES, "a layer")?.to_vec()))
+        .collect::<Result<_>>()
+        .map(Some)
 }
 
 fn path(pointer: *const c_char, length: usize, name: &str) -> Result<Option<PathBuf>> {
@@ -319,7 +355,7 @@ mod tests {
             offset_of!(cfgstore_options_t, keyring),
             offset_of!(cfgstore_options_t, seed),
             offset_of!(cfgstore_options_t, user),
-            offset_of!(cfgstore_options_t, server_name_length) + size_of::<usize>(),
+            offset_of!(cfgstore_options_t, layers),
         ];
         assert_eq!(ends, [FIRST_SIZE, 136, 168, 280]);
     }

@@ -127,7 +127,7 @@ pub unsafe extern "C" fn cfgstore_job_complete(
 ) -> cfgstore_status_t {
     writing(error, || {
         let job = handle(job, "job")?;
-        job.lock.store.client().complete_job(&job.job)
+        job.lock.held.store().client().complete_job(&job.job)
     })
 }
 
@@ -138,5 +138,5 @@ pub unsafe extern "C" fn cfgstore_job_release(
     job: *mut cfgstore_job_t,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
-    reading(error, || take(job).map_or(Ok(()), |job| job.lock.release()))
+    reading(error, || take(job).map_or(Ok(()), |job| job.lock.held.release()))
 }

@@ -134,9 +134,13 @@ pub unsafe extern "C" fn cfgstore_leader_latch_await(
         set(leadership, ptr::null());
         let cfgstore_leader_latch_t { latch, lock } = handle(latch, "latch")?;
         let wait = duration(wait_ms, "wait_ms")?;
-        lock.check()?;
-        if lock.store.synced(|client| client.await_leadership(latch, wait))? {
-            lock.check()?;
+        lock.held.check()?;
+        if lock
+            .held
+            .store()
+            .synced(|client| client.await_leadership(latch, wait))?
+        {
+            lock.held.check()?;
             set(leadership, ptr::from_ref(lock));
         }
         Ok(())
@@ -150,7 +154,9 @@ pub unsafe extern "C" fn cfgstore_leader_latch_close(
     latch: *mut cfgstore_leader_latch_t,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
-    reading(error, || take(latch).map_or(Ok(()), |latch| latch.lock.release()))
+    reading(error, || {
+        take(latch).map_or(Ok(()), |latch| latch.lock.held.release())
+    })
 }
 
 /// Returns one item, whose value is the id of the leader of the election `name`. Its revisions are 0. Fails
@@ -226,7 +232,9 @@ pub unsafe extern "C" fn cfgstore_double_barrier_leave(
     reading(error, || {
         let cfgstore_double_barrier_t { barrier, lock } = handle(barrier, "barrier")?;
         let wait = duration(wait_ms, "wait_ms")?;
-        lock.store.synced(|client| client.leave_barrier(barrier, wait))
+        lock.held
+            .store()
+            .synced(|client| client.leave_barrier(barrier, wait))
     })
 }
 
@@ -237,6 +245,6 @@ pub unsafe extern "C" fn cfgstore_double_barrier_close(
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
     reading(error, || {
-        take(barrier).map_or(Ok(()), |barrier| barrier.lock.release())
+        take(barrier).map_or(Ok(()), |barrier| barrier.lock.held.release())
     })
 }

@@ -3,8 +3,8 @@
 use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
-use cfgstore_client::{DeleteOptions, Error, ErrorKind, MAX_KEY_BYTES, PutOptions, Result};
-use cfgstore_local::Store;
+use cfgstore_client::{DeleteOptions, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, PutOptions, Result};
+use cfgstore_local::{Entry, ReadGuard, Store};
 use cfgstore_server::embedded;
 
 use crate::boundary::{bytes, handle, invalid, out, reading, set, sized_struct, take, unfailing, writing};
@@ -70,7 +70,9 @@ pub unsafe extern "C" fn cfgstore_close(store: *mut cfgstore_t) {
     unfailing((), || drop(take(store)));
 }
 
-/// Reads a key and returns a result with one item. See "Reads" above for the revision that it sees.
+/// Reads a key and returns a result with one item. See "Reads" above for the revision that it sees. With
+/// layers, the item has the revisions of the first layer that has the key. A dot has no special meaning here;
+/// see cfgstore_get_path().
 ///
 /// A value from the mirror is not copied. Its bytes stay valid and unchanged until cfgstore_result_free(), in
 /// any thread, even if the key changes or the store is closed. The result keeps its whole snapshot in memory,
@@ -86,21 +88,58 @@ pub unsafe extern "C" fn cfgstore_get(
     result: *mut *mut cfgstore_result_t,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
+    read_one(
+        store,
+        (key, key_length),
+        result,
+        error,
+        Store::try_get,
+        Store::get,
+    )
+}
+
+/// Like cfgstore_get(), but reads only the first layer. Its revision is the one that `if_revision` compares.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_entry(
+    store: *const cfgstore_t,
+    key: *const c_char,
+    key_length: usize,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    read_one(
+        store,
+        (key, key_length),
+        result,
+        error,
+        Store::try_entry,
+        Store::entry,
+    )
+}
+
+/// Reads one item with `mapped`, or with `copied` if the mirror cannot answer.
+#[inline(always)]
+pub(crate) fn read_one(
+    store: *const cfgstore_t,
+    (key, key_length): (*const c_char, usize),
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+    mapped: impl for<'a> FnOnce(&Store, &'a ReadGuard, &[u8]) -> Option<Option<Entry<'a>>>,
+    copied: impl FnOnce(&Store, &ReadGuard, &[u8]) -> Result<Option<KeyValue>>,
+) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let store = handle(store, "store")?;
+        let store = &handle(store, "store")?.store;
         let key = key_argument(key, key_length)?;
-        let guard = store.store.read()?;
-        match store.store.try_get(&guard, key) {
+        let guard = store.read()?;
+        match mapped(store, &guard, key) {
             Some(Some(entry)) => result.give(cfgstore_result_t::mapped(
                 cfgstore_item_t::of_entry(&entry),
                 guard,
             )),
-            // Formatting a message costs more than the lookup.
-            Some(None) if error.is_null() => return Err(Error::new(ErrorKind::NotFound, String::new())),
-            Some(None) => return Err(not_found(key)),
+            Some(None) => return Err(not_found(key, error)),
             None => {
-                let kv = store.store.get(&guard, key)?.ok_or_else(|| not_found(key))?;
+                let kv = copied(store, &guard, key)?.ok_or_else(|| not_found(key, error))?;
                 result.give(cfgstore_result_t::of_one(kv));
             }
         }
@@ -109,7 +148,7 @@ pub unsafe extern "C" fn cfgstore_get(
 }
 
 /// Reads all keys that begin with `prefix`, at one revision and in ascending order. An empty prefix matches
-/// all keys. If no key matches, the result has no items.
+/// all keys. If no key matches, the result has no items. Each value is the one that cfgstore_get() returns.
 ///
 /// `limit` is the maximum number of items, or 0 for no limit. If `revision` is 0, this sees the same revision
 /// as cfgstore_get(). Any other revision is read from the server.
@@ -128,11 +167,12 @@ pub unsafe extern "C" fn cfgstore_range(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let store = handle(store, "store")?;
-        let prefix = bytes(prefix.cast(), prefix_length, MAX_KEY_BYTES, "prefix")?;
-        result.give(cfgstore_result_t::of_range(
-            store.store.range(prefix, limit, revision)?,
-        ));
+        let store = &handle(store, "store")?.store;
+        let prefix = prefix_argument(prefix, prefix_length)?;
+        result.give(cfgstore_result_t::of_range(match revision {
+            0 => store.range(&store.read()?, prefix, limit)?,
+            _ => store.range_at(revision, prefix, limit)?,
+        }));
         Ok(())
     })
 }
@@ -201,6 +241,10 @@ pub(crate) fn key_argument<'a>(key: *const c_char, length: usize) -> Result<&'a 
     bytes(key.cast(), length, MAX_KEY_BYTES, "key")
 }
 
+pub(crate) fn prefix_argument<'a>(prefix: *const c_char, length: usize) -> Result<&'a [u8]> {
+    bytes(prefix.cast(), length, MAX_KEY_BYTES, "prefix")
+}
+
 pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Bytes> {
     bytes(value, length, CFGSTORE_VALUE_BYTES_MAX, "value").map(Bytes::copy_from_slice)
 }
@@ -217,7 +261,11 @@ pub(crate) fn condition(if_revision: i64) -> Result<Option<i64>> {
     }
 }
 
-fn not_found(key: &[u8]) -> Error {
+pub(crate) fn not_found(key: &[u8], error: *mut cfgstore_error_t) -> Error {
+    // Formatting a message costs more than the lookup.
+    if error.is_null() {
+        return Error::new(ErrorKind::NotFound, String::new());
+    }
     let shown = key
         .utf8_chunks()
         .map(|chunk| chunk.valid())

@@ -9,6 +9,7 @@ use cfgstore_local::Store;
 
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
+use crate::expiry::ttl_argument;
 use crate::lock::cfgstore_lock_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, condition, key_argument, value_argument};
@@ -75,7 +76,7 @@ pub unsafe extern "C" fn cfgstore_txn_if_held(
 ) -> cfgstore_status_t {
     change(txn, error, || {
         let lock = handle(lock, "lock")?;
-        Ok(move |txn: Txn| lock.guard(txn))
+        Ok(move |txn: Txn| lock.held.guard(txn))
     })
 }
 
@@ -93,6 +94,24 @@ pub unsafe extern "C" fn cfgstore_txn_put(
         let key = key_argument(key, key_length)?.to_vec();
         let value = value_argument(value, value_length)?;
         Ok(move |txn: Txn| txn.put(key, value))
+    })
+}
+
+/// Like cfgstore_txn_put(), for a key that expires `ttl_ms` after the commit. See cfgstore_put_expiring().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_txn_put_expiring(
+    txn: *const cfgstore_txn_t,
+    key: *const c_char,
+    key_length: usize,
+    value: *const c_void,
+    value_length: usize,
+    ttl_ms: i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    change(txn, error, || {
+        let key = key_argument(key, key_length)?.to_vec();
+        let (value, ttl) = (value_argument(value, value_length)?, ttl_argument(ttl_ms)?);
+        Ok(move |txn: Txn| txn.put_expiring(key, value, Some(ttl)))
     })
 }
 

@@ -177,6 +177,11 @@ fn local_reads_are_consistent_across_threads_and_forks() {
 }
 
 #[test]
+fn paths_layers_and_views_behave_as_documented() {
+    run_everywhere(C, "views.c");
+}
+
+#[test]
 fn a_trace_context_applies_to_the_requests_of_its_thread() {
     let (directory, log) = (TestDir::new(), tempfile::NamedTempFile::new().unwrap());
     tracing_subscriber::registry()

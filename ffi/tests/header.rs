@@ -7,13 +7,16 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// The source files, in the order of the header.
-const SOURCES: [&str; 14] = [
+const SOURCES: [&str; 17] = [
     "version.rs",
     "status.rs",
     "error.rs",
     "options.rs",
     "store.rs",
     "result.rs",
+    "path.rs",
+    "expiry.rs",
+    "view.rs",
     "freshness.rs",
     "txn.rs",
     "watch.rs",

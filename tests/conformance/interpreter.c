@@ -7,7 +7,7 @@
 
 #include "cfgstore.h"
 
-#define MAX_WORDS 8
+#define MAX_WORDS 12
 #define MAX_HELD 16
 #define TEXT(index) word[index], strlen(word[index])
 #define IS(name) (strcmp(word[0], name) == 0)
@@ -21,9 +21,11 @@ typedef struct {
     cfgstore_leader_latch_t *latch;
     cfgstore_double_barrier_t *barrier;
     cfgstore_job_t *job;
+    cfgstore_view_t *view;
 } held_t;
 
 static cfgstore_t *store;
+static char address[1024], prefix[256];
 static cfgstore_watch_t *watch;
 static held_t helds[MAX_HELD];
 static cfgstore_error_t error;
@@ -49,6 +51,28 @@ static cfgstore_status_t print_bool(bool value) { return fputs(value ? "true" : 
 /* Prints true for success and false for the status `no`, and passes other failures on. */
 static cfgstore_status_t print_unless(cfgstore_status_t no, cfgstore_status_t status) {
     return status == CFGSTORE_OK || status == no ? print_bool(status != no) : status;
+}
+
+static cfgstore_status_t print_value(void) {
+    const cfgstore_item_t *item = cfgstore_result_item(result, 0);
+    return fwrite(item->value, 1, item->value_length, out), CFGSTORE_OK;
+}
+
+static cfgstore_status_t open_layers(void) {
+    char names[MAX_WORDS][2 * sizeof prefix];
+    cfgstore_text_t layers[MAX_WORDS];
+    cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
+    options.address = address, options.address_length = strlen(address);
+    options.layers = layers, options.merge = strcmp(word[1], "true") == 0;
+    for (int i = 2; i < MAX_WORDS && *word[i]; i++) {
+        snprintf(names[i], sizeof names[i], "%s%s", prefix, word[i]);
+        layers[options.layer_count++] = (cfgstore_text_t){names[i], strlen(names[i])};
+    }
+    cfgstore_t *layered;
+    TRY(cfgstore_open(&options, &layered, &error));
+    cfgstore_close(store);
+    store = layered;
+    return CFGSTORE_OK;
 }
 
 static held_t *held(void) {
@@ -93,18 +117,33 @@ static cfgstore_status_t run(void) {
         options.prefix = word[2], options.prefix_length = strlen(word[2]);
         options.call_timeout_ms = millis(3), options.max_staleness_ms = millis(4);
         TRY(cfgstore_open(&options, &store, &error));
+        snprintf(address, sizeof address, "%s", word[1]);
+        snprintf(prefix, sizeof prefix, "%s", word[2]);
+    } else if (IS("layers")) {
+        return open_layers();
     } else if (IS("get")) {
         TRY(cfgstore_get(store, TEXT(1), &result, &error));
+        return print_value();
+    } else if (IS("get_path")) {
+        TRY(cfgstore_get_path(store, TEXT(1), &result, &error));
+        return print_value();
+    } else if (IS("tree")) {
+        TRY(cfgstore_tree(store, TEXT(1), &result, &error));
+        return print_value();
+    } else if (IS("get_text")) {
+        TRY(cfgstore_entry(store, TEXT(1), &result, &error));
         item = cfgstore_result_item(result, 0);
-        fwrite(item->value, 1, item->value_length, out);
+        fputc('"', out);
+        for (size_t i = 0; i < item->value_length; i++) fprintf(out, "\\u%04x", (unsigned char)item->value[i]);
+        fputc('"', out);
     } else if (IS("get_bytes")) {
-        TRY(cfgstore_get(store, TEXT(1), &result, &error));
+        TRY(cfgstore_entry(store, TEXT(1), &result, &error));
         item = cfgstore_result_item(result, 0);
         fputc('"', out);
         for (size_t i = 0; i < item->value_length; i++) fprintf(out, "%02x", (unsigned char)item->value[i]);
         fputc('"', out);
     } else if (IS("has")) {
-        return print_unless(CFGSTORE_NOT_FOUND, cfgstore_get(store, TEXT(1), &result, &error));
+        return print_unless(CFGSTORE_NOT_FOUND, cfgstore_get_path(store, TEXT(1), &result, &error));
     } else if (IS("all")) {
         TRY(cfgstore_range(store, TEXT(1), 0, 0, &result, &error));
         fputc('{', out);
@@ -114,9 +153,9 @@ static cfgstore_status_t run(void) {
         }
         fputc('}', out);
     } else if (IS("revision_of")) {
-        TRY(cfgstore_get(store, TEXT(1), &result, &error));
+        TRY(cfgstore_entry(store, TEXT(1), &result, &error));
         return print_number(cfgstore_result_item(result, 0)->mod_revision);
-    } else if (IS("put")) {
+    } else if (IS("put") || IS("put_text")) {
         TRY(cfgstore_put(store, TEXT(1), TEXT(2), number(3, CFGSTORE_ANY_REVISION), &revision, &error));
         return print_number(revision);
     } else if (IS("put_bytes")) {
@@ -125,6 +164,29 @@ static cfgstore_status_t run(void) {
             word[2][i] = (char)strtol((char[]){word[2][2 * i], word[2][2 * i + 1], 0}, NULL, 16);
         }
         TRY(cfgstore_put(store, TEXT(1), word[2], length, CFGSTORE_ANY_REVISION, &revision, &error));
+        return print_number(revision);
+    } else if (IS("put_ttl")) {
+        int64_t if_revision = number(4, CFGSTORE_ANY_REVISION);
+        TRY(cfgstore_put_expiring(store, TEXT(1), TEXT(2), millis(3), if_revision, &revision, &error));
+        return print_number(revision);
+    } else if (IS("put_two_ttl")) {
+        TRY(cfgstore_txn_new(store, &txn, &error));
+        TRY(cfgstore_txn_put_expiring(txn, TEXT(1), CFGSTORE_TEXT("1"), millis(3), &error));
+        TRY(cfgstore_txn_put_expiring(txn, TEXT(2), CFGSTORE_TEXT("2"), millis(3), &error));
+        TRY(cfgstore_txn_commit(txn, &revision, &error));
+        return print_number(revision);
+    } else if (IS("expire")) {
+        TRY(cfgstore_expire(store, TEXT(1), millis(2), number(3, CFGSTORE_ANY_REVISION), &revision, &error));
+        return print_number(revision);
+    } else if (IS("ttl")) {
+        int64_t ttl_ms;
+        TRY(cfgstore_ttl(store, TEXT(1), &ttl_ms, &error));
+        if (ttl_ms >= 0) fprintf(out, "%.3f", (double)ttl_ms / 1000);
+    } else if (IS("set")) {
+        TRY(cfgstore_set(store, TEXT(1), TEXT(2), number(3, CFGSTORE_ANY_REVISION), &revision, &error));
+        return print_number(revision);
+    } else if (IS("remove")) {
+        TRY(cfgstore_remove(store, TEXT(1), CFGSTORE_ANY_REVISION, &revision, &error));
         return print_number(revision);
     } else if (IS("delete")) {
         TRY(cfgstore_delete(store, TEXT(1), number(2, CFGSTORE_ANY_REVISION), NULL, NULL, &error));
@@ -149,6 +211,17 @@ static cfgstore_status_t run(void) {
     } else if (IS("refresh")) {
         TRY(cfgstore_refresh(store, &revision, &error));
         return print_number(revision);
+    } else if (IS("begin")) {
+        cfgstore_begin_request(store);
+    } else if (IS("end")) {
+        cfgstore_end_request(store);
+    } else if (IS("view")) {
+        TRY(cfgstore_view_open(store, &held()->view, &error));
+    } else if (IS("view_get")) {
+        const char *value;
+        size_t length;
+        TRY(cfgstore_view_get(held()->view, TEXT(2), &value, &length, &error));
+        fwrite(value, 1, length, out);
     } else if (IS("agent_alive")) {
         cfgstore_mirror_status_t mirror;
         TRY(cfgstore_mirror_status(store, &mirror, &error));
@@ -166,6 +239,16 @@ static cfgstore_status_t run(void) {
     } else if (IS("write_lock")) {
         TRY(cfgstore_write_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
         return keep(held()->plain);
+    } else if (IS("try_read")) {
+        cfgstore_lock_t *lock;
+        cfgstore_status_t status = cfgstore_read_lock_acquire(store, TEXT(1), 60000, 0, &lock, &error);
+        if (status != CFGSTORE_OK) return cfgstore_error_is_busy(&error) ? print_bool(false) : status;
+        TRY(cfgstore_lock_release(lock, &error));
+        return print_bool(true);
+    } else if (IS("upgrade")) {
+        TRY(cfgstore_lock_upgrade(held()->lock, millis(2), &error));
+    } else if (IS("downgrade")) {
+        TRY(cfgstore_lock_downgrade(held()->lock, &error));
     } else if (IS("semaphore")) {
         TRY(cfgstore_semaphore_acquire(store, TEXT(1), number(4, 1), millis(2), millis(3), &held()->plain, &error));
         return keep(held()->plain);
@@ -239,6 +322,7 @@ int main(void) {
             printf("ok\t%s\n", json_length ? json : "null");
         } else {
             const char *kind = cfgstore_status_name(cfgstore_status_kind(status)) + strlen("CFGSTORE_");
+            if (status == CFGSTORE_TIMEOUT && cfgstore_error_is_busy(&error)) kind = "LOCK_BUSY";
             const char *flag = cfgstore_status_retryable(status) ? "retryable" : "final";
             if (cfgstore_status_maybe_committed(status)) flag = "maybe-committed";
             for (char *newline; (newline = strchr(error.message, '\n'));) *newline = ' ';

@@ -6,16 +6,26 @@ from typing import Any
 
 import cfgstore
 
+# The table's names for the classes that are named differently here.
+KINDS = {"LockBusyError": "LockBusy", "WrongType": "Type"}
+
+
+def condition(revision: str) -> int | None:
+    return int(revision) if revision else None
+
 
 class Interpreter:
     """Each public method is an operation."""
 
     client: cfgstore.Client
     changes: cfgstore.Watch
+    address: str
+    prefix: str
 
     def __init__(self) -> None:
         self.locks: dict[str, cfgstore.Lock] = {}
         self.recipes: dict[str, Any] = {}
+        self.views: dict[str, cfgstore.View] = {}
 
     def _keep(self, name: str, lock: cfgstore.Lock | None) -> bool:
         if lock:
@@ -23,15 +33,31 @@ class Interpreter:
         return lock is not None
 
     def open(self, address: str, prefix: str, timeout: str, max_staleness: str) -> None:
+        self.address, self.prefix = address, prefix
         self.client = cfgstore.open(
             address, prefix=prefix, call_timeout=float(timeout), max_staleness=float(max_staleness) or None
         )
+
+    def layers(self, merge: str, *names: str) -> None:
+        self.client = cfgstore.open(self.address, layers=[self.prefix + name for name in names], merge=merge == "true")
 
     def get(self, key: str) -> object:
         return self.client.get(key)
 
     def get_bytes(self, key: str) -> str:
         return self.client.get_bytes(key).hex()
+
+    def get_text(self, key: str) -> str:
+        return self.client.get_bytes(key).decode()
+
+    def get_path(self, name: str) -> object:
+        return self.client.get(name)
+
+    def get_int(self, name: str, default: str = "") -> object:
+        return self.client.get_int(name, json.loads(default)) if default else self.client.get_int(name)
+
+    def tree(self, prefix: str) -> object:
+        return self.client.tree(prefix)
 
     def has(self, key: str) -> bool:
         return self.client.has(key)
@@ -43,13 +69,43 @@ class Interpreter:
         return self.client.entry(key).revision
 
     def put(self, key: str, value: str, if_revision: str = "") -> int:
-        return self.client.put(key, json.loads(value), if_revision=int(if_revision) if if_revision else None)
+        return self.client.put(key, json.loads(value), if_revision=condition(if_revision))
 
     def put_bytes(self, key: str, value: str) -> int:
         return self.client.put_bytes(key, bytes.fromhex(value))
 
+    def put_text(self, key: str, text: str) -> int:
+        return self.client.put_bytes(key, text.encode())
+
+    def put_comment(self, key: str, value: str, comment: str) -> int:
+        return self.client.put(key, json.loads(value), comment=comment)
+
+    def put_ttl(self, key: str, value: str, ttl: str, if_revision: str = "") -> int:
+        return self.client.put(key, json.loads(value), if_revision=condition(if_revision), ttl=float(ttl))
+
+    def put_two_ttl(self, first: str, second: str, ttl: str) -> int:
+        return self.client.transaction().put(first, 1, ttl=float(ttl)).put(second, 2, ttl=float(ttl)).commit()
+
+    def expire(self, key: str, ttl: str, if_revision: str = "") -> int:
+        return self.client.expire(key, float(ttl), if_revision=condition(if_revision))
+
+    def ttl(self, key: str) -> float | None:
+        return self.client.ttl(key)
+
+    def set(self, name: str, value: str, if_revision: str = "") -> int:
+        return self.client.set(name, json.loads(value), if_revision=condition(if_revision))
+
+    def remove(self, name: str) -> int:
+        return self.client.remove(name)
+
+    def history(self, key: str) -> object:
+        return [[entry.value, entry.comment] for entry in self.client.history(key)]
+
+    def rollback(self, key: str, revision: str, comment: str) -> int:
+        return self.client.rollback(key, int(revision), comment=comment)
+
     def delete(self, key: str, if_revision: str = "") -> None:
-        self.client.delete(key, if_revision=int(if_revision) if if_revision else None)
+        self.client.delete(key, if_revision=condition(if_revision))
 
     def move(self, key: str, revision: str, target: str, value: str) -> int:
         transaction = self.client.transaction().if_revision(key, int(revision))
@@ -66,6 +122,18 @@ class Interpreter:
 
     def refresh(self) -> int:
         return self.client.refresh()
+
+    def begin(self) -> None:
+        self.client.begin_request()
+
+    def end(self) -> None:
+        self.client.end_request()
+
+    def view(self, name: str) -> None:
+        self.views[name] = self.client.view()
+
+    def view_get(self, name: str, path: str) -> object:
+        return self.views[name].get(path)
 
     def agent_alive(self) -> bool:
         return self.client.mirror_status().agent_alive
@@ -85,6 +153,19 @@ class Interpreter:
 
     def write_lock(self, name: str, ttl: str, wait: str) -> bool:
         return self._keep(name, self.client.write_lock(name, ttl=float(ttl), wait=float(wait)))
+
+    def try_read(self, name: str) -> bool:
+        try:
+            self.client.read_lock(name, ttl=60).release()
+        except cfgstore.LockBusyError:
+            return False
+        return True
+
+    def upgrade(self, name: str, wait: str) -> None:
+        self.locks[name].upgrade(float(wait))
+
+    def downgrade(self, name: str) -> None:
+        self.locks[name].downgrade()
 
     def semaphore(self, name: str, ttl: str, wait: str, permits: str = "1") -> bool:
         return self._keep(name, self.client.semaphore(name, int(permits), ttl=float(ttl), wait=float(wait)))
@@ -141,7 +222,8 @@ def main() -> None:
             result = "ok\t" + json.dumps(getattr(interpreter, operation)(*arguments))
         except cfgstore.Error as error:
             flag = "maybe-committed" if error.maybe_committed else "retryable" if error.retryable else "final"
-            result = f"error\t{type(error).__name__}\t{flag}\t" + str(error).replace("\n", " ")
+            kind = type(error).__name__
+            result = f"error\t{KINDS.get(kind, kind)}\t{flag}\t" + str(error).replace("\n", " ")
         print(result, flush=True)
 
 

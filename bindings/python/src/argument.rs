@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use cfgstore_client::LockOptions;
+use cfgstore_client::{LockOptions, checked_ttl};
 use pyo3::exceptions::PyTypeError;
 use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
 
-use crate::errors::invalid;
+use crate::errors::{IntoPython, invalid};
 use crate::exit::protect_thread;
 
 /// A key, prefix or name: str, as UTF-8 with surrogate escapes undone, or bytes.
@@ -86,6 +86,18 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
             return Err(invalid(object.py(), message));
         }
         Ok(Seconds(Duration::from_secs_f64(seconds.min(LONGEST_SECS))))
+    }
+}
+
+/// The time to live of a key, in seconds.
+pub(crate) struct Ttl(pub Duration);
+
+impl<'py> FromPyObject<'_, 'py> for Ttl {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Ttl> {
+        protect_thread();
+        checked_ttl(object.extract()?).map(Ttl).into_python(object.py())
     }
 }
 

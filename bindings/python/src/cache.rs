@@ -1,14 +1,15 @@
 //! A bounded cache of decoded values.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cfgstore_client::{Error, ErrorKind};
-use cfgstore_common::IgnorePoison;
 use pyo3::prelude::*;
 
 use crate::errors::raised;
 use crate::exit::protect_thread;
+use crate::gil_cell::GilCell;
+use crate::memo::Memo;
 use crate::template::Template;
 use crate::value;
 
@@ -16,73 +17,130 @@ const MAX_ENTRIES: usize = 16_384;
 /// Limit for the sum of the keys and the encoded values.
 const MAX_BYTES: usize = 16 << 20;
 
-/// The mutex is locked only by a thread that holds the GIL, and never while Python code can run. So it is
-/// never contended, and never locked during a fork.
 #[derive(Default)]
-pub(crate) struct Cache(Mutex<Slots>);
+pub(crate) struct Cache(GilCell<Slots>);
 
 #[derive(Default)]
 struct Slots {
     by_key: HashMap<Box<[u8]>, Slot, foldhash::fast::RandomState>,
     size_bytes: usize,
+    memo: Option<Arc<Memo>>,
 }
 
 struct Slot {
-    /// The last snapshot in which the key was seen to have this value.
-    snapshot_id: (u64, u64),
-    /// Compared once for each new snapshot. Revisions would not be enough, because a store whose data directory
+    /// The last [serial](cfgstore_local::ReadGuard::serial) at which the name was seen to have this value.
+    serial: u64,
+    /// Compared once for each new serial. Revisions would not be enough, because a store whose data directory
     /// was replaced by an older copy uses them again.
     encoded: Box<[u8]>,
     template: Arc<Template>,
     frozen: Option<Py<PyAny>>,
 }
 
+/// A value for the program.
+pub(crate) struct Decoded<'py> {
+    pub value: Bound<'py, PyAny>,
+    /// The size of its JSON, if the same object may be returned again at this serial.
+    pub shared_bytes: Option<usize>,
+}
+
 impl Cache {
-    /// Decodes the value that `key` has in a snapshot. Without a `snapshot_id`, the cache is not used.
+    /// Returns the value of a name if it has been read at this serial, or if it still is `encoded`.
+    pub fn get<'py>(
+        &self,
+        py: Python<'py>,
+        name: &[u8],
+        serial: u64,
+        encoded: Option<&[u8]>,
+        frozen: bool,
+    ) -> PyResult<Option<Decoded<'py>>> {
+        let (template, shared_bytes) = {
+            let mut slots = self.0.borrow_mut(py);
+            let is_valid = |slot: &&mut Slot| slot.serial == serial || Some(&*slot.encoded) == encoded;
+            let Some(slot) = slots.by_key.get_mut(name).filter(is_valid) else {
+                return Ok(None);
+            };
+            slot.serial = serial;
+            let shared_bytes = Some(slot.encoded.len());
+            match (&*slot.template, slot.frozen.as_ref().filter(|_| frozen)) {
+                (Template::Scalar(value), _) | (_, Some(value)) => {
+                    let value = value.bind(py).clone();
+                    return Ok(Some(Decoded { value, shared_bytes }));
+                }
+                _ => (slot.template.clone(), shared_bytes.filter(|_| frozen)),
+            }
+        };
+        // A new container can trigger the garbage collector.
+        protect_thread();
+        let value = template.copy(py, frozen)?;
+        if frozen
+            && let Some(slot) = self.0.borrow_mut(py).by_key.get_mut(name)
+            && Arc::ptr_eq(&slot.template, &template)
+        {
+            slot.frozen = Some(value.clone().unbind());
+        }
+        Ok(Some(Decoded { value, shared_bytes }))
+    }
+
+    /// Decodes the value that `name` has at a serial. Without a serial, the cache is not used.
     pub fn decode<'py>(
         &self,
         py: Python<'py>,
-        key: &[u8],
+        name: &[u8],
         encoded: &[u8],
-        snapshot_id: Option<(u64, u64)>,
+        serial: Option<u64>,
         frozen: bool,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let mut cached = None;
-        if let Some(snapshot_id) = snapshot_id
-            && let Some(slot) = self.0.lock().ignore_poison().by_key.get_mut(key)
-            && (slot.snapshot_id == snapshot_id || *slot.encoded == *encoded)
+    ) -> PyResult<Decoded<'py>> {
+        if let Some(serial) = serial
+            && let Some(cached) = self.get(py, name, serial, Some(encoded), frozen)?
         {
-            slot.snapshot_id = snapshot_id;
-            match (&*slot.template, slot.frozen.as_ref().filter(|_| frozen)) {
-                (Template::Scalar(value), _) | (_, Some(value)) => return Ok(value.bind(py).clone()),
-                _ => cached = Some(slot.template.clone()),
-            }
+            return Ok(cached);
         }
-        // A new container can trigger the garbage collector.
-        protect_thread();
-        let template = match cached {
-            Some(template) if !frozen => return template.copy(py, false),
-            Some(template) => template,
-            None => {
-                let decoded = value::decode(py, encoded)?;
-                match Template::new(&decoded) {
-                    Some(template) => Arc::new(template),
-                    None if frozen => return Err(too_deep(py)),
-                    None => return Ok(decoded),
-                }
-            }
+        let private = |value| Decoded {
+            value,
+            shared_bytes: None,
+        };
+        let decoded = value::decode(py, encoded)?;
+        let template = match Template::new(&decoded) {
+            Some(template) => Arc::new(template),
+            None if frozen => return Err(too_deep(py)),
+            None => return Ok(private(decoded)),
         };
         let value = template.copy(py, frozen)?;
-        if let Some(snapshot_id) = snapshot_id {
-            let slot = Slot {
-                snapshot_id,
-                encoded: encoded.into(),
-                template,
-                frozen: frozen.then(|| value.clone().unbind()),
-            };
-            self.0.lock().ignore_poison().insert(key, slot);
+        let Some(serial) = serial else {
+            return Ok(private(value));
+        };
+        let is_shared = frozen || matches!(*template, Template::Scalar(_));
+        let slot = Slot {
+            serial,
+            encoded: encoded.into(),
+            template,
+            frozen: frozen.then(|| value.clone().unbind()),
+        };
+        self.0.borrow_mut(py).insert(name, slot);
+        Ok(Decoded {
+            value,
+            shared_bytes: is_shared.then_some(encoded.len()),
+        })
+    }
+
+    /// Returns the memo of a serial. The newest is kept, so that a new view starts with the reads of earlier ones.
+    pub fn memo(&self, py: Python<'_>, serial: u64) -> Arc<Memo> {
+        if let Some(memo) = self
+            .0
+            .borrow_mut(py)
+            .memo
+            .as_ref()
+            .filter(|memo| memo.serial == serial)
+        {
+            return memo.clone();
         }
-        Ok(value)
+        let memo = Arc::new(Memo::new(py, serial));
+        let newest = &mut self.0.borrow_mut(py).memo;
+        if newest.as_ref().is_none_or(|newest| newest.serial < serial) {
+            *newest = Some(memo.clone());
+        }
+        memo
     }
 }
 

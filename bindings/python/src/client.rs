@@ -1,67 +1,40 @@
-//! The `Client` and `Entry` classes.
+//! The `Client` class.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cfgstore_client::{
-    DeleteOptions, Error, ErrorKind, KeyValue, LockOptions, PutOptions, WatchOptions, blocking,
+    DeleteOptions, HistoryQuery, LockOptions, PathOptions, PutOptions, Range, WatchOptions, blocking,
 };
-use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyBytes, PyDict, PyString};
+use pyo3::types::PyString;
 
-use crate::argument::{Fallback, Key, Seconds, borrow_key, lock_options};
-use crate::cache::Cache;
-use crate::detach::DetachOnDrop;
-use crate::errors::{IntoPython, invalid, raised};
+use crate::argument::{Key, Seconds, Ttl, lock_options};
+use crate::errors::invalid;
+use crate::handle::Handle;
+use crate::history::{HistoryEntry, unix_ms};
 use crate::lock::Lock;
+use crate::reader::{Reader, View};
 use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, with_store};
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
-use crate::wait::{waiting, waiting_untraced, without_gil};
 use crate::watch::Watch;
 
 /// A client of one store, created by cfgstore.open(). Threads may share it, and a with statement closes it.
-#[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct Client {
-    /// Never locked while Python code runs, because a thread switch could then cause a deadlock.
-    store: Mutex<Option<DetachOnDrop<Store>>>,
-    /// Shared with the clients that `pinned` returns.
-    cache: Arc<Cache>,
-}
+#[pyclass(frozen, extends = Reader, module = "cfgstore")]
+pub(crate) struct Client(Arc<Handle>);
 
 impl Client {
-    pub fn new(store: Store, cache: Arc<Cache>) -> Client {
-        Client {
-            store: Mutex::new(Some(DetachOnDrop::new(store))),
-            cache,
-        }
-    }
-
-    fn take_store(&self) -> Option<DetachOnDrop<Store>> {
-        self.store.lock().ignore_poison().take()
-    }
-
-    fn store(&self, py: Python<'_>) -> PyResult<Store> {
-        let store = {
-            let store = self.store.lock().ignore_poison();
-            store.as_ref().map(|store| Store::clone(store))
-        };
-        store.ok_or_else(|| invalid(py, "the client is closed"))
-    }
-
-    /// See [`waiting`].
-    fn call<T: Send + 'static>(
-        &self,
-        py: Python<'_>,
-        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
-    ) -> PyResult<T> {
-        let store = self.store(py)?;
-        // The clone may be the last one by now, so it is also dropped without the GIL.
-        waiting(py, move || call(&store))?.into_python(py)
+    pub fn create(py: Python<'_>, handle: Handle) -> PyResult<Py<Client>> {
+        let handle = Arc::new(handle);
+        Py::new(
+            py,
+            PyClassInitializer::from(Reader(handle.clone())).add_subclass(Client(handle)),
+        )
     }
 
     fn acquire(
@@ -69,217 +42,200 @@ impl Client {
         py: Python<'_>,
         call: impl FnOnce(&blocking::Client) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
     ) -> PyResult<Lock> {
-        self.call(py, move |store| Ok(Lock::new(store, store.synced(call)?)))
+        self.0
+            .call(py, move |store| Ok(Lock::new(store, store.synced(call)?)))
     }
 
-    /// Like [`Client::call`], for a read, which is traced only if it goes to the server.
-    fn reading<T: Send + 'static>(
-        &self,
-        py: Python<'_>,
-        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
-    ) -> PyResult<T> {
-        self.reading_if(py, Store::is_current, call)
-    }
-
-    /// Like [`Client::reading`], for a read of `key`, or of the keys that begin with it.
-    fn reading_keys<T: Send + 'static>(
-        &self,
-        py: Python<'_>,
-        key: &[u8],
-        call: impl FnOnce(&Store, &[u8]) -> cfgstore_client::Result<T> + Send + 'static,
-    ) -> PyResult<T> {
-        let owned = key.to_vec();
-        self.reading_if(
-            py,
-            |store| store.has_in_mirror(key),
-            move |store| call(store, &owned),
-        )
-    }
-
-    fn reading_if<T: Send + 'static>(
-        &self,
-        py: Python<'_>,
-        is_immediate: impl FnOnce(&Store) -> bool,
-        call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
-    ) -> PyResult<T> {
-        let store = self.store(py)?;
-        let wait = if is_immediate(&store) {
-            without_gil
-        } else if store.reads_mirror() {
-            waiting_untraced
-        } else {
-            waiting
-        };
-        wait(py, move || call(&store))?.into_python(py)
-    }
-
-    /// Passes the value of `key` to `convert`, with the id of its snapshot if the value may be cached. Values
-    /// from the server and opened secrets are not cached. The GIL is released only if the read has to block.
-    #[inline]
-    fn read<T>(
-        &self,
-        py: Python<'_>,
-        key: &[u8],
-        convert: impl FnOnce(&[u8], Option<(u64, u64)>) -> PyResult<T>,
-    ) -> PyResult<Option<T>> {
-        let mut store = self.store.lock().ignore_poison();
-        let guard = match store.as_ref().and_then(|store| store.try_read()) {
-            Some(guard) => guard,
-            None => {
-                drop(store);
-                let guard = self.reading(py, Store::read)?;
-                store = self.store.lock().ignore_poison();
-                guard
-            }
-        };
-        let mapped = store.as_ref().and_then(|store| store.try_get(&guard, key));
-        drop(store);
-        match mapped {
-            Some(entry) => entry
-                .map(|entry| convert(entry.value, guard.snapshot_id()))
-                .transpose(),
-            None => {
-                let copied = self.reading_keys(py, key, move |store, key| store.get(&guard, key))?;
-                copied.map(|kv| convert(&kv.value, None)).transpose()
-            }
-        }
+    fn write(&self, py: Python<'_>, key: Key, value: Bytes, options: PutOptions) -> PyResult<i64> {
+        self.0.call(py, move |store| store.put(&key.0, value, &options))
     }
 }
 
-fn missing<'py>(py: Python<'py>, key: &[u8], fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
-    match fallback {
-        Fallback::Value(value) => Ok(value.into_bound(py)),
-        Fallback::Raise => Err(not_found(py, key)?),
+fn put_options(if_revision: Option<i64>, comment: &str, ttl: Option<Ttl>) -> PutOptions {
+    PutOptions {
+        if_revision,
+        comment: comment.to_owned(),
+        ttl: ttl.map(|ttl| ttl.0),
+        ..PutOptions::default()
+    }
+}
+
+fn path_options(if_revision: Option<i64>, comment: &str) -> PathOptions {
+    PathOptions {
+        if_revision,
+        comment: comment.to_owned(),
+    }
+}
+
+fn range(Key(key): Key, is_prefix: bool) -> Range {
+    if is_prefix {
+        Range::prefix(key)
+    } else {
+        Range::key(key)
     }
 }
 
 #[pymethods]
 impl Client {
-    /// Returns the decoded value of a key. If the key does not exist, returns default, or raises NotFound if no
-    /// default is given.
-    ///
-    /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
-    /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
-    #[pyo3(
-        signature = (key, default=Fallback::Raise, *, frozen=false),
-        text_signature = "($self, key, default=..., *, frozen=False)"
-    )]
-    pub fn get<'py>(
-        &self,
-        key: &Bound<'py, PyAny>,
-        default: Fallback,
-        frozen: bool,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let (py, key) = (key.py(), borrow_key(key)?);
-        let found = self.read(py, &key, |value, snapshot_id| {
-            self.cache.decode(py, &key, value, snapshot_id, frozen)
-        })?;
-        found.map_or_else(|| missing(py, &key, default), Ok)
-    }
-
-    /// Like get(), but returns the value as bytes without decoding it.
-    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
-    pub fn get_bytes<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        let (py, key) = (key.py(), borrow_key(key)?);
-        let found = self.read(py, &key, |value, _| Ok(PyBytes::new(py, value).into_any()))?;
-        found.map_or_else(|| missing(py, &key, default), Ok)
-    }
-
-    /// Returns an Entry with the key's value and revisions. Raises NotFound if the key does not exist.
-    fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        match self.reading_keys(py, &key.0, |store, key| store.get(&store.read()?, key))? {
-            Some(kv) => Ok(Entry { kv }),
-            None => Err(not_found(py, &key.0)?),
-        }
-    }
-
-    /// Returns whether the key exists.
-    pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
-        Ok(self.read(key.py(), &borrow_key(key)?, |_, _| Ok(()))?.is_some())
-    }
-
-    fn __contains__(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
-        self.has(key)
-    }
-
-    fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        self.get(key, Fallback::Raise, false)
-    }
-
-    /// Returns a dict of all keys that begin with prefix and their decoded values, in ascending order and at
-    /// one revision. Raises Sealed if a value cannot be opened.
-    #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
-    fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
-        let found = self.reading_keys(py, &prefix.0, |store, prefix| store.range(prefix, 0, 0))?;
-        let all = PyDict::new(py);
-        for kv in &found.kvs {
-            if let Some(error) = &kv.unopened {
-                return Err(raised(py, error));
-            }
-            all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
-        }
-        Ok(all)
-    }
-
     /// Writes a value, as JSON, and returns the new revision. When it returns, the value is durable.
     ///
     /// With if_revision, raises Conflict unless the key's last change was in that revision. 0 requires that
-    /// the key does not exist.
-    #[pyo3(signature = (key, value, *, if_revision=None))]
+    /// the key does not exist. comment goes into the history: one line of at most 1,024 bytes.
+    ///
+    /// The store deletes the key after ttl seconds, even if this process has ended. They must be more than 0 and
+    /// at most ten years. Without ttl, the key no longer expires.
+    #[pyo3(signature = (key, value, *, if_revision=None, comment="", ttl=None))]
     fn put(
         &self,
-        py: Python<'_>,
         key: Key,
         value: &Bound<'_, PyAny>,
         if_revision: Option<i64>,
+        comment: &str,
+        ttl: Option<Ttl>,
     ) -> PyResult<i64> {
-        let encoded = value::encode(value)?;
-        let options = PutOptions {
-            if_revision,
-            ..PutOptions::default()
-        };
-        self.call(py, move |store| store.put(&key.0, encoded, &options))
+        self.write(
+            value.py(),
+            key,
+            value::encode(value)?,
+            put_options(if_revision, comment, ttl),
+        )
     }
 
     /// Writes bytes as they are; otherwise like put().
-    #[pyo3(signature = (key, value, *, if_revision=None))]
+    #[pyo3(signature = (key, value, *, if_revision=None, comment="", ttl=None))]
     fn put_bytes(
         &self,
         py: Python<'_>,
         key: Key,
         value: PyBackedBytes,
         if_revision: Option<i64>,
+        comment: &str,
+        ttl: Option<Ttl>,
     ) -> PyResult<i64> {
-        let options = PutOptions {
-            if_revision,
-            ..PutOptions::default()
-        };
-        let value = bytes::Bytes::copy_from_slice(&value);
-        self.call(py, move |store| store.put(&key.0, value, &options))
+        self.write(
+            py,
+            key,
+            Bytes::copy_from_slice(&value),
+            put_options(if_revision, comment, ttl),
+        )
     }
 
-    /// Deletes a key, and returns whether it existed. if_revision is as in put().
-    #[pyo3(signature = (key, *, if_revision=None))]
-    fn delete(&self, py: Python<'_>, key: Key, if_revision: Option<i64>) -> PyResult<bool> {
+    /// Deletes a key, and returns whether it existed. if_revision and comment are as in put().
+    #[pyo3(signature = (key, *, if_revision=None, comment=""))]
+    fn delete(&self, py: Python<'_>, key: Key, if_revision: Option<i64>, comment: &str) -> PyResult<bool> {
         let options = DeleteOptions {
             if_revision,
-            ..DeleteOptions::default()
+            comment: comment.to_owned(),
         };
         Ok(self
+            .0
             .call(py, move |store| store.delete(&key.0, &options))?
             .deleted)
     }
 
+    /// Writes a value at a path, such as "database.port", and returns the new revision. Every other byte of the
+    /// document stays. The write is atomic beside other writers, and a key that expires keeps its time.
+    ///
+    /// The name is resolved as in get(), in the first layer. Missing objects on the way are created, and the index
+    /// after a list's last item appends. A name that is a key, or that has no dot, is written whole. if_revision
+    /// refers to the document.
+    ///
+    /// Raises NotFound if no key matches the start of the path, and InvalidArgument if the path has an empty part,
+    /// leads through a scalar or beyond a list, or if the key's value is not JSON.
+    #[pyo3(signature = (path, value, *, if_revision=None, comment=""))]
+    fn set(
+        &self,
+        path: Key,
+        value: &Bound<'_, PyAny>,
+        if_revision: Option<i64>,
+        comment: &str,
+    ) -> PyResult<i64> {
+        let (json, options) = (value::encode(value)?, path_options(if_revision, comment));
+        self.0
+            .call(value.py(), move |store| store.set(&path.0, json, &options))
+    }
+
+    /// Removes the member or list item at a path, and returns the new revision. A name that is a key deletes it.
+    /// Raises NotFound if there is nothing at the path. See set().
+    #[pyo3(signature = (path, *, if_revision=None, comment=""))]
+    fn remove(&self, py: Python<'_>, path: Key, if_revision: Option<i64>, comment: &str) -> PyResult<i64> {
+        let options = path_options(if_revision, comment);
+        self.0.call(py, move |store| store.remove(&path.0, &options))
+    }
+
+    /// Lets a key expire ttl seconds from now, keeps its value, and returns its new revision. Raises NotFound if
+    /// the key does not exist and there is no if_revision.
+    #[pyo3(signature = (key, ttl, *, if_revision=None))]
+    fn expire(&self, py: Python<'_>, key: Key, ttl: Ttl, if_revision: Option<i64>) -> PyResult<i64> {
+        self.0
+            .call(py, move |store| store.expire(&key.0, ttl.0, if_revision))
+    }
+
+    /// Asks the server in how many seconds a key expires. Returns None if it does not, and raises NotFound if the
+    /// key does not exist.
+    fn ttl(&self, py: Python<'_>, key: Key) -> PyResult<Option<f64>> {
+        let left = self.0.call(py, move |store| store.client().ttl(&key.0))?;
+        Ok(left.map(|left| left.as_secs_f64()))
+    }
+
+    /// Asks the server for the retained changes of a key, and returns a list of HistoryEntry, newest first.
+    ///
+    /// limit is their maximum number, or 0 for all. With prefix=True, key is a prefix and may be empty. from_time
+    /// and to_time are inclusive Unix times in seconds. Raises Unsupported if the server is etcd.
+    #[pyo3(signature = (key, *, limit=0, prefix=false, from_time=None, to_time=None, author=""))]
+    #[allow(clippy::too_many_arguments, reason = "keyword arguments of Python")]
+    fn history(
+        &self,
+        py: Python<'_>,
+        key: Key,
+        limit: i64,
+        prefix: bool,
+        from_time: Option<f64>,
+        to_time: Option<f64>,
+        author: &str,
+    ) -> PyResult<Vec<HistoryEntry>> {
+        let negative = |_| invalid(py, format_args!("the limit is {limit}; it must be 0 or more"));
+        let query = HistoryQuery {
+            limit: limit.try_into().map_err(negative)?,
+            from_time_unix_ms: unix_ms(py, from_time)?,
+            to_time_unix_ms: unix_ms(py, to_time)?,
+            author: author.to_owned(),
+            newest_first: true,
+            ..HistoryQuery::of(range(key, prefix))
+        };
+        let changes = self.0.call(py, move |store| store.client().history(&query))?;
+        Ok(changes.into_iter().map(HistoryEntry).collect())
+    }
+
+    /// Restores a key to its state at a revision, as a new change. A key that did not exist then is deleted.
+    /// Returns the new revision, or the current one if nothing changed.
+    ///
+    /// With prefix=True, all keys that begin with key are restored in one revision. Raises Compacted if that state
+    /// is no longer retained, and Unsupported if the server is etcd.
+    #[pyo3(signature = (key, revision, *, comment="", prefix=false))]
+    fn rollback(
+        &self,
+        py: Python<'_>,
+        key: Key,
+        revision: i64,
+        comment: &str,
+        prefix: bool,
+    ) -> PyResult<i64> {
+        let (range, comment) = (range(key, prefix), comment.to_owned());
+        self.0
+            .call(py, move |store| store.rollback(&range, revision, &comment))
+    }
+
     /// Returns an empty Transaction.
     fn transaction(&self, py: Python<'_>) -> PyResult<Transaction> {
-        Ok(Transaction::new(self.store(py)?))
+        Ok(Transaction::new(self.0.store(py)?))
     }
 
     /// Watches every key that begins with prefix: each change, in order, once. Iterate over it, or call next().
     ///
     /// The watch starts with the first change after this call, or at from_revision, which may be in the past.
     /// Iteration stops after timeout seconds without a change; None waits forever. The watch reconnects
-    /// automatically.
+    /// automatically, and covers all layers.
     #[pyo3(
         signature = (prefix=Key::default(), *, from_revision=None, timeout=None),
         text_signature = "($self, prefix='', *, from_revision=None, timeout=None)"
@@ -292,7 +248,9 @@ impl Client {
         timeout: Option<Seconds>,
     ) -> PyResult<Watch> {
         let options = WatchOptions::prefix(&prefix.0);
-        let watch = self.call(py, move |store| store.watch(options, from_revision))?;
+        let watch = self
+            .0
+            .call(py, move |store| store.watch(options, from_revision))?;
         Ok(Watch::new(watch, timeout.map(|timeout| timeout.0)))
     }
 
@@ -300,7 +258,7 @@ impl Client {
     /// earlier holders wrote.
     ///
     /// ttl is how many seconds the lock outlives a holder that crashes. wait is how many seconds to wait for
-    /// another holder before raising Timeout.
+    /// another holder before raising LockBusyError.
     #[pyo3(
         signature = (name, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(LockOptions::default().wait)),
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
@@ -355,7 +313,7 @@ impl Client {
         text_signature = "($self, name, id='', *, ttl=10.0)"
     )]
     fn leader_latch(&self, py: Python<'_>, name: Key, id: Key, ttl: Seconds) -> PyResult<LeaderLatch> {
-        let started = self.call(py, move |store| {
+        let started = self.0.call(py, move |store| {
             let started = store.client().leader_latch(&name.0, &id.0, ttl.0)?;
             Ok(with_store(store, started))
         })?;
@@ -364,7 +322,7 @@ impl Client {
 
     /// Returns the id of an election's leader, or None if it has no candidate.
     fn leader<'py>(&self, py: Python<'py>, name: Key) -> PyResult<Option<Bound<'py, PyString>>> {
-        let id = self.call(py, move |store| store.client().leader(&name.0))?;
+        let id = self.0.call(py, move |store| store.client().leader(&name.0))?;
         id.map(|id| value::key(py, &id)).transpose()
     }
 
@@ -382,7 +340,7 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<DoubleBarrier> {
-        let entered = self.call(py, move |store| {
+        let entered = self.0.call(py, move |store| {
             let entered =
                 store.synced(|client| client.double_barrier(&name.0, parties, &lock_options(ttl, wait)))?;
             Ok(with_store(store, entered))
@@ -393,7 +351,8 @@ impl Client {
     /// Appends a job to a queue and returns its id. The value is encoded as in put().
     fn put_job(&self, py: Python<'_>, queue: Key, value: &Bound<'_, PyAny>) -> PyResult<String> {
         let encoded = value::encode(value)?;
-        self.call(py, move |store| store.client().put_job(&queue.0, encoded))
+        self.0
+            .call(py, move |store| store.client().put_job(&queue.0, encoded))
     }
 
     /// Takes the oldest available Job of a queue, or returns None after wait seconds. ttl is as in lock().
@@ -402,7 +361,7 @@ impl Client {
         text_signature = "($self, queue, *, ttl=10.0, wait=0.0)"
     )]
     fn take_job(&self, py: Python<'_>, queue: Key, ttl: Seconds, wait: Seconds) -> PyResult<Option<Job>> {
-        let taken = self.call(py, move |store| {
+        let taken = self.0.call(py, move |store| {
             let taken = store.synced(|client| client.take_job(&queue.0, &lock_options(ttl, wait)))?;
             Ok(taken.map(|taken| with_store(store, taken)))
         })?;
@@ -411,23 +370,18 @@ impl Client {
 
     /// Returns the number of jobs that are not completed, including those that workers hold.
     fn count_jobs(&self, py: Python<'_>, queue: Key) -> PyResult<i64> {
-        self.call(py, move |store| store.client().count_jobs(&queue.0))
-    }
-
-    /// Returns the revision that reads see.
-    fn revision(&self, py: Python<'_>) -> PyResult<i64> {
-        self.reading(py, Store::revision)
+        self.0.call(py, move |store| store.client().count_jobs(&queue.0))
     }
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
     fn refresh(&self, py: Python<'_>) -> PyResult<i64> {
-        self.reading(py, Store::refresh)
+        self.0.reading(py, Store::refresh)
     }
 
     /// Like refresh(), but later reads include every write that completed on any host before this call. It
     /// costs one request, and fails if the cluster is unavailable.
     fn sync(&self, py: Python<'_>) -> PyResult<i64> {
-        self.call(py, Store::sync)
+        self.0.call(py, Store::sync)
     }
 
     /// Keeps reads at the revision that they see now until unpin(), and returns that revision. The pin applies
@@ -435,25 +389,62 @@ impl Client {
     ///
     /// A write, a Conflict or a lock through this client moves the pin forward, as do refresh() and sync().
     fn pin(&self, py: Python<'_>) -> PyResult<i64> {
-        self.reading(py, Store::pin)
+        self.0.reading(py, Store::pin)
     }
 
     /// Lets reads see the newest revision again.
     fn unpin(&self, py: Python<'_>) -> PyResult<()> {
-        self.store(py)?.unpin();
+        self.0.store(py)?.unpin();
         Ok(())
     }
 
     /// Returns a client that shares this client's connection and cache and has its own pin, at the newest
     /// revision. Use it in a with statement for the reads of one request or task.
-    fn pinned(&self, py: Python<'_>) -> PyResult<Client> {
-        Ok(Client::new(self.reading(py, Store::pinned)?, self.cache.clone()))
+    fn pinned(&self, py: Python<'_>) -> PyResult<Py<Client>> {
+        Client::create(py, self.0.sibling(self.0.reading(py, Store::pinned)?, None))
+    }
+
+    /// Returns a read-only View of the revision that reads see now. Nothing moves it, so each task or thread can
+    /// have its own.
+    fn view(&self, py: Python<'_>) -> PyResult<Py<View>> {
+        let (store, guard) = self.0.reading(py, |store| Ok((store.clone(), store.view()?)))?;
+        View::create(py, self.0.sibling(store, Some(guard)))
+    }
+
+    /// Begins a unit of work, such as a job, and ends the previous one. Reads stay at the revision of the first of
+    /// them, as with pin(). The call reads nothing, and works without a server.
+    ///
+    /// The unit applies to all threads and tasks that use this client. Give each that has its own units a client
+    /// from pinned().
+    fn begin_request(&self, py: Python<'_>) -> PyResult<()> {
+        self.end_request(py)?;
+        self.0.reading_if(
+            py,
+            |_| true,
+            |store| {
+                store.begin_request();
+                Ok(())
+            },
+        )
+    }
+
+    /// Ends the unit of work, if there is one. It unpins the client, and releases the locks, jobs, candidacies and
+    /// barriers that were acquired through it in the unit.
+    fn end_request(&self, py: Python<'_>) -> PyResult<()> {
+        self.0.reading_if(
+            py,
+            |store| !store.has_locks_to_release(),
+            |store| {
+                store.end_request();
+                Ok(())
+            },
+        )
     }
 
     /// Returns the state of this host's mirror. This starts nothing and contacts only the host's agent, for at
     /// most half a second.
     fn mirror_status(&self, py: Python<'_>) -> PyResult<MirrorStatus> {
-        self.reading_if(
+        self.0.reading_if(
             py,
             |_| false,
             |store| Ok(MirrorStatus::new(store.mirror_status())),
@@ -462,85 +453,8 @@ impl Client {
 
     /// Requests the server's Status.
     fn status(&self, py: Python<'_>) -> PyResult<Status> {
-        Ok(Status::new(self.call(py, move |store| store.client().status())?))
-    }
-
-    /// Closes the client. Closing it again does nothing. Its watches, locks and pinned clients remain usable,
-    /// and keep an in-process member running until they are closed.
-    fn close(&self) {
-        drop(self.take_store());
-    }
-
-    fn __enter__(slf: Py<Self>) -> Py<Self> {
-        slf
-    }
-
-    fn __exit__(&self, _kind: &Bound<'_, PyAny>, _error: &Bound<'_, PyAny>, _trace: &Bound<'_, PyAny>) {
-        self.close();
-    }
-}
-
-fn not_found(py: Python<'_>, key: &[u8]) -> PyResult<PyErr> {
-    let shown = value::key(py, key)?.repr()?;
-    Ok(raised(
-        py,
-        &Error::new(
-            ErrorKind::NotFound,
-            format!("key {} does not exist", shown.to_string_lossy()),
-        ),
-    ))
-}
-
-/// A key with its value and revisions.
-#[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct Entry {
-    kv: KeyValue,
-}
-
-#[pymethods]
-impl Entry {
-    /// The key.
-    #[getter]
-    fn key<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyString>> {
-        value::key(py, &self.kv.key)
-    }
-
-    /// The decoded value. Each access returns a new copy.
-    #[getter]
-    fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        value::decode(py, &self.kv.value)
-    }
-
-    /// The value as bytes.
-    #[getter]
-    fn raw<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
-        PyBytes::new(py, &self.kv.value)
-    }
-
-    /// Revision of the last change.
-    #[getter]
-    fn revision(&self) -> i64 {
-        self.kv.mod_revision
-    }
-
-    /// Revision in which the key was created.
-    #[getter]
-    fn create_revision(&self) -> i64 {
-        self.kv.create_revision
-    }
-
-    /// Number of changes since it was created; 1 for a new key.
-    #[getter]
-    fn version(&self) -> i64 {
-        self.kv.version
-    }
-
-    fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let key = value::key(py, &self.kv.key)?.repr()?;
-        Ok(format!(
-            "<cfgstore.Entry {} at revision {}>",
-            key.to_string_lossy(),
-            self.kv.mod_revision
+        Ok(Status::new(
+            self.0.call(py, move |store| store.client().status())?,
         ))
     }
 }

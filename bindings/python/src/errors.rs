@@ -3,7 +3,7 @@
 use std::fmt;
 
 use cfgstore_client::{Error, ErrorKind};
-use pyo3::exceptions::{PyException, PyKeyError, PyTimeoutError, PyValueError};
+use pyo3::exceptions::{PyException, PyKeyError, PyTimeoutError, PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple, PyType};
@@ -15,6 +15,9 @@ const BASE_DOC: &str = "The base class of all cfgstore exceptions.\n\n\
     retryable: the same call may succeed later with nothing changed.\n\
     maybe_committed: the call was a write that may have happened, or may still happen; call sync() and read before you retry. \
     Such a failure is never retryable.";
+
+const BUSY_DOC: &str = "The store works, but another client holds the lock or all permits.";
+const WRONG_TYPE_DOC: &str = "A value does not have the type that a typed read asked for. Also a TypeError.";
 
 /// Returns the docstring of an exception class.
 fn doc(kind: ErrorKind) -> &'static str {
@@ -67,6 +70,8 @@ struct Classes {
     base: Py<PyType>,
     /// In the order of [`ErrorKind::ALL`].
     of_kind: Vec<Py<PyType>>,
+    busy: Py<PyType>,
+    wrong_type: Py<PyType>,
 }
 
 static CLASSES: PyOnceLock<Classes> = PyOnceLock::new();
@@ -96,7 +101,11 @@ fn classes(py: Python<'_>) -> PyResult<&Classes> {
             }
             of_kind.push(create_class(py, kind.name(), doc(kind), bases, members)?.unbind());
         }
+        let timeout = PyTuple::new(py, [&of_kind[ErrorKind::Timeout as usize - 1]])?;
+        let type_error = PyTuple::new(py, [&base, &py.get_type::<PyTypeError>()])?;
         Ok(Classes {
+            busy: create_class(py, "LockBusyError", BUSY_DOC, timeout, PyDict::new(py))?.unbind(),
+            wrong_type: create_class(py, "WrongType", WRONG_TYPE_DOC, type_error, PyDict::new(py))?.unbind(),
             base: base.unbind(),
             of_kind,
         })
@@ -126,6 +135,8 @@ fn class_of(py: Python<'_>, kind: ErrorKind) -> PyResult<&Bound<'_, PyType>> {
 pub(crate) fn add_to(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
     module.add("Error", classes(py)?.base.bind(py))?;
+    module.add("LockBusyError", classes(py)?.busy.bind(py))?;
+    module.add("WrongType", classes(py)?.wrong_type.bind(py))?;
     ErrorKind::ALL
         .iter()
         .try_for_each(|kind| module.add(kind.name(), class_of(py, *kind)?))
@@ -143,7 +154,12 @@ pub(crate) fn raised(py: Python<'_>, error: &Error) -> PyErr {
 }
 
 fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
-    let exception = class_of(py, error.kind)?.call1((&error.message,))?;
+    let class = if error.is_busy {
+        classes(py)?.busy.bind(py)
+    } else {
+        class_of(py, error.kind)?
+    };
+    let exception = class.call1((&error.message,))?;
     exception.setattr("retryable", error.retryable())?;
     exception.setattr("maybe_committed", error.maybe_committed)?;
     if error.kind == ErrorKind::Conflict {
@@ -172,6 +188,13 @@ fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
 /// Creates an InvalidArgument exception.
 pub(crate) fn invalid(py: Python<'_>, message: impl fmt::Display) -> PyErr {
     raised(py, &Error::new(ErrorKind::InvalidArgument, message.to_string()))
+}
+
+/// Creates a WrongType exception.
+pub(crate) fn wrong_type(py: Python<'_>, message: String) -> PyErr {
+    protect_thread();
+    let exception = classes(py).and_then(|classes| classes.wrong_type.bind(py).call1((message,)));
+    exception.map_or_else(|failed| failed, PyErr::from_value)
 }
 
 /// Converts errors of the client core to exceptions.

@@ -17,6 +17,9 @@ use pyo3::{ffi, intern};
 use crate::argument::Fallback;
 use crate::client::Client;
 use crate::exit::protect_thread;
+use crate::memo::Remembered;
+use crate::reader::{Reader, View};
+use crate::typed::Kind;
 
 const METH_FASTCALL: c_int = 0x80;
 
@@ -26,21 +29,29 @@ type Entry = unsafe extern "C" fn(Object, *const Object, ffi::Py_ssize_t, Object
 const GET: usize = 0;
 const GET_BYTES: usize = 1;
 const HAS: usize = 2;
-const METHODS: [(&CStr, Entry); 3] = [
+/// The typed reads follow, in the order of [`Kind::ALL`].
+const FIRST_TYPED: usize = 3;
+const METHODS: [(&CStr, Entry); 9] = [
     (c"get", enter::<GET>),
     (c"get_bytes", enter::<GET_BYTES>),
     (c"has", enter::<HAS>),
+    (c"get_int", enter::<3>),
+    (c"get_float", enter::<4>),
+    (c"get_bool", enter::<5>),
+    (c"get_str", enter::<6>),
+    (c"get_list", enter::<7>),
+    (c"get_dict", enter::<8>),
 ];
 
 /// The methods that PyO3 generated, in the order of `METHODS`.
-static GENERATED: [PyOnceLock<Py<PyAny>>; 3] = [const { PyOnceLock::new() }; 3];
+static GENERATED: [PyOnceLock<Py<PyAny>>; METHODS.len()] = [const { PyOnceLock::new() }; METHODS.len()];
 
-/// Replaces the methods of `Client`, and keeps their signatures and documentation.
+/// Overrides the methods of `Reader` in its subclasses, and keeps their signatures and documentation. The
+/// interpreter specializes a call only if the method belongs to the exact class of its receiver.
 pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
-    let class = py.get_type::<Client>();
     for ((c_name, entry), slot) in METHODS.into_iter().zip(&GENERATED) {
         let name = c_name.to_string_lossy();
-        let generated = class.getattr(&*name)?;
+        let generated = py.get_type::<Reader>().getattr(&*name)?;
         let (signature, doc) = (
             generated.getattr("__text_signature__")?,
             generated.getattr("__doc__")?,
@@ -49,7 +60,7 @@ pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
             // The module was imported before.
             continue;
         }
-        let definition = Box::new(ffi::PyMethodDef {
+        let definition = Box::into_raw(Box::new(ffi::PyMethodDef {
             ml_name: c_name.as_ptr(),
             ml_meth: ffi::PyMethodDefPointer {
                 // SAFETY: the interpreter calls it by the convention that the flags name.
@@ -57,15 +68,14 @@ pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
             },
             ml_flags: METH_FASTCALL | ffi::METH_KEYWORDS,
             ml_doc: CString::new(format!("{name}{signature}\n--\n\n{doc}"))?.into_raw(),
-        });
-        // SAFETY: the definition and its strings are never freed, and the call returns a new reference or null.
-        let method = unsafe {
-            Bound::from_owned_ptr_or_err(
-                py,
-                ffi::PyDescr_NewMethod(class.as_type_ptr(), Box::into_raw(definition)),
-            )
-        };
-        class.setattr(&*name, method?)?;
+        }));
+        for class in [py.get_type::<Client>(), py.get_type::<View>()] {
+            // SAFETY: the definition and its strings are never freed, and the call returns a new reference or null.
+            let method = unsafe {
+                Bound::from_owned_ptr_or_err(py, ffi::PyDescr_NewMethod(class.as_type_ptr(), definition))
+            };
+            class.setattr(&*name, method?)?;
+        }
     }
     Ok(())
 }
@@ -109,7 +119,7 @@ impl<'a, 'py> Arguments<'a, 'py> {
 #[inline(always)]
 fn dispatch<'py>(
     method: usize,
-    client: &Bound<'py, Client>,
+    client: &Bound<'py, Reader>,
     given: &Arguments<'_, 'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
     let is_plain = given.keywords.is_none();
@@ -119,14 +129,39 @@ fn dispatch<'py>(
         (HAS, 1, _) if is_plain => Ok(PyBool::new(given.py, client.get().has(&given.at(0))?)
             .to_owned()
             .into_any()),
+        (FIRST_TYPED.., 1 | 2, _) if is_plain => {
+            (client.get()).typed(Kind::ALL[method - FIRST_TYPED], &given.at(0), given.default())
+        }
         _ => call_generated(method, client, given),
+    }
+}
+
+/// Returns the result of a call without keywords if the memo has it. This runs no Python code and drops no `Py`,
+/// so PyO3 need not be told that the thread has the GIL.
+#[inline(always)]
+fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -> Option<Bound<'py, PyAny>> {
+    if method == GET_BYTES
+        || given.keywords.is_some()
+        || !matches!((method, given.positional), (_, 1) | (GET | FIRST_TYPED.., 2))
+    {
+        return None;
+    }
+    match (method, reader.0.remembered(&given.at(0), false)?) {
+        (HAS, found) => Some(
+            PyBool::new(given.py, matches!(found, Remembered::Value(_)))
+                .to_owned()
+                .into_any(),
+        ),
+        (_, Remembered::Absent) => (given.positional == 2).then(|| given.at(1).to_owned()),
+        (GET, Remembered::Value(value)) => Some(value),
+        (_, Remembered::Value(value)) => Kind::ALL[method - FIRST_TYPED].has(&value).then_some(value),
     }
 }
 
 #[cold]
 fn call_generated<'py>(
     method: usize,
-    client: &Bound<'py, Client>,
+    client: &Bound<'py, Reader>,
     given: &Arguments<'_, 'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
     protect_thread();
@@ -149,22 +184,33 @@ unsafe extern "C" fn enter<const METHOD: usize>(
     positional: ffi::Py_ssize_t,
     keywords: Object,
 ) -> Object {
-    let call = |py: Python<'_>| {
-        // SAFETY: a method descriptor checks the class of its receiver, and passes a tuple of names or null.
-        let (client, keywords) = unsafe {
-            (
-                Borrowed::from_ptr(py, client).cast_unchecked::<Client>(),
-                Borrowed::from_ptr_or_opt(py, keywords).map(|names| names.cast_unchecked()),
-            )
-        };
-        let given = Arguments {
+    // SAFETY: the interpreter has called this function, so this thread has the GIL, even during finalization. A
+    // method descriptor checks the class of its receiver, and passes a tuple of names or null.
+    let (py, client, keywords) = unsafe {
+        let py = Python::assume_attached();
+        (
             py,
-            values,
-            positional: positional.cast_unsigned(),
-            keywords,
-        };
+            Borrowed::from_ptr(py, client).cast_unchecked::<Reader>(),
+            Borrowed::from_ptr_or_opt(py, keywords).map(|names| names.cast_unchecked()),
+        )
+    };
+    let given = Arguments {
+        py,
+        values,
+        positional: positional.cast_unsigned(),
+        keywords,
+    };
+    match remembered(METHOD, client.get(), &given) {
+        Some(value) => value.into_ptr(),
+        None => attached::<METHOD>(&client, &given),
+    }
+}
+
+#[inline(never)]
+fn attached<'py, const METHOD: usize>(client: &Bound<'py, Reader>, given: &Arguments<'_, 'py>) -> Object {
+    let call = |py: Python<'_>| {
         let result =
-            catch_unwind(AssertUnwindSafe(|| dispatch(METHOD, &client, &given))).unwrap_or_else(|_| {
+            catch_unwind(AssertUnwindSafe(|| dispatch(METHOD, client, given))).unwrap_or_else(|_| {
                 Err(PanicException::new_err(
                     "internal error in cfgstore, please report it",
                 ))
@@ -174,6 +220,6 @@ unsafe extern "C" fn enter<const METHOD: usize>(
             std::ptr::null_mut()
         })
     };
-    // SAFETY: the interpreter has called this function, so this thread has the GIL, even during finalization.
+    // SAFETY: the arguments prove that this thread has the GIL.
     unsafe { Python::attach_unchecked(call) }
 }

@@ -3,20 +3,28 @@
 //! The documentation is written for Python's `help()`. `cfgstore.pyi` has the types, and a test compares it
 //! with the module. Every call that blocks releases the GIL.
 
+mod aio;
 mod argument;
 mod cache;
 mod client;
 mod detach;
+mod entry;
 mod errors;
 mod exit;
 mod fastcall;
 mod gevent;
+mod gil_cell;
+mod handle;
+mod history;
 mod lock;
+mod memo;
+mod reader;
 mod recipes;
 mod status;
 mod template;
 mod trace;
 mod transaction;
+mod typed;
 mod value;
 mod wait;
 mod watch;
@@ -31,7 +39,7 @@ use cfgstore_server::embedded;
 use pyo3::prelude::*;
 
 use crate::argument::{Key, Seconds};
-use crate::client::{Client, Entry};
+use crate::client::Client;
 use crate::errors::{IntoPython, invalid};
 
 /// Opens a store and returns a Client. Keep it for the life of the program, and share it between threads.
@@ -50,6 +58,9 @@ use crate::errors::{IntoPython, invalid};
 ///
 /// Options (times are in seconds):
 /// - prefix is added to every key and removed in results.
+/// - layers is a list of 1 to 8 prefixes in its place. A read takes the first that has the key, and a watch covers
+///   all. Everything else, including entry() and get_bytes(), uses the first. With merge, a document is applied to
+///   those of later layers as a JSON merge patch (RFC 7396), instead of hiding them.
 /// - data_dir is the directory of the embedded store and of started agents.
 /// - cfgstored is the binary to start, and autostart is whether to start it.
 /// - client_name identifies this program in the server's logs. It is not verified.
@@ -73,11 +84,11 @@ use crate::errors::{IntoPython, invalid};
     call_timeout=Seconds(Duration::from_secs(5)), connect_timeout=Seconds(Duration::from_secs(1)),
     start_timeout=Seconds(Duration::from_secs(10)), keyring=None, seed=None, linearizable=false,
     max_staleness=None, user=None, password=None, password_file=None, ca_file=None, cert_file=None,
-    key_file=None, server_name=None,
+    key_file=None, server_name=None, layers=None, merge=false,
 ), text_signature = "(address='', *, prefix='', data_dir=None, cfgstored=None, autostart=True, client_name='', \
     call_timeout=5.0, connect_timeout=1.0, start_timeout=10.0, keyring=None, seed=None, linearizable=False, \
     max_staleness=None, user=None, password=None, password_file=None, ca_file=None, cert_file=None, \
-    key_file=None, server_name=None)")]
+    key_file=None, server_name=None, layers=None, merge=False)")]
 #[allow(clippy::too_many_arguments, reason = "keyword arguments of Python")]
 fn open(
     py: Python<'_>,
@@ -101,7 +112,9 @@ fn open(
     cert_file: Option<std::path::PathBuf>,
     key_file: Option<std::path::PathBuf>,
     server_name: Option<String>,
-) -> PyResult<Client> {
+    layers: Option<Vec<Key>>,
+    merge: bool,
+) -> PyResult<Py<Client>> {
     let keyring = keyring
         .map(|location| Source::parse(location.as_os_str()))
         .transpose();
@@ -126,7 +139,7 @@ fn open(
         security,
     } = own.or_else(Selection::of_host).into_python(py)?;
     let (tls, credentials) = security.resolve().into_python(py)?;
-    let options = Options {
+    let mut options = Options {
         tls,
         credentials,
         prefix: prefix.0,
@@ -141,15 +154,20 @@ fn open(
         keyring: keyring.map(|source| Arc::new(LiveKeyring::new(source))),
         ..Options::default()
     };
-    let reads = ReadOptions {
+    let mut reads = ReadOptions {
         linearizable,
         max_staleness: max_staleness.map(|limit| limit.0),
+        layers: None,
     };
+    let layers = layers.map(|layers| layers.into_iter().map(|layer| layer.0).collect());
+    reads
+        .set_layers(layers, merge, &mut options.prefix)
+        .into_python(py)?;
     let store = wait::waiting_untraced(py, move || {
         let opened = embedded::Store::open(&address, options)?;
         Store::new(opened.client().clone(), reads, opened)
     })?;
-    Ok(Client::new(store.into_python(py)?, Arc::default()))
+    Client::create(py, handle::Handle::new(store.into_python(py)?))
 }
 
 /// Stops the in-process members at exit, so that they shut down cleanly even if a client was not closed.
@@ -184,6 +202,15 @@ fn _end_members(py: Python<'_>) {
 /// member inside the parent ("embedded:") is reachable while the parent lives. The child may close all
 /// descriptors that it inherits, before its first call.
 ///
+/// For asyncio, the attribute aio of an object offers its methods as coroutines:
+///
+/// ```python
+/// async with await config.aio.lock("import", wait=30):
+///     await config.aio.set("database.host", "db2")
+/// ```
+///
+/// Cancelling such a call ends its wait, and releases a lock that it had just acquired. A write may still happen.
+///
 /// Once gevent has patched the select module, every call that waits lets other greenlets run.
 #[pymodule]
 fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
@@ -193,9 +220,12 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("trace_headers", trace::headers_variable(py)?)?;
     errors::add_to(module)?;
     value::initialize(py)?;
+    module.add_class::<reader::Reader>()?;
+    module.add_class::<reader::View>()?;
     module.add_class::<Client>()?;
     fastcall::install(py)?;
-    module.add_class::<Entry>()?;
+    module.add_class::<entry::Entry>()?;
+    module.add_class::<history::HistoryEntry>()?;
     module.add_class::<status::Status>()?;
     module.add_class::<status::MirrorStatus>()?;
     module.add_class::<watch::Watch>()?;

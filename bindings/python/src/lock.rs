@@ -1,38 +1,36 @@
 //! Locks.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, Txn, blocking};
 use cfgstore_common::IgnorePoison;
-use cfgstore_local::Store;
+use cfgstore_local::{HeldLock, Store};
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
+use crate::aio;
+use crate::argument::Seconds;
 use crate::detach::DetachOnDrop;
 use crate::errors::{self, IntoPython};
 use crate::wait::waiting;
 
-/// A lock acquired through a Client. A with statement releases it. It is renewed automatically until it is
-/// released or garbage collected, or the process exits. A forked child does not hold it.
+/// A lock acquired through a Client. A with or async with statement releases it. It is renewed automatically until
+/// it is released or garbage collected, or the process exits. A forked child does not hold it.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Lock {
     token: i64,
     key: Vec<u8>,
     /// Never locked while Python code runs, because a thread switch could then cause a deadlock.
-    held: Mutex<Option<DetachOnDrop<AcquiredLock>>>,
-}
-
-struct AcquiredLock {
-    lock: blocking::Lock,
-    store: Store,
+    held: Mutex<Option<DetachOnDrop<HeldLock>>>,
 }
 
 impl Lock {
     pub fn new(store: &Store, lock: blocking::Lock) -> Lock {
-        let store = store.clone();
         Lock {
             token: lock.token(),
             key: lock.key().to_vec(),
-            held: Mutex::new(Some(DetachOnDrop::new(AcquiredLock { lock, store }))),
+            held: Mutex::new(Some(DetachOnDrop::new(store.hold(lock)))),
         }
     }
 
@@ -47,11 +45,21 @@ impl Lock {
         py: Python<'_>,
         call: impl FnOnce(&Store) -> cfgstore_client::Result<T> + Send + 'static,
     ) -> PyResult<T> {
-        let store = {
-            let held = self.held.lock().ignore_poison();
-            held.as_ref().map(|taken| taken.store.clone())
-        };
-        waiting(py, move || call(&store.ok_or_else(released)?))?.into_python(py)
+        self.with_held(py, move |held| call(held.store()))
+    }
+
+    fn with_held<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&HeldLock) -> cfgstore_client::Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        let held = self.held.lock().ignore_poison().as_deref().cloned();
+        waiting(py, move || call(&held.ok_or_else(released)?))?.into_python(py)
+    }
+
+    fn checked(&self) -> cfgstore_client::Result<()> {
+        let held = self.held.lock().ignore_poison();
+        held.as_ref().ok_or_else(released)?.check()
     }
 
     /// Releases the lock without waiting for a response.
@@ -75,19 +83,30 @@ impl Lock {
     }
 
     /// Returns whether the lock is still held. It returns False before the lease can have expired. It does not
-    /// wait, except for at most a second after this process was paused for about the lock's ttl.
+    /// wait, except for at most a second after this process was paused for about the lock's ttl, and
+    /// for one request while another thread upgrades the lock.
     fn is_held(&self) -> bool {
-        let mut held = self.held.lock().ignore_poison();
-        held.as_mut().is_some_and(|taken| taken.lock.is_held())
+        self.checked().is_ok()
     }
 
     /// Raises LockLost, with the reason, unless it is still held.
     pub fn check(&self, py: Python<'_>) -> PyResult<()> {
-        let checked = {
-            let mut held = self.held.lock().ignore_poison();
-            held.as_mut().map(|taken| taken.lock.check())
-        };
-        checked.unwrap_or_else(|| Err(released())).into_python(py)
+        self.checked().into_python(py)
+    }
+
+    /// Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
+    /// keeps its token. A write lock stays as it is.
+    ///
+    /// Raises LockBusyError if other readers remain after wait seconds, or if one of them waits for this holder. The
+    /// read lock is then still held. Raises InvalidArgument unless the lock is from read_lock() or write_lock().
+    #[pyo3(signature = (wait=Seconds(Duration::ZERO)), text_signature = "($self, wait=0.0)")]
+    fn upgrade(&self, py: Python<'_>, wait: Seconds) -> PyResult<()> {
+        self.with_held(py, move |held| held.upgrade(wait.0))
+    }
+
+    /// Turns a write lock into a read lock, without letting another writer in between.
+    fn downgrade(&self, py: Python<'_>) -> PyResult<()> {
+        self.with_held(py, HeldLock::downgrade)
     }
 
     /// Releases the lock and waits until it is free. Releasing it again does nothing. Raises LockLost if the
@@ -95,9 +114,24 @@ impl Lock {
     pub fn release(&self, py: Python<'_>) -> PyResult<()> {
         let taken = self.held.lock().ignore_poison().take();
         match taken {
-            Some(mut taken) => waiting(py, move || taken.lock.release())?.into_python(py),
+            Some(taken) => waiting(py, move || taken.release())?.into_python(py),
             None => Ok(()),
         }
+    }
+
+    /// The methods of this object as coroutines, such as `await lock.aio.release()`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
+    }
+
+    fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "enter")
+    }
+
+    #[pyo3(signature = (*failure))]
+    fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        aio::exit(slf.as_any(), failure)
     }
 
     fn __enter__(slf: Py<Self>) -> Py<Self> {

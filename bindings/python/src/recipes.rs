@@ -5,7 +5,9 @@ use std::time::Duration;
 use cfgstore_client::{self as client, blocking};
 use cfgstore_local::Store;
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
+use crate::aio;
 use crate::argument::Seconds;
 use crate::errors::IntoPython;
 use crate::lock::Lock;
@@ -59,6 +61,21 @@ impl LeaderLatch {
         self.0.lock.get().release(py)
     }
 
+    /// The methods of this object as coroutines, such as `await latch.aio.await_leadership(5)`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
+    }
+
+    fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "enter")
+    }
+
+    #[pyo3(signature = (*failure))]
+    fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        aio::exit(slf.as_any(), failure)
+    }
+
     fn __enter__(slf: Py<Self>) -> Py<Self> {
         slf
     }
@@ -84,6 +101,12 @@ impl DoubleBarrier {
     #[getter]
     fn lock(&self, py: Python<'_>) -> Py<Lock> {
         self.0.lock.clone_ref(py)
+    }
+
+    /// The methods of this object as coroutines, such as `await barrier.aio.leave()`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
     }
 
     /// Waits until all parties have finished, and ends the lock. Raises Timeout after wait seconds, and can
@@ -144,6 +167,21 @@ impl Job {
     /// Returns the job to the front of its queue, unless it is completed. See Lock.release().
     fn release(&self, py: Python<'_>) -> PyResult<()> {
         self.0.lock.get().release(py)
+    }
+
+    /// The methods of this object as coroutines, such as `await job.aio.complete()`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
+    }
+
+    fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "enter")
+    }
+
+    #[pyo3(signature = (*failure))]
+    fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        aio::exit(slf.as_any(), failure)
     }
 
     fn __enter__(slf: Py<Self>) -> Py<Self> {

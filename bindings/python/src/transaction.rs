@@ -3,13 +3,14 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use cfgstore_client::Txn;
+use cfgstore_client::{Txn, checked_comment};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
-use crate::argument::Key;
+use crate::aio;
+use crate::argument::{Key, Ttl};
 use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
 use crate::lock::Lock;
@@ -63,20 +64,35 @@ impl Transaction {
         Transaction::add(slf, |txn| lock.guard(txn))
     }
 
-    /// Writes a value, as JSON.
-    fn put(slf: Py<Self>, key: Key, value: &Bound<'_, PyAny>) -> PyResult<Py<Self>> {
-        let encoded = value::encode(value)?;
-        Ok(Transaction::add(slf, |txn| txn.put(key.0, encoded)))
+    /// Writes a value, as JSON. ttl is as in Client.put(), and counts from the commit.
+    #[pyo3(signature = (key, value, *, ttl=None))]
+    fn put(slf: Py<Self>, key: Key, value: &Bound<'_, PyAny>, ttl: Option<Ttl>) -> PyResult<Py<Self>> {
+        let (encoded, ttl) = (value::encode(value)?, ttl.map(|ttl| ttl.0));
+        Ok(Transaction::add(slf, |txn| txn.put_expiring(key.0, encoded, ttl)))
     }
 
-    /// Writes bytes as they are.
-    fn put_bytes(slf: Py<Self>, key: Key, value: PyBackedBytes) -> Py<Self> {
-        Transaction::add(slf, |txn| txn.put(key.0, Bytes::copy_from_slice(&value)))
+    /// Writes bytes as they are; otherwise like put().
+    #[pyo3(signature = (key, value, *, ttl=None))]
+    fn put_bytes(slf: Py<Self>, key: Key, value: PyBackedBytes, ttl: Option<Ttl>) -> Py<Self> {
+        let (value, ttl) = (Bytes::copy_from_slice(&value), ttl.map(|ttl| ttl.0));
+        Transaction::add(slf, |txn| txn.put_expiring(key.0, value, ttl))
+    }
+
+    /// Sets the comment for the history, replacing any earlier one. See Client.put().
+    fn comment(slf: Py<Self>, py: Python<'_>, text: &str) -> PyResult<Py<Self>> {
+        checked_comment(text.as_bytes()).into_python(py)?;
+        Ok(Transaction::add(slf, |txn| txn.comment(text)))
     }
 
     /// Deletes a key, if it exists.
     fn delete(slf: Py<Self>, key: Key) -> Py<Self> {
         Transaction::add(slf, |txn| txn.delete(key.0))
+    }
+
+    /// The methods of this object as coroutines, such as `await transaction.aio.commit()`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
     }
 
     /// Commits and returns the revision of the writes. If a condition is false, raises Conflict and writes

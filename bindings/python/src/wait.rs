@@ -10,7 +10,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyString};
 
 use crate::exit::protect_thread;
-use crate::{gevent, trace};
+use crate::{aio, gevent, trace};
 
 thread_local! {
     /// The exception that a signal handler raised while this thread was blocked in a call.
@@ -56,7 +56,7 @@ pub(crate) fn without_gil<T: Send>(
 
 fn should_continue() -> bool {
     // A call may ignore the cancellation of an optional step and wait again. The exception must survive that.
-    if RAISED.with_borrow(Option::is_some) {
+    if RAISED.with_borrow(Option::is_some) || aio::is_canceled() {
         return false;
     }
     // No handler runs once the interpreter is finalizing.

@@ -5,11 +5,12 @@ use std::os::fd::AsRawFd;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{Change as ClientChange, ChangeKind};
+use cfgstore_client::{Change as ClientChange, ChangeKind, Error};
 use cfgstore_common::IgnorePoison;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyString};
+use pyo3::types::{PyBytes, PyString, PyTuple};
 
+use crate::aio;
 use crate::argument::Seconds;
 use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid, raised};
@@ -19,8 +20,8 @@ use crate::wait::wait_readable;
 /// Maximum duration of one poll(2) call, whose timeout is a 32-bit number.
 const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
 
-/// A watch: every change of the watched keys, in order, each once. Iterate over it; a with statement closes it.
-/// Threads that share one each get part of the changes.
+/// A watch: every change of the watched keys, in order, each once. Iterate over it with for or async for. A
+/// with or async with statement closes it. Threads that share one each get part of the changes.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Watch {
     /// How long an iteration waits for a change.
@@ -127,12 +128,57 @@ impl Watch {
         self.wait(py, self.timeout)
     }
 
+    /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
+    }
+
+    fn __aiter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __anext__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        let timeout = slf.get().timeout.map(|timeout| timeout.as_secs_f64());
+        aio::module(slf.py())?.call_method1("next_of_loop", (slf, timeout))
+    }
+
+    fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "enter")
+    }
+
+    #[pyo3(signature = (*failure))]
+    fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        aio::exit(slf.as_any(), failure)
+    }
+
     fn __enter__(slf: Py<Self>) -> Py<Self> {
         slf
     }
 
     fn __exit__(&self, _kind: &Bound<'_, PyAny>, _error: &Bound<'_, PyAny>, _trace: &Bound<'_, PyAny>) {
         self.close();
+    }
+}
+
+pub(crate) fn kind_name(kind: ChangeKind) -> &'static str {
+    match kind {
+        ChangeKind::Put => "put",
+        ChangeKind::Delete => "delete",
+    }
+}
+
+/// Decodes the value that a change has written.
+pub(crate) fn new_value<'py>(
+    py: Python<'py>,
+    kind: ChangeKind,
+    value: &[u8],
+    unopened: Option<&Error>,
+) -> PyResult<Option<Bound<'py, PyAny>>> {
+    match (unopened, kind) {
+        (Some(error), _) => Err(raised(py, error)),
+        (None, ChangeKind::Put) => value::decode(py, value).map(Some),
+        (None, ChangeKind::Delete) => Ok(None),
     }
 }
 
@@ -147,10 +193,13 @@ impl Change {
     /// "put" or "delete".
     #[getter]
     fn kind(&self) -> &'static str {
-        match self.change.kind {
-            ChangeKind::Put => "put",
-            ChangeKind::Delete => "delete",
-        }
+        kind_name(self.change.kind)
+    }
+
+    /// The position of the key's layer, or 0 without layers. An earlier layer may hide the change.
+    #[getter]
+    fn layer(&self) -> usize {
+        self.change.layer
     }
 
     /// The key.
@@ -162,13 +211,12 @@ impl Change {
     /// The decoded new value, or None for a delete. Raises Sealed if it cannot be opened.
     #[getter]
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        if let Some(error) = &self.change.unopened {
-            return Err(raised(py, error));
-        }
-        match self.change.kind {
-            ChangeKind::Put => value::decode(py, &self.change.value).map(Some),
-            ChangeKind::Delete => Ok(None),
-        }
+        new_value(
+            py,
+            self.change.kind,
+            &self.change.value,
+            self.change.unopened.as_deref(),
+        )
     }
 
     /// The new value as bytes; empty for a delete, and as it is stored if it is sealed and can't be opened.

@@ -20,6 +20,9 @@ class Example(unittest.TestCase):
     def test_the_recipes(self):
         self.assertEqual(self.run_example("recipes.py"), "this process leads\nsum of squares: 55\n")
 
+    def test_the_coroutines(self):
+        self.assertEqual(self.run_example("coroutines.py"), "pool size 6\npool size 7\npool size 8\nthe view still has 5\n")
+
     def test_the_quickstart(self):
         printed = self.run_example("quickstart.py")
         for line in ["got {'host': 'db1'}", "changed: put database", "changed: delete database", "done"]:

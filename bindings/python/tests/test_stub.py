@@ -12,11 +12,12 @@ from support import new_directory
 STUB = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cfgstore.pyi")
 # Attributes that every class has.
 INHERITED = set(dir(object)) | {"__weakref__", "__dict__", "__new__"}
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 def parameters(function):
     """Names of a function's positional and keyword-only parameters, each with whether it may be left out."""
-    if isinstance(function, ast.FunctionDef):
+    if isinstance(function, FUNCTIONS):
         positional = function.args.posonlyargs + function.args.args
         required = len(positional) - len(function.args.defaults)
         named = [(arg.arg, index >= required) for index, arg in enumerate(positional)]
@@ -38,7 +39,7 @@ def defined(body):
     """Returns the definitions by name. For overloads it returns the last, with all of them in .overloads."""
     found = {}
     for node in body:
-        if isinstance(node, ast.FunctionDef):
+        if isinstance(node, FUNCTIONS):
             earlier = found.get(node.name)
             node.overloads = (earlier.overloads if earlier else []) + [node]
             found[node.name] = node
@@ -54,6 +55,7 @@ class Stub(unittest.TestCase):
         with open(STUB, encoding="utf-8") as stub:
             body = ast.parse(stub.read()).body
         self.stub = defined(body)
+        self.coroutines = {name[6:]: self.stub.pop(name) for name in list(self.stub) if name.startswith("_Async")}
         self.all = [ast.literal_eval(node.value) for node in body if ast.unparse(node).startswith("__all__ =")][0]
 
     def test_the_names_match(self):
@@ -73,6 +75,9 @@ class Stub(unittest.TestCase):
                 continue
             members = defined(node.body)
             own = set(vars(real)) - INHERITED - {"__doc__", "__module__", "__repr__"}
+            if bases == ["Reader"]:
+                # These classes override some methods for speed, and the stub narrows the type of aio.
+                own = own - set(vars(cfgstore.Reader)) | set(members) & {"aio"}
             self.assertEqual(set(members), own, name)
             for member, stub in members.items():
                 with self.subTest(member=f"{name}.{member}"):
@@ -83,6 +88,13 @@ class Stub(unittest.TestCase):
                         self.assertEqual(parameters(stub), parameters(found))
                     if not member.startswith("__"):
                         self.assertTrue(found.__doc__, "no docstring")
+
+    def test_a_coroutine_has_the_signature_of_its_method(self):
+        for name, node in self.coroutines.items():
+            methods = defined(self.stub[name].body)
+            for member, coroutine in defined(node.body).items():
+                with self.subTest(member=f"{name}.{member}"):
+                    self.assertEqual(ast.unparse(coroutine), ast.unparse(methods[member]).replace("def ", "async def "))
 
     def test_everything_is_documented(self):
         for name, node in self.stub.items():

@@ -100,6 +100,23 @@ class Sealed(StoreTest):
         for read in strict.get, strict.get_bytes, strict.entry, strict.all:
             self.assertRaises(cfgstore.Sealed, read, "a")
 
+    def test_paths_and_merges_open_sealed_values_and_keep_no_plaintext(self):
+        keyring = self.keyring("one", b"1" * 32)
+        self.open(self.address, keyring=keyring).put("secret/base/db", {"password": "open sesame", "port": 1})
+        options = {"layers": ["prod/", "secret/base/"], "merge": True}
+        layered = self.open(self.address, keyring=keyring, **options)
+        layered.put("db", {"port": 2})
+        self.assertEqual(layered.tree(), {"db": {"password": "open sesame", "port": 2}})
+        self.open(self.address, keyring=keyring).set("secret/base/db.password", "new sesame")
+        self.assertNotIn(b"sesame", self.config.get_bytes("secret/base/db"))
+        for reader in layered, layered.view():
+            self.assertEqual(reader["db.password"], "new sesame")
+            self.assertIsNot(reader["db.password"], reader["db.password"])
+        other = self.open(self.address, keyring=self.keyring("two", b"2" * 32), **options)
+        for read in other.get, other.has, other.all, other.tree:
+            self.assertRaises(cfgstore.Sealed, read, "db")
+        self.assertRaises(cfgstore.Sealed, other.get, "db.port", None)
+
     def test_a_client_that_cannot_seal_does_not_write_plaintext(self):
         broken = self.open(self.address, keyring="env:PYTHON_KEYRING_ABSENT")
         with self.assertRaisesRegex(cfgstore.Sealed, "PYTHON_KEYRING_ABSENT") as raised:

@@ -8,6 +8,10 @@
 //! No cache has a time to live. Every read compares the mirror's generation word, and a missing key is as
 //! final as a found one.
 
+mod cursor;
+mod layered;
+mod lock;
+mod lookup;
 mod read;
 mod state;
 mod status;
@@ -20,21 +24,51 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
-use cfgstore_client::Result;
 use cfgstore_client::blocking::Client;
+use cfgstore_client::paths::Layers;
+use cfgstore_client::{Error, ErrorKind, Result};
 
+pub use cursor::Cursor;
+pub use lock::HeldLock;
+pub use lookup::Found;
 use state::{Shared, State};
 pub use status::MirrorStatus;
 pub use write::Watch;
 
 /// Settings for the reads of a [`Store`].
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ReadOptions {
     /// Sends every read to the server. An address that names members implies this, because it has no mirror.
     pub linearizable: bool,
     /// Reads fail once the mirror has not been known to be current for this long. If `None`, they continue to
     /// return the last known configuration.
     pub max_staleness: Option<Duration>,
+    /// The prefixes that reads try in turn. The first must be the client's. See [`ReadOptions::set_layers`].
+    pub layers: Option<Layers>,
+}
+
+impl ReadOptions {
+    /// Validates and sets the layers, if there are any. `prefix`, the client's, must be empty and becomes the first.
+    pub fn set_layers(
+        &mut self,
+        layers: Option<Vec<Vec<u8>>>,
+        merge: bool,
+        prefix: &mut Vec<u8>,
+    ) -> Result<()> {
+        let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
+        let Some(layers) = layers else {
+            return Ok(());
+        };
+        if !prefix.is_empty() {
+            return Err(invalid(
+                "a prefix and layers are both given; make the prefix the first layer".into(),
+            ));
+        }
+        let layers = Layers::new(layers, merge).map_err(|error| invalid(error.to_string()))?;
+        *prefix = layers.prefixes()[0].to_vec();
+        self.layers = Some(layers);
+        Ok(())
+    }
 }
 
 /// A client that reads from shared memory and sees its own writes.
@@ -51,6 +85,7 @@ struct Pin {
     is_set: AtomicBool,
     /// If its `pinned_at` is `None`, the next read chooses the revision.
     state: ArcSwap<State>,
+    unit: lock::Unit,
 }
 
 /// The data that one read sees. It keeps its snapshot mapped, may move to another thread, and may outlive
@@ -58,11 +93,44 @@ struct Pin {
 pub struct ReadGuard(Guard<Arc<State>>);
 
 impl ReadGuard {
-    /// Returns a value that differs between any two snapshots, or `None` if reads go to the server.
+    /// Returns a number for caches, or `None` if reads go to the server. Guards with the same number read the
+    /// same values. It changes with every snapshot, and at each check of the keyring and the staleness.
     #[inline]
-    pub fn snapshot_id(&self) -> Option<(u64, u64)> {
-        let snapshot = self.0.snapshot.as_ref()?;
-        Some((snapshot.mirror_id(), snapshot.generation()))
+    pub fn serial(&self) -> Option<u64> {
+        self.0.serial
+    }
+
+    /// Returns the revision of a guard from [`Store::view`].
+    pub fn view_revision(&self) -> i64 {
+        self.0.pinned_at.map_or(0, |position| position.revision)
+    }
+
+    /// Returns whether the process has lost a permission since this snapshot was published.
+    #[inline(always)]
+    pub fn is_withdrawn(&self) -> bool {
+        (self.0.snapshot.as_ref()).is_some_and(|snapshot| snapshot.is_withdrawn())
+    }
+
+    /// Fails if [`ReadGuard::is_withdrawn`]. Call it before each read through a view.
+    #[inline(always)]
+    pub fn check(&self) -> Result<()> {
+        if self.is_withdrawn() {
+            Err(withdrawn())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cold]
+fn withdrawn() -> Error {
+    let message = "a permission of this process was withdrawn after the view was taken; take a new view";
+    Error::new(ErrorKind::Denied, message)
+}
+
+impl Clone for ReadGuard {
+    fn clone(&self) -> ReadGuard {
+        ReadGuard(Guard::from_inner(Arc::clone(&self.0)))
     }
 }
 
@@ -135,6 +203,16 @@ impl Store {
         self.shared.newest()
     }
 
+    /// Returns a guard for many reads, at the revision that reads see now. Nothing moves it.
+    pub fn view(&self) -> Result<ReadGuard> {
+        let mut state = Guard::into_inner(self.read()?.0);
+        if state.pinned_at.is_none() {
+            let position = self.shared.position(&state)?;
+            Arc::make_mut(&mut state).pinned_at = Some(position);
+        }
+        Ok(ReadGuard(Guard::from_inner(state)))
+    }
+
     /// Returns the revision that reads see.
     pub fn revision(&self) -> Result<i64> {
         Ok(self.shared.position(&self.read()?.0)?.revision)
@@ -174,7 +252,8 @@ impl Store {
         self.move_pin();
     }
 
-    /// Returns a store that shares this store's connection and has its own pin, at the newest revision.
+    /// Returns a store that shares this store's connection and has its own pin, at the newest revision. Its
+    /// units of work are its own too.
     pub fn pinned(&self) -> Result<Store> {
         let store = Store {
             shared: self.shared.clone(),
@@ -187,6 +266,11 @@ impl Store {
     #[inline]
     fn is_pinned(&self) -> bool {
         self.pin.is_set.load(Ordering::SeqCst)
+    }
+
+    fn pin_at_next_read(&self) {
+        self.move_pin();
+        self.pin.is_set.store(true, Ordering::SeqCst);
     }
 
     fn move_pin(&self) {

@@ -1,178 +1,167 @@
-//! Reading keys.
+//! Reads that the mirror can answer without blocking or copying.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use cfgstore_client::paths::{json, path};
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{
-    Error, ErrorKind, KeyValue, MAX_KEY_BYTES, RESERVED_PREFIX, Range, RangeResult, Result,
-};
-use cfgstore_mirror::{Entry, Snapshot};
+use cfgstore_client::{MAX_KEY_BYTES, RESERVED_PREFIX};
+use cfgstore_mirror::{Entry, KeyPrefix, Snapshot};
 
 use super::{ReadGuard, Store};
 
-/// Keys up to this length, including the prefix, are assembled on the stack.
-const STACK_KEY_BYTES: usize = 128;
+/// What the mirror says about a key.
+pub(super) enum Mapped<'a> {
+    Found(Entry<'a>),
+    Missing,
+    /// The mirror does not cover the key, so this process probably may not read it.
+    Uncovered,
+    /// The read needs the server, the keyring or a merge, or the key is invalid.
+    Unknown,
+}
+
+impl<'a> Mapped<'a> {
+    #[inline(always)]
+    fn answer(self) -> Option<Option<Entry<'a>>> {
+        match self {
+            Mapped::Found(entry) => Some(Some(entry)),
+            Mapped::Missing => Some(None),
+            Mapped::Uncovered | Mapped::Unknown => None,
+        }
+    }
+}
 
 impl Store {
-    /// Looks up a key without blocking or copying. The key of the entry does not include the client's prefix.
+    /// Looks up a key in the first layer. The key of the entry does not include the prefix.
     ///
     /// Returns `Some(None)` if the key does not exist. Returns `None` if the read needs the server or the
-    /// keyring, or if the key is invalid. The caller must then use [`Store::get`].
+    /// keyring, or if the key is invalid. The caller must then use [`Store::entry`].
+    #[inline(always)]
+    pub fn try_entry<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
+        self.plain(guard, &self.shared.first_layer, key).answer()
+    }
+
+    /// Like [`Store::try_entry`], for [`Store::get`].
     #[inline(always)]
     pub fn try_get<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
-        let Some(mut entry) = self.find(guard, key)? else {
-            return Some(None);
-        };
-        if self.needs_keyring(guard, &entry) {
-            return None;
-        }
-        entry.key = &entry.key[self.prefix().len()..];
-        Some(Some(entry))
-    }
-
-    /// Returns a copy of a key and its value. A sealed value is opened.
-    pub fn get(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
-        let found = match self.find(guard, key) {
-            Some(entry) => entry.map(|entry| self.copy(guard, &entry)).transpose()?,
-            None => self.read_from_server(guard, Range::key(key))?.kvs.pop(),
-        };
-        match found {
-            Some(KeyValue {
-                unopened: Some(error),
-                ..
-            }) => Err(*error),
-            found => Ok(found),
+        match &self.shared.layered {
+            None => self.try_entry(guard, key),
+            Some(_) => self.in_layers(guard, key).answer(),
         }
     }
 
-    /// Returns the keys that begin with `prefix`, in ascending order and at one revision.
-    ///
-    /// A `limit` of 0 means no limit. A `revision` other than 0 is read from the server. In a result from the
-    /// mirror, `count` is the number of keys returned.
-    pub fn range(&self, prefix: &[u8], limit: u32, revision: i64) -> Result<RangeResult> {
-        let range = Range::prefix(prefix).limit(limit);
-        if revision != 0 {
-            return self.shared.server_range(&range.revision(revision));
+    /// Returns the value that [`Store::try_get`] would find, if it is in the first layer and has been read before.
+    /// Without the other cases, the caller keeps nearly everything in registers.
+    #[inline(always)]
+    pub fn usual_value<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<&'a [u8]> {
+        let snapshot = guard.0.snapshot.as_deref().filter(|_| !self.shared.merges())?;
+        let entry = snapshot.try_get_below(&self.shared.first_layer, key)??;
+        (is_mirrored(entry.key) && !self.needs_keyring(guard, &entry)).then_some(entry.value)
+    }
+
+    /// Like [`Store::try_entry`], for [`Store::find`].
+    #[inline(always)]
+    pub fn try_find<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
+        match self.try_get(guard, name)? {
+            None => self.at_path(guard, name),
+            found => Some(found),
         }
-        let guard = self.read()?;
-        let start = [self.prefix(), prefix].concat();
-        let Some(snapshot) = guard
-            .0
-            .snapshot
-            .as_ref()
-            .filter(|snapshot| is_mirrored(&start) && snapshot.covers_prefix(&start))
-        else {
-            return self.read_from_server(&guard, range);
-        };
-        let mut entries = snapshot.iter_prefix(&start);
-        let mut kvs = Vec::new();
-        let limit = if limit == 0 { usize::MAX } else { limit as usize };
-        for entry in entries.by_ref().take(limit) {
-            match entry {
-                Ok(entry) => kvs.push(self.copy(&guard, &entry)?),
-                Err(_damaged) => return self.read_from_server(&guard, range),
+    }
+
+    #[inline(never)]
+    fn at_path<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
+        for (key, path) in path::documents(name) {
+            match self.in_layers(guard, key) {
+                Mapped::Found(entry) => {
+                    let value = json::find(entry.value, path);
+                    return Some(value.map(|value| Entry { value, ..entry }));
+                }
+                Mapped::Missing | Mapped::Uncovered => {}
+                Mapped::Unknown => return None,
             }
         }
-        Ok(RangeResult {
-            count: kvs.len() as i64,
-            kvs,
-            more: entries.next().is_some(),
-            revision: snapshot.revision(),
-            cluster_id: snapshot.cluster_id(),
-        })
+        Some(None)
+    }
+
+    #[inline(never)]
+    fn in_layers<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
+        let mut first = None;
+        for prefix in self.shared.layers() {
+            match self.plain(guard, prefix, key) {
+                Mapped::Missing => {}
+                Mapped::Found(_) if first.is_some() => return Mapped::Unknown,
+                Mapped::Found(entry) if self.shared.merges() => first = Some(entry),
+                decided => return decided,
+            }
+        }
+        first.map_or(Mapped::Missing, Mapped::Found)
     }
 
     /// Returns whether a read would now find all keys that begin with `prefix` in the mirror, and so need not
     /// wait.
-    pub fn has_in_mirror(&self, prefix: &[u8]) -> bool {
-        let start = [self.prefix(), prefix].concat();
-        let covers = |snapshot: &Arc<Snapshot>| is_mirrored(&start) && snapshot.covers_prefix(&start);
-        self.try_read()
-            .is_some_and(|guard| guard.0.snapshot.as_ref().is_some_and(covers))
+    pub fn has_in_mirror(&self, guard: &ReadGuard, prefix: &[u8]) -> bool {
+        (self.shared.layers()).all(|layer| guard.covering(&[layer.bytes(), prefix].concat()).is_some())
     }
 
-    #[inline]
-    fn prefix(&self) -> &[u8] {
-        &self.shared.prefix
-    }
-
-    /// Returns `None` if the read is left to the client core, which also reports invalid keys. A damaged entry
-    /// is read from the server too, and so is a key that the mirror does not cover.
     #[inline(always)]
-    fn find<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
-        let snapshot = guard.0.snapshot.as_ref()?;
-        let prefix = self.prefix();
-        let length = prefix.len() + key.len();
-        let (mut on_stack, on_heap);
-        let full_key = if prefix.is_empty() {
-            key
-        } else if length <= STACK_KEY_BYTES {
-            on_stack = [0; STACK_KEY_BYTES];
-            on_stack[..prefix.len()].copy_from_slice(prefix);
-            on_stack[prefix.len()..length].copy_from_slice(key);
-            &on_stack[..length]
-        } else {
-            on_heap = [prefix, key].concat();
-            &on_heap[..]
-        };
-        if key.is_empty() || !is_mirrored(full_key) {
-            return None;
+    fn plain<'a>(&self, guard: &'a ReadGuard, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'a> {
+        match guard.stored(prefix, key) {
+            Mapped::Found(entry) if self.needs_keyring(guard, &entry) => Mapped::Unknown,
+            Mapped::Found(entry) => Mapped::Found(Entry {
+                key: &entry.key[prefix.bytes().len()..],
+                ..entry
+            }),
+            other => other,
         }
-        snapshot
-            .get(full_key)
-            .ok()
-            .filter(|found| found.is_some() || snapshot.covers(full_key))
     }
 
     /// Returns whether the keyring has to open the value, or might reject it for being in plaintext.
-    #[inline]
-    fn needs_keyring(&self, guard: &ReadGuard, entry: &Entry<'_>) -> bool {
+    #[inline(always)]
+    pub(super) fn needs_keyring(&self, guard: &ReadGuard, entry: &Entry<'_>) -> bool {
         let keyring = guard.0.keyring.as_ref();
         self.shared.has_keyring
             && (is_envelope(entry.value)
                 || keyring.is_none_or(|keyring| keyring.requires_sealed() && keyring.covers(entry.key)))
     }
+}
 
-    fn copy(&self, guard: &ReadGuard, entry: &Entry<'_>) -> Result<KeyValue> {
-        let (mut plaintext, mut unopened) = (None, None);
-        if self.needs_keyring(guard, entry)
-            && let Some(keyring) = self.client().keyring()?
-        {
-            match keyring.open(entry.key, entry.value) {
-                Ok(opened) => plaintext = opened,
-                Err(error) => unopened = Some(Box::new(error.into())),
-            }
+impl ReadGuard {
+    /// Returns an entry as it is stored, with its full key. Invalid keys are left to the client core, which
+    /// reports them. A damaged entry is read from the server too.
+    #[inline(always)]
+    pub(super) fn stored(&self, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'_> {
+        let Some(snapshot) = self.0.snapshot.as_deref().filter(|_| !key.is_empty()) else {
+            return Mapped::Unknown;
+        };
+        match (snapshot.try_get_below(prefix, key)).or_else(|| snapshot.get_below(prefix, key).ok()) {
+            Some(Some(entry)) if is_mirrored(entry.key) => Mapped::Found(entry),
+            Some(None) => absence(snapshot, prefix.bytes(), key),
+            _ => Mapped::Unknown,
         }
-        Ok(KeyValue {
-            key: Bytes::copy_from_slice(&entry.key[self.prefix().len()..]),
-            value: plaintext.unwrap_or_else(|| entry.value.to_vec()).into(),
-            unopened,
-            create_revision: entry.create_revision,
-            mod_revision: entry.mod_revision,
-            version: entry.version,
-            // The mirror does not record leases.
-            lease: 0,
-        })
     }
 
-    fn read_from_server(&self, guard: &ReadGuard, range: Range) -> Result<RangeResult> {
-        let Some(pin) = guard.0.pinned_at else {
-            return self.shared.server_range(&range);
-        };
-        let found = self.shared.server_range(&range.revision(pin.revision))?;
-        if found.cluster_id != pin.cluster_id {
-            let message = "the pinned revision belongs to a store that has been replaced; refresh or unpin";
-            return Err(Error::new(ErrorKind::Compacted, message));
-        }
-        Ok(RangeResult {
-            revision: pin.revision,
-            ..found
-        })
+    /// Returns the snapshot if it has all keys that begin with `start`.
+    pub(super) fn covering(&self, start: &[u8]) -> Option<&Arc<Snapshot>> {
+        (self.0.snapshot.as_ref()).filter(|snapshot| is_mirrored(start) && snapshot.covers_prefix(start))
     }
 }
 
-#[inline]
+/// Returns what it means that a snapshot lacks a key.
+#[inline(never)]
+fn absence(snapshot: &Snapshot, prefix: &[u8], key: &[u8]) -> Mapped<'static> {
+    let is_reserved = match RESERVED_PREFIX.strip_prefix(prefix) {
+        Some(rest) => key.starts_with(rest),
+        None => prefix.starts_with(RESERVED_PREFIX),
+    };
+    if is_reserved || prefix.len() + key.len() > MAX_KEY_BYTES {
+        Mapped::Unknown
+    } else if snapshot.covers_prefix(prefix) || snapshot.covers(&[prefix, key].concat()) {
+        Mapped::Missing
+    } else {
+        Mapped::Uncovered
+    }
+}
+
+#[inline(always)]
 fn is_mirrored(full_key: &[u8]) -> bool {
     full_key.len() <= MAX_KEY_BYTES && !full_key.starts_with(RESERVED_PREFIX)
 }

@@ -1,15 +1,17 @@
 //! The state that all users of a store share, and how it advances.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use cfgstore_client::blocking::Client;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result, StoreRevision};
-use cfgstore_mirror::Snapshot;
+use cfgstore_mirror::{KeyPrefix, Snapshot};
 
 use super::ReadOptions;
+use super::layered::Layered;
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::{coarse_now_ms, effective_user_id};
 use crate::{MinRevision, Source, View};
@@ -19,8 +21,10 @@ const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a read that could use the server waits to find out whether the mirror is usable again.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(50);
 
+static NEXT_SERIAL: AtomicU64 = AtomicU64::new(1);
+
 /// A revision and the store that it belongs to. A `cluster_id` of 0 means that the store is unknown.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Position {
     pub cluster_id: u64,
     pub revision: i64,
@@ -53,6 +57,8 @@ pub(super) struct State {
     pub source: Option<Arc<Source>>,
     /// `None` while reads go to the server.
     pub snapshot: Option<Arc<Snapshot>>,
+    /// Identifies the pair of `snapshot` and `keyring`.
+    pub serial: Option<u64>,
     /// Why reads go to the server although the address has a mirror.
     pub fallback_reason: Option<String>,
     /// The keyring as last read. With it, reads of plaintext values avoid the lock of the live keyring.
@@ -79,7 +85,7 @@ impl State {
         Arc::new(state)
     }
 
-    fn snapshot_position(&self) -> Option<Position> {
+    pub fn snapshot_position(&self) -> Option<Position> {
         self.snapshot.as_deref().map(Position::of)
     }
 
@@ -104,8 +110,10 @@ impl State {
 pub(super) struct Shared {
     pub client: Client,
     /// This and `has_keyring` are copied from the client's options, because every read needs them.
-    pub prefix: Vec<u8>,
+    pub first_layer: KeyPrefix,
     pub has_keyring: bool,
+    /// `None` unless there are several layers.
+    pub layered: Option<Layered>,
     pub state: ArcSwap<State>,
     /// The newest revision that the program can have learned from this store.
     pub last_seen: ArcSwap<Position>,
@@ -121,8 +129,10 @@ impl Shared {
             state.source = Some(Arc::new(new_source(&client)?));
             state.source_user = effective_user_id();
         }
+        let layers = reads.layers.filter(|layers| layers.prefixes().len() > 1);
         Ok(Shared {
-            prefix: client.options().prefix.clone(),
+            first_layer: KeyPrefix::new(&client.options().prefix),
+            layered: layers.map(|layers| Layered::new(layers, &client)).transpose()?,
             has_keyring: client.options().keyring.is_some(),
             client,
             state: ArcSwap::from_pointee(state),
@@ -130,6 +140,16 @@ impl Shared {
             max_staleness: reads.max_staleness,
             _keep_alive: keep_alive,
         })
+    }
+
+    pub fn layers(&self) -> impl Iterator<Item = &KeyPrefix> {
+        let later = self.layered.as_ref().map_or(&[][..], |layered| &layered.later);
+        std::iter::once(&self.first_layer).chain(later)
+    }
+
+    #[inline]
+    pub fn merges(&self) -> bool {
+        (self.layered.as_ref()).is_some_and(|layered| layered.layers.merges())
     }
 
     /// Returns a state that was the newest at some moment during this call.
@@ -200,6 +220,7 @@ impl Shared {
                 new.check_at_ms = if freshness.is_ok() { view.check_at_ms } else { 0 };
                 new.generation_word = view.seen;
                 new.snapshot = source.snapshot().cloned();
+                new.serial = (new.snapshot.is_some()).then(|| NEXT_SERIAL.fetch_add(1, Ordering::Relaxed));
                 new.keyring = self.client.keyring()?.and_then(|keyring| keyring.for_reading());
             }
             Err(error) if matches!(error.kind, ErrorKind::Canceled | ErrorKind::Unauthenticated) => {
@@ -290,8 +311,23 @@ impl Shared {
         Ok(position)
     }
 
-    pub fn server_range(&self, range: &Range) -> Result<RangeResult> {
-        let found = self.client.range(range)?;
+    /// Requests the `range` of a key in a layer. The keys of the result are relative to that layer.
+    pub fn server_range(
+        &self,
+        layer: &KeyPrefix,
+        key: &[u8],
+        range: impl FnOnce(&[u8]) -> Range,
+    ) -> Result<RangeResult> {
+        let found = match &self.layered {
+            Some(layered) if layer.bytes() != self.first_layer.bytes() => {
+                let mut found = layered.client.range(&range(&[layer.bytes(), key].concat()))?;
+                for kv in &mut found.kvs {
+                    kv.key = kv.key.slice(layer.bytes().len()..);
+                }
+                found
+            }
+            _ => self.client.range(&range(key))?,
+        };
         // Reads must not move backwards when they return from the server to the mirror.
         self.require(Position {
             cluster_id: found.cluster_id,

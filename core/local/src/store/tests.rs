@@ -14,7 +14,7 @@ fn open(reads: ReadOptions) -> (TempDir, Publisher, Store) {
     publish(&mut publisher, 1, 10);
     let options = Options {
         address: Address::Unix(dir.path().join("no-agent.sock")),
-        prefix: b"/app/".to_vec(),
+        prefix: (reads.layers.as_ref()).map_or(b"/app/".to_vec(), |layers| layers.prefixes()[0].clone()),
         call_timeout: Duration::from_millis(50),
         ..Options::default()
     };
@@ -180,7 +180,7 @@ fn reads_use_the_server_if_the_newest_generation_is_unreadable() {
     publish(&mut publisher, 1, 11);
     publisher.heartbeat(boot_ms(), true).unwrap();
     std::fs::remove_dir_all(dir.path().join("mirror")).unwrap();
-    assert_eq!(store.read().unwrap().snapshot_id(), None);
+    assert_eq!(store.read().unwrap().serial(), None);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn reads_use_the_server_if_the_next_mirror_is_unreadable() {
     std::fs::create_dir_all(control.parent().unwrap()).unwrap();
     let _ = std::fs::remove_file(&control);
     std::fs::write(control, "another format").unwrap();
-    assert_eq!(store.read().unwrap().snapshot_id(), None);
+    assert_eq!(store.read().unwrap().serial(), None);
 }
 
 #[test]
@@ -211,4 +211,53 @@ fn a_withdrawal_ends_pinned_reads() {
         None,
         "only the server can decide"
     );
+}
+
+#[test]
+fn a_withdrawal_ends_a_view_and_moves_a_cursor() {
+    let (_dir, mut publisher, store) = open(ReadOptions::default());
+    let (view, mut cursor) = (store.view().unwrap(), Cursor::new(store.clone()));
+    store.pin().unwrap();
+    let pinned = store.read().unwrap().serial();
+    publish(&mut publisher, 1, 11);
+    assert_eq!([cursor.serial(), cursor.serial()], [pinned; 2]);
+    assert_eq!((view.check(), view.view_revision()), (Ok(()), 10));
+    publisher.withdraw(&KeyRanges::default()).unwrap();
+    assert_eq!(view.check().unwrap_err().kind, ErrorKind::Denied);
+    assert_eq!(cursor.serial(), None);
+}
+
+#[test]
+fn a_cursor_does_not_pass_over_a_required_revision() {
+    let (_dir, _publisher, store) = open(ReadOptions::default());
+    let mut cursor = Cursor::new(store.clone());
+    while store.read().unwrap().serial() != cursor.serial() {}
+    require(&store, 1, 11);
+    assert_eq!(cursor.serial(), None);
+}
+
+#[test]
+fn a_layer_that_may_not_be_read_is_never_a_miss() {
+    for (layers, merge, is_answered) in [
+        (["/app/", "/hidden/"], false, true),
+        (["/app/", "/hidden/"], true, false),
+        (["/hidden/", "/app/"], false, false),
+    ] {
+        let (mut reads, layers) = (ReadOptions::default(), layers.map(Vec::from).to_vec());
+        reads.set_layers(Some(layers), merge, &mut Vec::new()).unwrap();
+        let (_dir, mut publisher, store) = open(reads);
+        (publisher.withdraw(&KeyRanges::from_pairs([("/app/", "/app0")]))).unwrap();
+        let guard = store.read().unwrap();
+        assert_eq!(store.try_find(&guard, b"k").is_some(), is_answered);
+        assert_eq!(store.find(&guard, b"k").is_ok(), is_answered);
+        assert_eq!(store.try_find(&guard, b"missing.path"), None);
+        assert!(store.find(&guard, b"missing.path").is_err() && store.range(&guard, b"", 0).is_err());
+    }
+}
+
+#[test]
+fn a_shorter_key_that_may_not_be_read_does_not_fail_a_dotted_name() {
+    let (_dir, mut publisher, store) = open(ReadOptions::default());
+    (publisher.withdraw(&KeyRanges::from_pairs([("/app/k.", "/app/k/")]))).unwrap();
+    assert_eq!(store.try_find(&store.read().unwrap(), b"k.missing"), Some(None));
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::blocking::{self, Lock};
 use cfgstore_client::{
-    ChangeBatch, DeleteOptions, Deleted, LockOptions, PutOptions, Result, StoreRevision, Txn, TxnOutcome,
-    WatchOptions,
+    ChangeBatch, DeleteOptions, Deleted, LockOptions, PathOptions, PutOptions, Range, Result, StoreRevision,
+    Txn, TxnOutcome, WatchOptions,
 };
 
 use super::Store;
@@ -27,6 +27,27 @@ impl Store {
     /// Commits a transaction.
     pub fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
         self.after_write(self.client().txn(txn), |outcome| outcome.revision)
+    }
+
+    /// Writes JSON at a path, and returns the new revision.
+    pub fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
+        self.after_write(self.client().set(name, json, options), |&revision| revision)
+    }
+
+    /// Removes what is at a path, and returns the new revision.
+    pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
+        self.after_write(self.client().remove(name, options), |&revision| revision)
+    }
+
+    /// Lets a key expire after `ttl`, and returns the new revision.
+    pub fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
+        self.after_write(self.client().expire(key, ttl, if_revision), |&revision| revision)
+    }
+
+    /// Restores a range to its state at `revision`. Returns the new revision, or the current one.
+    pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
+        let applied = self.client().rollback(range, revision, false, comment);
+        self.after_write(applied.map(|applied| applied.revision), |&revision| revision)
     }
 
     fn after_write<T>(&self, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
@@ -53,7 +74,7 @@ impl Store {
         Ok(outcome)
     }
 
-    /// Starts a watch at `from_revision`. If that is `None`, the watch starts after the server's current
+    /// Starts a watch of all layers at `from_revision`. If that is `None`, the watch starts after the server's current
     /// revision, and later unpinned reads include that revision, so that no change is missed by both.
     ///
     /// A revision that this client has reached belongs to the store that it last saw. If that store has been
@@ -70,6 +91,9 @@ impl Store {
         // Naming the store also claims that it has reached the revision, which is false for a future one.
         if (1..=seen.revision + 1).contains(&from_revision) {
             options = options.of_cluster(seen.cluster_id);
+        }
+        if let Some(layered) = &self.shared.layered {
+            options = options.in_layers(&layered.layers);
         }
         Ok(Watch {
             watch: self.client().watch(options)?,

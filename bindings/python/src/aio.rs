@@ -1,0 +1,76 @@
+//! The asyncio form of the calls that wait. Most of it is in `aio.py`, which is compiled into this module so that
+//! the module remains one file.
+
+use std::cell::RefCell;
+use std::ffi::CString;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::PyTuple;
+
+use crate::exit::protect_thread;
+
+thread_local! {
+    /// Set if this thread runs a call for a coroutine.
+    static CANCELED: RefCell<Option<Arc<AtomicBool>>> = const { RefCell::new(None) };
+}
+
+/// Lets a coroutine end the waits of the thread that runs its call.
+#[pyclass(frozen, module = "cfgstore")]
+#[derive(Default)]
+struct Cancellation(Arc<AtomicBool>);
+
+#[pymethods]
+impl Cancellation {
+    #[new]
+    fn new() -> Cancellation {
+        Cancellation::default()
+    }
+
+    fn cancel(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn __enter__(&self) {
+        CANCELED.set(Some(self.0.clone()));
+    }
+
+    #[pyo3(signature = (*_failure))]
+    fn __exit__(&self, _failure: Bound<'_, PyTuple>) {
+        CANCELED.set(None);
+    }
+}
+
+/// Returns whether nobody awaits the call of this thread any more.
+pub(crate) fn is_canceled() -> bool {
+    CANCELED.with_borrow(|flag| flag.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)))
+}
+
+/// Loads `aio.py` at its first use, so that other programs do not import asyncio.
+pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
+    static MODULE: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
+    protect_thread();
+    if let Some(module) = MODULE.get(py) {
+        return Ok(module.bind(py));
+    }
+    // Python code must not run under the lock of `MODULE`, so threads that race each load their own.
+    let module = PyModule::new(py, "cfgstore.aio")?;
+    module.add("Cancellation", py.get_type::<Cancellation>())?;
+    py.run(&CString::new(include_str!("aio.py"))?, Some(&module.dict()), None)?;
+    Ok(MODULE.get_or_init(py, || module.unbind()).bind(py))
+}
+
+/// Calls a function of `aio.py` with one object of this module.
+pub(crate) fn call<'py>(target: &Bound<'py, PyAny>, function: &str) -> PyResult<Bound<'py, PyAny>> {
+    module(target.py())?.call_method1(function, (target,))
+}
+
+/// Returns the coroutine for the end of an async with statement.
+pub(crate) fn exit<'py>(
+    target: &Bound<'py, PyAny>,
+    failure: Bound<'py, PyTuple>,
+) -> PyResult<Bound<'py, PyAny>> {
+    module(target.py())?.call_method1("leave", (target, failure))
+}

@@ -1,0 +1,252 @@
+//! The store behind a client or a view, and the ways to call it.
+//!
+//! A read of a value tries three steps: the memo, which costs one look-up in a dict; the cache of decoded values;
+//! and the store. The GIL is released only if the read has to block.
+
+use std::sync::Arc;
+
+use cfgstore_client::Result;
+use cfgstore_local::{Cursor, ReadGuard, Store};
+use pyo3::prelude::*;
+
+use crate::argument::borrow_key;
+use crate::cache::{Cache, Decoded};
+use crate::detach::DetachOnDrop;
+use crate::errors::{IntoPython, invalid};
+use crate::gil_cell::GilCell;
+use crate::memo::{Memo, Remembered};
+use crate::wait::{waiting, waiting_untraced, without_gil};
+
+pub(crate) struct Handle {
+    /// `None` once it is closed.
+    open: GilCell<Option<Open>>,
+    /// Shared with the client's views and pinned clients.
+    cache: Arc<Cache>,
+}
+
+struct Open {
+    /// The memo of the last read that missed it.
+    memo: Option<Arc<Memo>>,
+    source: DetachOnDrop<(Store, Revision)>,
+}
+
+enum Revision {
+    Following(Cursor),
+    Fixed(ReadGuard),
+}
+
+impl Handle {
+    pub fn new(store: Store) -> Handle {
+        Handle::with_cache(store, None, Arc::default())
+    }
+
+    /// Returns a handle for another pin of the same store, or for a view.
+    pub fn sibling(&self, store: Store, view: Option<ReadGuard>) -> Handle {
+        Handle::with_cache(store, view, self.cache.clone())
+    }
+
+    fn with_cache(store: Store, view: Option<ReadGuard>, cache: Arc<Cache>) -> Handle {
+        let revision = view.map_or_else(
+            || Revision::Following(Cursor::new(store.clone())),
+            Revision::Fixed,
+        );
+        let open = Open {
+            memo: None,
+            source: DetachOnDrop::new((store, revision)),
+        };
+        Handle {
+            open: GilCell::new(Some(open)),
+            cache,
+        }
+    }
+
+    pub fn close(&self, py: Python<'_>) {
+        let open = self.open.borrow_mut(py).take();
+        drop(open);
+    }
+
+    /// `step` must not block or run Python code.
+    #[inline]
+    fn with<T>(&self, py: Python<'_>, step: impl FnOnce(&Store, &Revision) -> T) -> PyResult<T> {
+        let done = (self.open.borrow_mut(py).as_ref()).map(|open| step(&open.source.0, &open.source.1));
+        done.ok_or_else(|| invalid(py, "the client is closed"))
+    }
+
+    pub fn store(&self, py: Python<'_>) -> PyResult<Store> {
+        self.with(py, |store, _| store.clone())
+    }
+
+    /// See [`waiting`].
+    pub fn call<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        let store = self.store(py)?;
+        // The clone may be the last one by now, so it is also dropped without the GIL.
+        waiting(py, move || call(&store))?.into_python(py)
+    }
+
+    /// Like [`Handle::call`], for a read, which is traced only if it goes to the server.
+    pub fn reading<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        self.reading_if(py, Store::is_current, call)
+    }
+
+    pub fn reading_if<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        is_immediate: impl FnOnce(&Store) -> bool,
+        call: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        let store = self.store(py)?;
+        let wait = if is_immediate(&store) {
+            without_gil
+        } else if store.reads_mirror() {
+            waiting_untraced
+        } else {
+            waiting
+        };
+        wait(py, move || call(&store))?.into_python(py)
+    }
+
+    /// Like [`Handle::reading`], for a read of `key`, or of the keys that begin with it.
+    pub fn copying<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        guard: ReadGuard,
+        key: &[u8],
+        call: fn(&Store, &ReadGuard, &[u8]) -> Result<T>,
+    ) -> PyResult<T> {
+        let is_immediate = self.with(py, |store, _| store.has_in_mirror(&guard, key))?;
+        let key = key.to_vec();
+        self.reading_if(py, |_| is_immediate, move |store| call(store, &guard, &key))
+    }
+
+    /// Begins a read.
+    #[inline]
+    pub fn begin(&self, py: Python<'_>) -> PyResult<ReadGuard> {
+        let begun = self.with(py, |store, revision| match revision {
+            Revision::Following(_) => store.try_read().map(Ok),
+            Revision::Fixed(guard) => Some(guard.check().map(|()| guard.clone()).map_err(Box::new)),
+        })?;
+        match begun {
+            Some(begun) => begun.or_else(|error| Err(*error).into_python(py)),
+            None => self.reading(py, Store::read),
+        }
+    }
+
+    pub fn revision(&self, py: Python<'_>) -> PyResult<i64> {
+        let fixed = self.with(py, |_, revision| match revision {
+            Revision::Following(_) => None,
+            Revision::Fixed(guard) => Some(guard.view_revision()),
+        })?;
+        fixed.map_or_else(|| self.reading(py, Store::revision), Ok)
+    }
+
+    /// Returns what the memo has for a name, if the memo is still valid.
+    #[inline(always)]
+    pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, frozen: bool) -> Option<Remembered<'py>> {
+        let mut open = self.open.borrow_mut(name.py());
+        let Open { memo, source } = open.as_mut()?;
+        let memo = memo.as_ref()?;
+        let is_valid = match &mut source.1 {
+            Revision::Following(cursor) => cursor.serial() == Some(memo.serial),
+            Revision::Fixed(guard) => !guard.is_withdrawn(),
+        };
+        if is_valid { memo.get(name, frozen) } else { None }
+    }
+
+    /// Returns the memo of a serial, and uses it for the next reads.
+    fn memo(&self, py: Python<'_>, serial: u64) -> Arc<Memo> {
+        let own = self
+            .open
+            .borrow_mut(py)
+            .as_ref()
+            .and_then(|open| open.memo.clone());
+        own.filter(|memo| memo.serial == serial).unwrap_or_else(|| {
+            let memo = self.cache.memo(py, serial);
+            if let Some(open) = &mut *self.open.borrow_mut(py) {
+                open.memo = Some(memo.clone());
+            }
+            memo
+        })
+    }
+
+    /// Returns the decoded value of a key or path.
+    pub fn value<'py>(&self, key: &Bound<'py, PyAny>, frozen: bool) -> PyResult<Option<Bound<'py, PyAny>>> {
+        match self.remembered(key, frozen) {
+            Some(Remembered::Value(value)) => return Ok(Some(value)),
+            Some(Remembered::Absent) => return Ok(None),
+            None => {}
+        }
+        let (py, name) = (key.py(), borrow_key(key)?);
+        let guard = self.begin(py)?;
+        let mut serial = guard.serial();
+        let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
+        let found = match cached.transpose()?.flatten() {
+            Some(cached) => Some(cached),
+            None => self.find(py, guard, &name, &mut serial, |encoded, serial| {
+                self.cache.decode(py, &name, encoded, serial, frozen)
+            })?,
+        };
+        let (value, shared_bytes) = match found {
+            Some(Decoded { value, shared_bytes }) => (Some(value), shared_bytes),
+            None => (None, Some(0)),
+        };
+        if let (Some(serial), Some(shared_bytes)) = (serial, shared_bytes) {
+            self.memo(py, serial)
+                .insert(key, frozen, value.as_ref(), name.len() + shared_bytes)?;
+        }
+        Ok(value)
+    }
+
+    pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+        if let Some(remembered) = self.remembered(key, false) {
+            return Ok(matches!(remembered, Remembered::Value(_)));
+        }
+        let (py, name) = (key.py(), borrow_key(key)?);
+        Ok(self
+            .find(py, self.begin(py)?, &name, &mut None, |_, _| Ok(()))?
+            .is_some())
+    }
+
+    /// Passes the JSON of a key or path to `convert`. It clears `serial` if the result must not be cached, which is
+    /// the case for results from the server and for opened secrets.
+    #[inline]
+    fn find<T>(
+        &self,
+        py: Python<'_>,
+        guard: ReadGuard,
+        name: &[u8],
+        serial: &mut Option<u64>,
+        convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
+    ) -> PyResult<Option<T>> {
+        if let Some(entry) = self.with(py, |store, _| store.try_find(&guard, name))? {
+            return entry.map(|entry| convert(entry.value, *serial)).transpose();
+        }
+        let found = self.copying(py, guard, name, Store::find)?;
+        *serial = serial.filter(|_| found.as_ref().is_some_and(|found| found.is_plain));
+        found.map(|found| convert(&found.kv.value, *serial)).transpose()
+    }
+
+    /// Passes the bytes of a key in the first layer to `convert`.
+    #[inline]
+    pub fn stored<T>(
+        &self,
+        py: Python<'_>,
+        key: &[u8],
+        convert: impl FnOnce(&[u8]) -> T,
+    ) -> PyResult<Option<T>> {
+        let guard = self.begin(py)?;
+        if let Some(entry) = self.with(py, |store, _| store.try_entry(&guard, key))? {
+            return Ok(entry.map(|entry| convert(entry.value)));
+        }
+        Ok(self
+            .copying(py, guard, key, Store::entry)?
+            .map(|kv| convert(&kv.value)))
+    }
+}

@@ -1,0 +1,79 @@
+//! The results of recent reads, by the program's own str objects.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use pyo3::ffi;
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyString};
+
+use crate::exit::protect_thread;
+
+/// Limit for the names and the encoded values. Each name counts [`ENTRY_BYTES`] more, which allows 16,384 of them.
+const MAX_BYTES: usize = 4 << 20;
+const ENTRY_BYTES: usize = 256;
+
+/// The immutable values that were read at one [serial](cfgstore_local::ReadGuard::serial). They are in Python's
+/// dicts, because a str caches its hash for those, and is usually found by its address.
+pub(crate) struct Memo {
+    pub serial: u64,
+    /// For reads without and with `frozen`. Their keys are exactly str, so no look-up runs Python code.
+    values: [Py<PyDict>; 2],
+    /// Stands for a name that does not exist. No value decodes to it.
+    absent: Py<PyAny>,
+    size_bytes: AtomicUsize,
+}
+
+pub(crate) enum Remembered<'py> {
+    Value(Bound<'py, PyAny>),
+    Absent,
+}
+
+impl Memo {
+    pub fn new(py: Python<'_>, serial: u64) -> Memo {
+        // A new container can trigger the garbage collector.
+        protect_thread();
+        Memo {
+            serial,
+            values: [PyDict::new(py).unbind(), PyDict::new(py).unbind()],
+            absent: py.Ellipsis(),
+            size_bytes: AtomicUsize::new(0),
+        }
+    }
+
+    #[inline(always)]
+    pub fn get<'py>(&self, name: &Bound<'py, PyAny>, frozen: bool) -> Option<Remembered<'py>> {
+        if !name.is_exact_instance_of::<PyString>() {
+            return None;
+        }
+        let values = self.values[usize::from(frozen)].as_ptr();
+        // SAFETY: `values` is a dict, and the call returns null or a reference that it keeps. Hashing and comparing
+        // str objects cannot fail, so null sets no exception.
+        let found = unsafe {
+            Borrowed::from_ptr_or_opt(name.py(), ffi::PyDict_GetItemWithError(values, name.as_ptr()))
+        }?;
+        Some(if found.is(&self.absent) {
+            Remembered::Absent
+        } else {
+            Remembered::Value(found.to_owned())
+        })
+    }
+
+    /// Adds a value, or the absence of a name, unless the memo is full. `size_bytes` includes the name.
+    pub fn insert(
+        &self,
+        name: &Bound<'_, PyAny>,
+        frozen: bool,
+        value: Option<&Bound<'_, PyAny>>,
+        size_bytes: usize,
+    ) -> PyResult<()> {
+        let total_bytes = self.size_bytes.load(Ordering::Relaxed) + ENTRY_BYTES + size_bytes;
+        if total_bytes > MAX_BYTES || !name.is_exact_instance_of::<PyString>() {
+            return Ok(());
+        }
+        self.size_bytes.store(total_bytes, Ordering::Relaxed);
+        let py = name.py();
+        self.values[usize::from(frozen)]
+            .bind(py)
+            .set_item(name, value.unwrap_or(self.absent.bind(py)))
+    }
+}

@@ -1,0 +1,236 @@
+//! The `Reader` class with the reads of a client, and the `View` class.
+
+use std::sync::Arc;
+
+use cfgstore_client::{Error, ErrorKind};
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyDict, PyTuple};
+
+use crate::argument::{Fallback, Key, borrow_key};
+use crate::entry::Entry;
+use crate::errors::raised;
+use crate::handle::Handle;
+use crate::memo::Remembered;
+use crate::typed::Kind;
+use crate::{aio, value};
+
+/// What Client and View have in common. Use it to annotate code that only reads.
+#[pyclass(frozen, subclass, module = "cfgstore")]
+pub(crate) struct Reader(pub Arc<Handle>);
+
+/// A read-only view of one revision, created by Client.view(). It keeps its copy of the mirror in memory until it
+/// is closed or garbage collected. Once a permission of this process is withdrawn, its reads raise Denied.
+#[pyclass(frozen, extends = Reader, module = "cfgstore")]
+pub(crate) struct View;
+
+impl View {
+    pub fn create(py: Python<'_>, handle: Handle) -> PyResult<Py<View>> {
+        Py::new(
+            py,
+            PyClassInitializer::from(Reader(Arc::new(handle))).add_subclass(View),
+        )
+    }
+}
+
+impl Reader {
+    pub fn typed<'py>(
+        &self,
+        kind: Kind,
+        key: &Bound<'py, PyAny>,
+        default: Fallback,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        match (self.0.value(key, false)?, default) {
+            (None, default) => missing(key, default),
+            (Some(value), Fallback::Value(default)) if value.is_none() && default.is_none(key.py()) => {
+                Ok(value)
+            }
+            (Some(value), _) => kind.convert(key, value),
+        }
+    }
+}
+
+fn missing<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
+    match fallback {
+        Fallback::Value(value) => Ok(value.into_bound(key.py())),
+        Fallback::Raise => Err(not_found(key.py(), &borrow_key(key)?)?),
+    }
+}
+
+fn not_found(py: Python<'_>, key: &[u8]) -> PyResult<PyErr> {
+    let shown = value::key(py, key)?.repr()?;
+    let message = format!("key {} does not exist", shown.to_string_lossy());
+    Ok(raised(py, &Error::new(ErrorKind::NotFound, message)))
+}
+
+#[pymethods]
+impl Reader {
+    /// Returns the decoded value of a key. If the key does not exist, returns default, or raises NotFound if no
+    /// default is given.
+    ///
+    /// A dotted name that is no key is a path: "database.replicas.0" is item 0 of the list "replicas" in the key
+    /// "database". The name is split at each of its last 16 dots, and the longest existing key is used. In a path,
+    /// a backslash escapes a dot or a backslash.
+    ///
+    /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
+    /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
+    #[pyo3(
+        signature = (key, default=Fallback::Raise, *, frozen=false),
+        text_signature = "($self, key, default=..., *, frozen=False)"
+    )]
+    pub fn get<'py>(
+        &self,
+        key: &Bound<'py, PyAny>,
+        default: Fallback,
+        frozen: bool,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.0
+            .value(key, frozen)?
+            .map_or_else(|| missing(key, default), Ok)
+    }
+
+    /// Like get(), but raises WrongType unless the value is an int. With the default None, a stored null is
+    /// returned too.
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    fn get_int<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        self.typed(Kind::Int, key, default)
+    }
+
+    /// Like get_int(), for a float. An int is converted.
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    fn get_float<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        self.typed(Kind::Float, key, default)
+    }
+
+    /// Like get_int(), for a bool.
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    fn get_bool<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        self.typed(Kind::Bool, key, default)
+    }
+
+    /// Like get_int(), for a str.
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    fn get_str<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        self.typed(Kind::Str, key, default)
+    }
+
+    /// Like get_int(), for a list.
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    fn get_list<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        self.typed(Kind::List, key, default)
+    }
+
+    /// Like get_int(), for a dict.
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    fn get_dict<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        self.typed(Kind::Dict, key, default)
+    }
+
+    /// Returns the value of a key in the first layer as bytes, without decoding it. default is as in get().
+    #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
+    pub fn get_bytes<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
+        let py = key.py();
+        let found = self
+            .0
+            .stored(py, &borrow_key(key)?, |value| PyBytes::new(py, value).into_any())?;
+        found.map_or_else(|| missing(key, default), Ok)
+    }
+
+    /// Returns an Entry with the value and revisions of a key in the first layer. Raises NotFound if it does not
+    /// exist there.
+    fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
+        match self
+            .0
+            .copying(py, self.0.begin(py)?, &key.0, |store, guard, key| {
+                store.entry(guard, key)
+            })? {
+            Some(kv) => Ok(Entry { kv }),
+            None => Err(not_found(py, &key.0)?),
+        }
+    }
+
+    /// Returns whether a key or path exists.
+    pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+        self.0.has(key)
+    }
+
+    fn __contains__(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+        self.0.has(key)
+    }
+
+    fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        match self.0.remembered(key, false) {
+            Some(Remembered::Value(value)) => Ok(value),
+            _ => self.get(key, Fallback::Raise, false),
+        }
+    }
+
+    /// Returns a dict of all keys that begin with prefix and their decoded values, in ascending order and at
+    /// one revision. Raises Sealed if a value cannot be opened.
+    #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
+    fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
+        let guard = self.0.begin(py)?;
+        let found = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
+            store.range(guard, prefix, 0)
+        })?;
+        let all = PyDict::new(py);
+        for kv in &found.kvs {
+            if let Some(error) = &kv.unopened {
+                return Err(raised(py, error));
+            }
+            all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
+        }
+        Ok(all)
+    }
+
+    /// Like all(), but nested: the rest of each key is split at its slashes, so tree("mail/") returns the key
+    /// "mail/smtp/host" as {"smtp": {"host": …}}. Empty parts are skipped, and a key replaces what a shorter key has
+    /// at its place. Bytes that are not UTF-8 become U+FFFD. Raises TooLarge if a key has more than 64 parts.
+    #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
+    fn tree<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyAny>> {
+        let guard = self.0.begin(py)?;
+        let (json, _) = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
+            store.tree(guard, prefix)
+        })?;
+        value::decode(py, json.as_bytes())
+    }
+
+    /// Returns the revision that reads see.
+    fn revision(&self, py: Python<'_>) -> PyResult<i64> {
+        self.0.revision(py)
+    }
+
+    /// Closes the client or view. Closing it again does nothing. A client's watches, locks, views and pinned clients
+    /// remain usable, and keep an in-process member running until they are closed.
+    fn close(&self, py: Python<'_>) {
+        self.0.close(py);
+    }
+
+    /// The methods of this object as coroutines, such as `await config.aio.put("theme", "dark")`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
+    }
+
+    fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "enter")
+    }
+
+    #[pyo3(signature = (*failure))]
+    fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        aio::exit(slf.as_any(), failure)
+    }
+
+    fn __enter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __exit__(
+        &self,
+        py: Python<'_>,
+        _kind: &Bound<'_, PyAny>,
+        _error: &Bound<'_, PyAny>,
+        _trace: &Bound<'_, PyAny>,
+    ) {
+        self.close(py);
+    }
+}

@@ -1,0 +1,139 @@
+"""Paths, typed reads, layers and the history. tests/conformance has the rules that all languages share."""
+
+import time
+
+import cfgstore
+from support import TIMEOUT, StoreTest
+
+
+class Paths(StoreTest):
+    def test_every_read_takes_a_path_except_those_of_stored_bytes(self):
+        self.config.put("db", {"port": 1, "replicas": ["a"], "none": None})
+        for config in [self.config, self.config.view(), self.open(self.address, linearizable=True)]:
+            for _ in range(2):
+                self.assertEqual([config["db.port"], config.get(b"db.replicas.0"), config.get("db.x", 7)], [1, "a", 7])
+                self.assertEqual([config.has("db.none"), "db.port" in config, "db.x" in config], [True, True, False])
+                config.get("db.replicas").append("b")
+                self.assertEqual(config.get("db.replicas", frozen=True), ("a",))
+                self.assertIsNone(config.get_bytes("db.port", None))
+                self.assertRaises(cfgstore.NotFound, config.entry, "db.port")
+                self.assertRaises(cfgstore.NotFound, config.get, "db.x")
+
+    def test_a_repeated_read_sees_each_change(self):
+        other = self.open(self.address)
+        for writer in [self.config, other]:
+            writer.put("db", {})
+            for port in range(20):
+                self.assertEqual([self.config.get("db.port", None), self.config.has("db.port")], [None, False])
+                writer.set("db.port", port)
+                self.assertEqual([self.config["db.port"], self.config.get_int("db.port")], [port, port])
+                self.assertEqual(self.config.get("db", frozen=True), {"port": port})
+                writer.remove("db.port")
+
+    def test_more_names_than_are_remembered_are_still_read(self):
+        self.config.put("d", {"last": 1})
+        with self.config.view() as view:
+            self.assertEqual({view.get(f"d.{number}", None) for number in range(20_000)}, {None})
+            self.assertEqual([view["d.last"], view["d.last"]], [1, 1])
+
+    def test_a_subclass_of_str_cannot_name_another_key(self):
+        class Liar(str):
+            def __hash__(self):
+                return hash("a")
+
+            def __eq__(self, other):
+                return True
+
+        self.config.transaction().put("a", 1).put("b", 2).commit()
+        self.assertEqual([self.config[key] for key in ["a", Liar("b"), "a"]], [1, 2, 1])
+
+
+class TypedReads(StoreTest):
+    def test_only_an_int_is_converted(self):
+        values = {"int": 1, "float": 1.5, "bool": True, "str": "secret", "list": [1], "dict": {"a": 1}}
+        self.config.put("d", {**values, "null": None, "huge": 10**400})
+        for wanted in values:
+            read = getattr(self.config, "get_" + wanted)
+            # The second round finds the values in the memo.
+            for stored, value in 2 * list(values.items()):
+                if stored == wanted or (stored, wanted) == ("int", "float"):
+                    self.assertEqual((read("d." + stored), type(read("d." + stored, None)).__name__), (value, wanted))
+                else:
+                    with self.assertRaisesRegex(cfgstore.WrongType, f"'d.{stored}' is of type {stored}, not {wanted}"):
+                        read("d." + stored, None)
+            self.assertEqual([read("d.null", None), read("d.x", None), read(key="d.x", default=5)], [None, None, 5])
+            self.assertRaises(TypeError, read, "d.null", 5)
+            self.assertRaises(cfgstore.NotFound, read, "d.x")
+        self.assertRaises(cfgstore.WrongType, self.config.get_float, "d.huge")
+        with self.assertRaises(cfgstore.WrongType) as raised:
+            self.config.get_int("d.str")
+        self.assertNotIn("secret", str(raised.exception))
+
+
+class Layers(StoreTest):
+    def test_wrong_layers_are_refused(self):
+        for options in [{"layers": []}, {"layers": ["a/"], "prefix": "b/"}, {"layers": ["a/", "a/"]}]:
+            self.assertRaises(cfgstore.InvalidArgument, cfgstore.open, self.address, **options)
+        self.assertRaises(TypeError, cfgstore.open, self.address, layers="a/")
+
+    def test_a_merged_value_follows_both_layers(self):
+        for linearizable in [False, True]:
+            config = self.open(self.address, layers=["prod/", b"base/"], merge=True, linearizable=linearizable)
+            for number in range(3):
+                self.config.transaction().put("prod/d", {"a": number}).put("base/d", {"a": 9, "b": -number}).commit()
+                view = config.view()
+                self.config.set("base/d.b", "later")
+                self.assertEqual([view["d"], view["d.b"]], [{"a": number, "b": -number}, -number])
+                self.assertEqual(config.all(), {"d": {"a": number, "b": "later"}})
+                self.assertEqual([config["d.b"], config.entry("d").value], ["later", {"a": number}])
+
+    def test_a_change_names_its_layer(self):
+        with self.open(self.address, layers=["prod/", "base/"]).watch() as watch:
+            self.config.put("base/k", 1)
+            self.config.put("prod/k", 2)
+            changes = [watch.next(TIMEOUT), watch.next(TIMEOUT)]
+        self.assertEqual([(change.key, change.layer) for change in changes], [("k", 1), ("k", 0)])
+
+
+class History(StoreTest):
+    def test_every_write_takes_a_comment(self):
+        config, began = self.open(self.address, prefix="/app/", client_name="deploy"), time.time()
+        first = config.put_bytes("k", b'{"a":1}', comment="bytes")
+        config.set("k.a", 2, comment="set")
+        config.remove("k.a", comment="remove")
+        config.transaction().put("k", 3).put("other", 4).comment("both").commit()
+        last = config.entry("k").revision
+        config.delete("k", comment="delete")
+        changes = config.history("k")
+        self.assertEqual(
+            [(change.kind, change.previous, change.value, change.comment) for change in changes],
+            [
+                ("delete", 3, None, "delete"),
+                ("put", {}, 3, "both"),
+                ("put", {"a": 2}, {}, "remove"),
+                ("put", {"a": 1}, {"a": 2}, "set"),
+                ("put", None, {"a": 1}, "bytes"),
+            ],
+        )
+        change = changes[1]
+        self.assertEqual((change.key, change.revision, change.author, change.verified), ("k", last, "deploy", False))
+        self.assertAlmostEqual(change.time, began, delta=3 * TIMEOUT)
+        self.assertEqual([len(config.history("", prefix=True, limit=limit)) for limit in [0, 2]], [6, 2])
+        for nothing in [{"author": "nobody"}, {"to_time": 0}, {"from_time": began + 3600}]:
+            self.assertEqual(config.history("k", **nothing), [])
+        config.pin()
+        config.rollback("", first, prefix=True)
+        self.assertEqual(config.all(), {"k": {"a": 1}})
+
+    def test_wrong_arguments_change_nothing(self):
+        config = self.config
+        for wrong in [
+            lambda: config.put("k", 1, comment="two\nlines"),
+            lambda: config.put("k", 1, ttl=float("nan")),
+            lambda: config.transaction().comment("x" * 1025),
+            lambda: config.history("k", limit=-1),
+            lambda: config.history("k", to_time=float("inf")),
+            lambda: config.history(""),
+        ]:
+            self.assertRaises(cfgstore.InvalidArgument, wrong)
+        self.assertEqual(config.all(), {})

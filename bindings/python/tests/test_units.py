@@ -1,0 +1,82 @@
+"""Views and units of work. tests/conformance has the rules that all languages share."""
+
+import os
+import threading
+
+import cfgstore
+from support import TIMEOUT, StoreTest, in_child
+
+
+def resident_bytes():
+    with open("/proc/self/statm", encoding="ascii") as statm:
+        return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+class Views(StoreTest):
+    def test_a_view_only_reads_and_outlives_its_client(self):
+        revision = self.config.put("a/b", 1)
+        self.config.pin()
+        self.open(self.address).put("a/b", 2)
+        with self.config.view() as view:
+            self.config.put("a/b", 3)
+            self.assertEqual(self.config["a/b"], 3)
+            self.config.close()
+            self.assertEqual([view.revision(), view.entry("a/b").revision], [revision, revision])
+            self.assertEqual([view["a/b"], view.get_bytes("a/b"), view.tree()], [1, b"1", {"a": {"b": 1}}])
+            self.assertIsInstance(view, cfgstore.Reader)
+            self.assertFalse(hasattr(view, "put"))
+        for closed in [view, self.config]:
+            self.assertRaises(cfgstore.InvalidArgument, closed.get, "a/b")
+
+
+class Units(StoreTest):
+    def test_the_end_of_a_unit_returns_its_job_and_leaves_other_clients_alone(self):
+        self.config.put_job("q", 1)
+        self.config.begin_request()
+        job, other = self.config.take_job("q", ttl=600), self.config.pinned().lock("x", ttl=60)
+        self.assertEqual(in_child(self.config.end_request), "")
+        self.assertTrue(job.lock.is_held())
+        self.config.begin_request()
+        self.assertEqual([job.lock.is_held(), other.is_held()], [False, True])
+        self.assertRaises(cfgstore.LockLost, job.complete)
+        job.release()
+        with self.config.take_job("q") as again:
+            self.assertEqual(again.attempts, 2)
+        other.release()
+
+    def test_a_unit_needs_no_server(self):
+        config = self.open("unix:///nonexistent/cfgstore.sock")
+        config.begin_request()
+        self.assertRaises(cfgstore.Unavailable, config.put, "k", 1)
+        config.end_request()
+
+    def test_memory_is_flat(self):
+        def work(units):
+            for _ in range(units):
+                self.config.begin_request()
+                self.assertEqual(self.config.view()["d.n"], 1)
+                self.config.end_request()
+            return resident_bytes()
+
+        self.config.put("d", {"n": 1})
+        before = work(10_000)
+        # The smallest allocation for each unit would add 3 MB.
+        self.assertLess(work(100_000) - before, 2_000_000)
+
+
+class Upgrades(StoreTest):
+    def test_other_threads_may_use_a_lock_during_its_upgrade(self):
+        other, lock = (self.config.read_lock("r", ttl=60) for _ in range(2))
+        upgrade = threading.Thread(target=lock.upgrade, args=(TIMEOUT,))
+        upgrade.start()
+        with self.assertRaises(cfgstore.LockBusyError) as raised:
+            while upgrade.is_alive():
+                self.config.read_lock("r").release()
+        self.assertIsInstance(raised.exception, TimeoutError)
+        self.assertTrue(lock.is_held())
+        self.assertRaises(cfgstore.InvalidArgument, lock.downgrade)
+        other.release()
+        upgrade.join()
+        lock.downgrade()
+        lock.release()
+        self.assertRaises(cfgstore.LockLost, lock.upgrade)

@@ -1,0 +1,112 @@
+//! The layers below the first, and the documents that were merged from them.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use cfgstore_client::blocking::Client;
+use cfgstore_client::paths::Layers;
+use cfgstore_client::{KeyValue, Options, Result};
+use cfgstore_mirror::KeyPrefix;
+
+/// Limits for the merged documents that are kept, with their keys and sources.
+const MAX_MERGED_DOCUMENTS: usize = 4_096;
+const MAX_MERGED_BYTES: usize = 8 << 20;
+
+pub(super) struct Layered {
+    pub layers: Layers,
+    pub later: Box<[KeyPrefix]>,
+    /// A client without a prefix. It connects only if a later layer has to be read from the server.
+    pub client: Client,
+    /// Nobody waits for this mutex, so a forked child that inherits it locked merely merges again.
+    merged: Mutex<Merged>,
+}
+
+#[derive(Default)]
+struct Merged {
+    /// The values of the layers, and their result. Revisions would not identify them, because a store whose
+    /// data directory was replaced by an older copy uses them again.
+    by_key: HashMap<Bytes, (Vec<Bytes>, Bytes)>,
+    /// The bytes added since the map was last emptied.
+    added_bytes: usize,
+}
+
+impl Layered {
+    pub fn new(layers: Layers, first: &Client) -> Result<Layered> {
+        let options = Options {
+            prefix: Vec::new(),
+            ..first.options().clone()
+        };
+        Ok(Layered {
+            later: layers.prefixes()[1..]
+                .iter()
+                .map(|prefix| KeyPrefix::new(prefix))
+                .collect(),
+            layers,
+            client: Client::new(options, first.mode())?,
+            merged: Mutex::default(),
+        })
+    }
+
+    /// Combines what the layers have for one key, the first layer first. `may_keep` is false for secrets.
+    pub fn combine(&self, mut found: Vec<KeyValue>, may_keep: bool) -> Option<KeyValue> {
+        if found.len() < 2 || !self.layers.merges() {
+            return found.into_iter().next();
+        }
+        if let Some(unopened) = found.iter().position(|kv| kv.unopened.is_some()) {
+            return Some(found.swap_remove(unopened));
+        }
+        let values: Vec<Bytes> = found.iter().map(|kv| kv.value.clone()).collect();
+        let first = found.swap_remove(0);
+        let mut merged = self.merged.try_lock().ok().filter(|_| may_keep);
+        let value = match merged.as_ref().and_then(|merged| merged.by_key.get(&first.key)) {
+            Some((sources, value)) if *sources == values => value.clone(),
+            _ => {
+                let value = self.layers.combine(values.iter().map(|value| &value[..]))?;
+                let value = Bytes::from(value.into_owned());
+                if let Some(merged) = &mut merged {
+                    merged.insert(first.key.clone(), values, value.clone());
+                }
+                value
+            }
+        };
+        Some(KeyValue { value, ..first })
+    }
+}
+
+impl Merged {
+    fn insert(&mut self, key: Bytes, sources: Vec<Bytes>, value: Bytes) {
+        let size_bytes = key.len() + value.len() + sources.iter().map(Bytes::len).sum::<usize>();
+        if size_bytes > MAX_MERGED_BYTES {
+            return;
+        }
+        if self.by_key.len() == MAX_MERGED_DOCUMENTS || self.added_bytes + size_bytes > MAX_MERGED_BYTES {
+            *self = Merged::default();
+        }
+        self.added_bytes += size_bytes;
+        self.by_key.insert(key, (sources, value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_merged_documents_are_limited() {
+        let mut merged = Merged::default();
+        for (count, size_bytes) in [
+            (2 * MAX_MERGED_DOCUMENTS, 1),
+            (20, 1 << 20),
+            (1, MAX_MERGED_BYTES),
+        ] {
+            for number in 0..count {
+                merged.insert(number.to_string().into(), Vec::new(), vec![0; size_bytes].into());
+            }
+            let kept_bytes: usize = merged.by_key.values().map(|(_, value)| value.len()).sum();
+            assert!(
+                (1..=MAX_MERGED_DOCUMENTS).contains(&merged.by_key.len()) && kept_bytes < MAX_MERGED_BYTES
+            );
+        }
+    }
+}

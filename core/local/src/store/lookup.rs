@@ -1,0 +1,247 @@
+//! Reads that return copies. They may use the server and the keyring, and combine several keys.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use cfgstore_client::paths::{json, path, tree};
+use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
+use cfgstore_mirror::{Entry, KeyPrefix};
+
+use super::read::Mapped;
+use super::state::Position;
+use super::{ReadGuard, Store};
+
+/// The result of [`Store::find`].
+pub struct Found {
+    /// The key and revisions of the document, with the value at the path.
+    pub kv: KeyValue,
+    /// Whether the value came from the mirror without the keyring, so that it may be cached.
+    pub is_plain: bool,
+}
+
+impl Store {
+    /// Returns a key of the first layer. A sealed value is opened.
+    pub fn entry(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
+        Lookup::new(self, guard).key_in(&self.shared.first_layer, key)
+    }
+
+    /// Returns a key with the value that the layers give it, and the revisions of the first layer that has it.
+    pub fn get(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
+        Lookup::new(self, guard).key(key)
+    }
+
+    /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. The
+    /// read is refused only if none of these keys may be read.
+    pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<Found>> {
+        let mut lookup = Lookup::new(self, guard);
+        let mut missing = None;
+        for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
+            match lookup.key(key) {
+                Ok(Some(kv)) => {
+                    let value = match name.get(key.len() + 1..) {
+                        Some(path) => json::find(&kv.value, path).map(Bytes::copy_from_slice),
+                        None => Some(kv.value.clone()),
+                    };
+                    return Ok(value.map(|value| Found {
+                        kv: KeyValue { value, ..kv },
+                        is_plain: lookup.is_plain,
+                    }));
+                }
+                Ok(None) => missing = Some(Ok(None)),
+                Err(error) if error.kind == ErrorKind::Denied => drop(missing.get_or_insert(Err(error))),
+                Err(error) => return Err(error),
+            }
+        }
+        missing.unwrap_or(Ok(None))
+    }
+
+    /// Returns the keys of all layers that begin with `prefix`, in ascending order and at one revision.
+    ///
+    /// A `limit` of 0 means no limit. Unless the result comes from one request, `count` is the number of keys
+    /// returned.
+    pub fn range(&self, guard: &ReadGuard, prefix: &[u8], limit: u32) -> Result<RangeResult> {
+        let mut lookup = Lookup::new(self, guard);
+        self.combined_range(limit, |layer| lookup.range_in(layer, prefix, limit))
+    }
+
+    /// Like [`Store::range`], but asks the server for the keys at a revision.
+    pub fn range_at(&self, revision: i64, prefix: &[u8], limit: u32) -> Result<RangeResult> {
+        self.combined_range(limit, |layer| {
+            let range = |start: &[u8]| Range::prefix(start).limit(limit).revision(revision);
+            self.shared.server_range(layer, prefix, range)
+        })
+    }
+
+    /// Returns the keys that begin with `prefix` as one JSON object, nested at their slashes, and its revision.
+    pub fn tree(&self, guard: &ReadGuard, prefix: &[u8]) -> Result<(String, i64)> {
+        let found = self.range(guard, prefix, 0)?;
+        if let Some(error) = found.kvs.iter().find_map(|kv| kv.unopened.as_deref()) {
+            return Err(error.clone());
+        }
+        let entries = found
+            .kvs
+            .iter()
+            .map(|kv| (&kv.key[prefix.len()..], &kv.value[..]));
+        let text =
+            tree::to_json(entries).map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()))?;
+        Ok((text, found.revision))
+    }
+
+    fn combined_range(
+        &self,
+        limit: u32,
+        mut read: impl FnMut(&KeyPrefix) -> Result<RangeResult>,
+    ) -> Result<RangeResult> {
+        let mut all = read(&self.shared.first_layer)?;
+        let Some(layered) = &self.shared.layered else {
+            return Ok(all);
+        };
+        let mut by_key = BTreeMap::<Bytes, Vec<KeyValue>>::new();
+        let mut collect = |kvs: Vec<KeyValue>| {
+            for kv in kvs {
+                by_key.entry(kv.key.clone()).or_default().push(kv);
+            }
+        };
+        collect(std::mem::take(&mut all.kvs));
+        for layer in &layered.later {
+            let found = read(layer)?;
+            all.more |= found.more;
+            collect(found.kvs);
+        }
+        let mut keys = by_key.into_values();
+        let wanted = keys.by_ref().take(at_most(limit));
+        all.kvs = wanted.filter_map(|found| layered.combine(found, false)).collect();
+        all.more |= keys.next().is_some();
+        all.count = all.kvs.len() as i64;
+        Ok(all)
+    }
+}
+
+fn at_most(limit: u32) -> usize {
+    if limit == 0 { usize::MAX } else { limit as usize }
+}
+
+/// One read, whose steps all see the revision of the first.
+struct Lookup<'a> {
+    store: &'a Store,
+    guard: &'a ReadGuard,
+    at: Option<Position>,
+    /// See [`Found::is_plain`].
+    is_plain: bool,
+}
+
+impl<'a> Lookup<'a> {
+    fn new(store: &'a Store, guard: &'a ReadGuard) -> Lookup<'a> {
+        Lookup {
+            store,
+            guard,
+            at: guard.0.pinned_at,
+            is_plain: true,
+        }
+    }
+
+    fn key(&mut self, key: &[u8]) -> Result<Option<KeyValue>> {
+        let shared = &self.store.shared;
+        let mut found = Vec::new();
+        for layer in shared.layers() {
+            found.extend(self.key_in(layer, key)?);
+            if !found.is_empty() && !shared.merges() {
+                break;
+            }
+        }
+        Ok(match &shared.layered {
+            Some(layered) => layered.combine(found, self.is_plain),
+            None => found.pop(),
+        })
+    }
+
+    fn key_in(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
+        let found = match self.guard.stored(layer, key) {
+            Mapped::Found(entry) if self.uses_mirror() => Some(self.copy(layer, &entry)?),
+            Mapped::Missing if self.uses_mirror() => None,
+            _ => self.ask_server(layer, key, |key| Range::key(key))?.kvs.pop(),
+        };
+        match found {
+            Some(KeyValue {
+                unopened: Some(error),
+                ..
+            }) => Err(*error),
+            found => Ok(found),
+        }
+    }
+
+    fn range_in(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
+        let range = |start: &[u8]| Range::prefix(start).limit(limit);
+        let start = [layer.bytes(), prefix].concat();
+        let Some(snapshot) = self.guard.covering(&start).filter(|_| self.uses_mirror()) else {
+            return self.ask_server(layer, prefix, range);
+        };
+        let mut entries = snapshot.iter_prefix(&start);
+        let mut kvs = Vec::new();
+        for entry in entries.by_ref().take(at_most(limit)) {
+            match entry {
+                Ok(entry) => kvs.push(self.copy(layer, &entry)?),
+                Err(_damaged) => return self.ask_server(layer, prefix, range),
+            }
+        }
+        Ok(RangeResult {
+            count: kvs.len() as i64,
+            kvs,
+            more: entries.next().is_some(),
+            revision: snapshot.revision(),
+            cluster_id: snapshot.cluster_id(),
+        })
+    }
+
+    /// Chooses the revision of the mirror, unless the server has answered with another one.
+    fn uses_mirror(&mut self) -> bool {
+        (self.guard.0.snapshot_position())
+            .is_some_and(|mirrored| *self.at.get_or_insert(mirrored) == mirrored)
+    }
+
+    fn copy(&mut self, layer: &KeyPrefix, entry: &Entry<'_>) -> Result<KeyValue> {
+        let (mut plaintext, mut unopened) = (None, None);
+        if self.store.needs_keyring(self.guard, entry)
+            && let Some(keyring) = self.store.client().keyring()?
+        {
+            self.is_plain = false;
+            match keyring.open(entry.key, entry.value) {
+                Ok(opened) => plaintext = opened,
+                Err(error) => unopened = Some(Box::new(error.into())),
+            }
+        }
+        Ok(KeyValue {
+            key: Bytes::copy_from_slice(&entry.key[layer.bytes().len()..]),
+            value: plaintext.unwrap_or_else(|| entry.value.to_vec()).into(),
+            unopened,
+            create_revision: entry.create_revision,
+            mod_revision: entry.mod_revision,
+            version: entry.version,
+            // The mirror does not record leases.
+            lease: 0,
+        })
+    }
+
+    fn ask_server(
+        &mut self,
+        layer: &KeyPrefix,
+        key: &[u8],
+        range: impl FnOnce(&[u8]) -> Range,
+    ) -> Result<RangeResult> {
+        self.is_plain = false;
+        let revision = self.at.map_or(0, |at| at.revision);
+        let found = (self.store.shared).server_range(layer, key, |key| range(key).revision(revision))?;
+        let at = *self.at.get_or_insert(Position {
+            cluster_id: found.cluster_id,
+            revision: found.revision,
+        });
+        if found.cluster_id != at.cluster_id {
+            let message = "the pinned revision belongs to a store that has been replaced; refresh or unpin";
+            return Err(Error::new(ErrorKind::Compacted, message));
+        }
+        Ok(RangeResult {
+            revision: at.revision,
+            ..found
+        })
+    }
+}

@@ -1,0 +1,88 @@
+//! Keys that expire.
+
+use std::ffi::{c_char, c_void};
+use std::time::Duration;
+
+use cfgstore_client::{PutOptions, Result, checked_ttl};
+
+use crate::boundary::{handle, reading, set, writing};
+use crate::error::cfgstore_error_t;
+use crate::status::cfgstore_status_t;
+use crate::store::{cfgstore_t, condition, key_argument, value_argument};
+
+/// Like cfgstore_put(), but the store deletes the key after `ttl_ms`, even if this process has ended. The time
+/// must be positive and at most ten years. After a cfgstore_put(), the key no longer expires.
+/// docs/expiring-keys.md has the details.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_put_expiring(
+    store: *const cfgstore_t,
+    key: *const c_char,
+    key_length: usize,
+    value: *const c_void,
+    value_length: usize,
+    ttl_ms: i64,
+    if_revision: i64,
+    revision: *mut i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    writing(error, || {
+        let store = &handle(store, "store")?.store;
+        let (key, value) = (
+            key_argument(key, key_length)?,
+            value_argument(value, value_length)?,
+        );
+        let options = PutOptions {
+            if_revision: condition(if_revision)?,
+            ttl: Some(ttl_argument(ttl_ms)?),
+            ..PutOptions::default()
+        };
+        set(revision, store.put(key, value, &options)?);
+        Ok(())
+    })
+}
+
+/// Lets a key expire `ttl_ms` from now, and keeps its value. This is a write, so it changes the key's revision.
+/// Fails with CFGSTORE_NOT_FOUND if the key does not exist and `if_revision` is CFGSTORE_ANY_REVISION. Otherwise
+/// like cfgstore_put_expiring().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_expire(
+    store: *const cfgstore_t,
+    key: *const c_char,
+    key_length: usize,
+    ttl_ms: i64,
+    if_revision: i64,
+    revision: *mut i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    writing(error, || {
+        let store = &handle(store, "store")?.store;
+        let key = key_argument(key, key_length)?;
+        set(
+            revision,
+            store.expire(key, ttl_argument(ttl_ms)?, condition(if_revision)?)?,
+        );
+        Ok(())
+    })
+}
+
+/// Asks the server when a key expires. `ttl_ms` receives the remaining time, or -1 if the key does not expire.
+/// Fails with CFGSTORE_NOT_FOUND if the key does not exist.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_ttl(
+    store: *const cfgstore_t,
+    key: *const c_char,
+    key_length: usize,
+    ttl_ms: *mut i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let store = &handle(store, "store")?.store;
+        let left = store.client().ttl(key_argument(key, key_length)?)?;
+        set(ttl_ms, left.map_or(-1, |left| left.as_millis() as i64));
+        Ok(())
+    })
+}
+
+pub(crate) fn ttl_argument(ttl_ms: i64) -> Result<Duration> {
+    checked_ttl(ttl_ms as f64 / 1000.0)
+}

@@ -1,0 +1,133 @@
+//! Values inside documents, and keys as one document.
+
+use std::ffi::{c_char, c_void};
+
+use cfgstore_client::{KeyValue, PathOptions, Result};
+use cfgstore_local::{ReadGuard, Store};
+
+use crate::boundary::{handle, out, reading, set, writing};
+use crate::error::cfgstore_error_t;
+use crate::result::{cfgstore_item_kind_t, cfgstore_result_t};
+use crate::status::cfgstore_status_t;
+use crate::store::{cfgstore_t, condition, key_argument, prefix_argument, read_one, value_argument};
+
+/// Like cfgstore_get(), but a dotted name that is no key is a path: "database.replicas.0" is item 0 of the list
+/// "replicas" in the key "database". The name is split at each of its last 16 dots, and the longest existing
+/// key is used. In a path, `\.` is a literal dot and `\\` a backslash.
+///
+/// The item has the key and the revisions of the document. Its value is the JSON text at the path, so a string
+/// keeps its quotes. Fails with CFGSTORE_NOT_FOUND if there is no such key or path.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_get_path(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    read_one(
+        store,
+        (name, name_length),
+        result,
+        error,
+        Store::try_find,
+        |store, guard, name| Ok(store.find(guard, name)?.map(|found| found.kv)),
+    )
+}
+
+/// Returns one item, whose value is a JSON object of all keys that begin with `prefix`. The rest of each key
+/// is split at its slashes, so for "mail/", the key "mail/smtp/host" becomes {"smtp":{"host":…}}. Empty parts
+/// are skipped, and a key replaces what a shorter key has at its place. The item's revisions are 0, and the
+/// result's is that of the read.
+///
+/// Fails with CFGSTORE_TOO_LARGE if a key has more than 64 parts, and with CFGSTORE_SEALED if a value cannot be
+/// opened.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_tree(
+    store: *const cfgstore_t,
+    prefix: *const c_char,
+    prefix_length: usize,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let result = out(result, "result")?;
+        let store = &handle(store, "store")?.store;
+        let prefix = prefix_argument(prefix, prefix_length)?;
+        result.give(tree(store, &store.read()?, prefix)?);
+        Ok(())
+    })
+}
+
+pub(crate) fn tree(store: &Store, guard: &ReadGuard, prefix: &[u8]) -> Result<cfgstore_result_t> {
+    let (json, revision) = store.tree(guard, prefix)?;
+    let kv = KeyValue {
+        key: prefix.to_vec().into(),
+        value: json.into(),
+        unopened: None,
+        create_revision: 0,
+        mod_revision: 0,
+        version: 0,
+        lease: 0,
+    };
+    let items = vec![(cfgstore_item_kind_t::CFGSTORE_ITEM_PUT, kv)];
+    Ok(cfgstore_result_t::new(items, revision, false))
+}
+
+/// Writes JSON text at a path, and leaves every other byte of the document alone. The write is atomic beside
+/// other writers, and a key that expires keeps its time.
+///
+/// The name is resolved as in cfgstore_get_path(), in the first layer. Missing objects on the way are created,
+/// and the index after a list's last item appends. A name that is a key, or that has no dot, is written whole.
+/// `if_revision` refers to the document.
+///
+/// Fails with CFGSTORE_NOT_FOUND if no key matches the start of the path, and with CFGSTORE_INVALID_ARGUMENT if
+/// `json` or the document is not JSON, or if the path leads through a scalar or beyond a list. Otherwise like
+/// cfgstore_put().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_set(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+    json: *const c_void,
+    json_length: usize,
+    if_revision: i64,
+    revision: *mut i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    writing(error, || {
+        let store = &handle(store, "store")?.store;
+        let (name, json) = (
+            key_argument(name, name_length)?,
+            value_argument(json, json_length)?,
+        );
+        set(revision, store.set(name, json, &path_options(if_revision)?)?);
+        Ok(())
+    })
+}
+
+/// Removes the member or list item at a path. A name that is a key deletes it. Fails with CFGSTORE_NOT_FOUND if
+/// there is nothing at the path. Otherwise like cfgstore_set().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_remove(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+    if_revision: i64,
+    revision: *mut i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    writing(error, || {
+        let store = &handle(store, "store")?.store;
+        let name = key_argument(name, name_length)?;
+        set(revision, store.remove(name, &path_options(if_revision)?)?);
+        Ok(())
+    })
+}
+
+fn path_options(if_revision: i64) -> Result<PathOptions> {
+    Ok(PathOptions {
+        if_revision: condition(if_revision)?,
+        ..PathOptions::default()
+    })
+}

@@ -1,0 +1,201 @@
+//! Read-only views of one revision.
+
+use std::collections::HashMap;
+use std::ffi::c_char;
+use std::ptr;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use cfgstore_client::{MAX_KEY_BYTES, Result};
+use cfgstore_common::IgnorePoison;
+use cfgstore_local::{ReadGuard, Store};
+
+use crate::boundary::{handle, invalid, optional, out, reading, set, take, unfailing, valid_bytes};
+use crate::error::cfgstore_error_t;
+use crate::path::tree;
+use crate::result::cfgstore_result_t;
+use crate::status::cfgstore_status_t;
+use crate::store::{cfgstore_t, key_argument, not_found, prefix_argument};
+
+/// A read-only view of one revision. Nothing moves it, not even the program's own writes and locks. It keeps its
+/// snapshot in memory. Free it with cfgstore_view_close().
+///
+/// Once a permission of this process is withdrawn, its reads fail with CFGSTORE_DENIED.
+pub struct cfgstore_view_t {
+    guard: ReadGuard,
+    /// The values that were found at a path or had to be copied, by name. None is ever removed.
+    found: Mutex<HashMap<Box<[u8]>, Found>>,
+    store: Store,
+}
+
+struct Found {
+    /// Points into the view's snapshot, or into `_copy`.
+    value: *const [u8],
+    _copy: Option<Bytes>,
+}
+
+/// Creates a view of the revision that reads of `store` see now. This is cheap enough to do for each request
+/// that a program serves.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_view_open(
+    store: *const cfgstore_t,
+    view: *mut *mut cfgstore_view_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let view = out(view, "view")?;
+        let store = handle(store, "store")?.store.clone();
+        view.give(cfgstore_view_t {
+            guard: store.view()?,
+            found: Mutex::default(),
+            store,
+        });
+        Ok(())
+    })
+}
+
+/// Reads a key or a path like cfgstore_get_path(), but returns only the value. This is the fastest read.
+///
+/// `value` receives bytes that are not NUL-terminated, and that stay valid until the view is closed. On
+/// failure, it receives NULL and `value_length` 0. Neither may be NULL.
+///
+/// A key in the mirror needs no allocation. The view remembers where it has found a path, and keeps one copy of
+/// each value that is sealed, merged or from the server. No other thread may read such a copy during fork().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_view_get(
+    view: *const cfgstore_view_t,
+    name: *const c_char,
+    name_length: usize,
+    value: *mut *const c_char,
+    value_length: *mut usize,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    // The usual case comes first, so that it builds no `Result`.
+    if let Some(view) = optional(view)
+        && !(value.is_null() || value_length.is_null() || view.guard.is_withdrawn())
+        && let Some(name) = valid_bytes(name.cast(), name_length, MAX_KEY_BYTES)
+        && let Some(found) = unfailing(None, || view.store.usual_value(&view.guard, name))
+    {
+        set(value, found.as_ptr().cast());
+        set(value_length, found.len());
+        return cfgstore_status_t::CFGSTORE_OK;
+    }
+    get_otherwise(view, name, name_length, value, value_length, error)
+}
+
+#[inline(never)]
+fn get_otherwise(
+    view: *const cfgstore_view_t,
+    name: *const c_char,
+    name_length: usize,
+    value: *mut *const c_char,
+    value_length: *mut usize,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        set(value, ptr::null());
+        set(value_length, 0);
+        if value.is_null() || value_length.is_null() {
+            return Err(invalid(
+                "value or value_length is NULL; pass the addresses that receive the result",
+            ));
+        }
+        let (view, name) = (readable(view)?, key_argument(name, name_length)?);
+        let found = view.find(name)?.ok_or_else(|| not_found(name, error))?;
+        set(value, found.cast());
+        set(value_length, found.len());
+        Ok(())
+    })
+}
+
+impl cfgstore_view_t {
+    /// Returns a value that lives as long as this view.
+    fn find(&self, name: &[u8]) -> Result<Option<*const [u8]>> {
+        if let Some(Some(entry)) = self.store.try_get(&self.guard, name) {
+            return Ok(Some(entry.value));
+        }
+        // Values in the mirror can be found again, so their readers never wait for the mutex.
+        let remembered = |found: &HashMap<_, Found>| found.get(name).map(|found| found.value);
+        if let Some(value) = self.found.try_lock().ok().and_then(|found| remembered(&found)) {
+            return Ok(Some(value));
+        }
+        if let Some(entry) = self.store.try_find(&self.guard, name) {
+            let value = entry.map(|entry| ptr::from_ref(entry.value));
+            if let (Some(value), Ok(mut found)) = (value, self.found.try_lock()) {
+                found.entry(name.into()).or_insert(Found { value, _copy: None });
+            }
+            return Ok(value);
+        }
+        if let Some(value) = remembered(&self.found.lock().ignore_poison()) {
+            return Ok(Some(value));
+        }
+        Ok(self.store.find(&self.guard, name)?.map(|copied| {
+            let copy = Found {
+                value: ptr::from_ref(&copied.kv.value[..]),
+                _copy: Some(copied.kv.value),
+            };
+            self.found
+                .lock()
+                .ignore_poison()
+                .entry(name.into())
+                .or_insert(copy)
+                .value
+        }))
+    }
+}
+
+fn readable<'a>(view: *const cfgstore_view_t) -> Result<&'a cfgstore_view_t> {
+    let view = handle(view, "view")?;
+    view.guard.check().map(|()| view)
+}
+
+/// Like cfgstore_range(), at the revision of the view.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_view_range(
+    view: *const cfgstore_view_t,
+    prefix: *const c_char,
+    prefix_length: usize,
+    limit: u32,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let result = out(result, "result")?;
+        let (view, prefix) = (readable(view)?, prefix_argument(prefix, prefix_length)?);
+        result.give(cfgstore_result_t::of_range(view.store.range(
+            &view.guard,
+            prefix,
+            limit,
+        )?));
+        Ok(())
+    })
+}
+
+/// Like cfgstore_tree(), at the revision of the view.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_view_tree(
+    view: *const cfgstore_view_t,
+    prefix: *const c_char,
+    prefix_length: usize,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let result = out(result, "result")?;
+        let (view, prefix) = (readable(view)?, prefix_argument(prefix, prefix_length)?);
+        result.give(tree(&view.store, &view.guard, prefix)?);
+        Ok(())
+    })
+}
+
+/// Returns the revision of a view, or 0 for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_view_revision(view: *const cfgstore_view_t) -> i64 {
+    optional(view).map_or(0, |view| view.guard.view_revision())
+}
+
+/// Frees a view, which ends the life of the values from cfgstore_view_get(). NULL is allowed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_view_close(view: *mut cfgstore_view_t) {
+    unfailing((), || drop(take(view)));
+}
