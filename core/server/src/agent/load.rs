@@ -277,6 +277,7 @@ mod tests {
                 lease: 0,
             };
             let change = Change {
+                layer: 0,
                 kind,
                 key: key.clone(),
                 value: kv.value.clone(),

@@ -194,6 +194,7 @@ mod tests {
     async fn a_command_receives_values_verbatim() {
         let hook = Hook::parse("a/=true", Duration::from_secs(1)).unwrap();
         let change = Change {
+            layer: 0,
             kind: ChangeKind::Put,
             key: Bytes::from_static(b"a/b"),
             value: Bytes::from_static(b"[1.0, 123456789012345678901234567890]"),
