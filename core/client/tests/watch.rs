@@ -61,6 +61,7 @@ fn changes_come_in_order_one_revision_at_a_time() {
         let batch = next(&mut watch);
         assert_eq!((batch.revision, batch.changes.len()), (first, 1));
         let expected = Change {
+            layer: 0,
             kind: ChangeKind::Put,
             key: "app/a".into(),
             unopened: None,
