@@ -71,7 +71,7 @@ impl KeyPrefix {
             h = absorb(h, mix(pending));
             pending = left_over(word);
         }
-        if length % 8 != 0 {
+        if !length.is_multiple_of(8) {
             h = absorb(h, pending);
         }
         finish(h)

@@ -21,7 +21,7 @@ pub struct HeldLock {
 
 /// A call that waits takes the lock out, so that no thread or signal handler has to wait for the mutex.
 enum Slot {
-    Held(Lock),
+    Held(Box<Lock>),
     Changing,
     Released,
 }
@@ -36,7 +36,7 @@ impl Store {
         let held = HeldLock {
             token: lock.token(),
             key: lock.key().to_vec(),
-            slot: Arc::new(Mutex::new(Slot::Held(lock))),
+            slot: Arc::new(Mutex::new(Slot::Held(Box::new(lock)))),
             store: self.clone(),
         };
         if let Some(locks) = &mut *self.pin.unit.0.lock().ignore_poison() {
