@@ -234,6 +234,10 @@
    <file name="core/local/src/source.rs" role="src"/>
    <file name="core/local/src/source/follow.rs" role="src"/>
    <file name="core/local/src/store.rs" role="src"/>
+   <file name="core/local/src/store/cursor.rs" role="src"/>
+   <file name="core/local/src/store/layered.rs" role="src"/>
+   <file name="core/local/src/store/lock.rs" role="src"/>
+   <file name="core/local/src/store/lookup.rs" role="src"/>
    <file name="core/local/src/store/read.rs" role="src"/>
    <file name="core/local/src/store/state.rs" role="src"/>
    <file name="core/local/src/store/status.rs" role="src"/>
