@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{KeyValue, Options, Result};
-use cfgstore_mirror::KeyPrefix;
+use cfgstore_mirror::{KeyPrefix, Snapshot};
 
 /// Limits for the merged documents that are kept, with their keys and sources.
 const MAX_MERGED_DOCUMENTS: usize = 4_096;
@@ -46,6 +46,16 @@ impl Layered {
             client: Client::new(options, first.mode())?,
             merged: Mutex::default(),
         })
+    }
+
+    /// Returns whether a key of the first layer needs no look at the others: they neither add to it nor refuse it.
+    #[inline(never)]
+    pub fn first_decides(&self, snapshot: &Snapshot) -> bool {
+        !self.layers.merges()
+            && self
+                .later
+                .iter()
+                .all(|layer| snapshot.covers_prefix(layer.bytes()))
     }
 
     /// Combines what the layers have for one key, the first layer first. `may_keep` is false for secrets.

@@ -27,16 +27,16 @@ impl Store {
 
     /// Returns a key with the value that the layers give it, and the revisions of the first layer that has it.
     pub fn get(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
-        Lookup::new(self, guard).key(key)
+        Lookup::new(self, guard).key(key)?
     }
 
-    /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. The
-    /// read is refused only if none of these keys may be read.
+    /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. A key
+    /// that some layer may not read is skipped, unless another layer has it. The read is refused if all are skipped.
     pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<Found>> {
         let mut lookup = Lookup::new(self, guard);
         let mut missing = None;
         for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
-            match lookup.key(key) {
+            match lookup.key(key)? {
                 Ok(Some(kv)) => {
                     let value = match name.get(key.len() + 1..) {
                         Some(path) => json::find(&kv.value, path).map(Bytes::copy_from_slice),
@@ -48,8 +48,7 @@ impl Store {
                     }));
                 }
                 Ok(None) => missing = Some(Ok(None)),
-                Err(error) if error.kind == ErrorKind::Denied => drop(missing.get_or_insert(Err(error))),
-                Err(error) => return Err(error),
+                Err(denied) => drop(missing.get_or_insert(Err(denied))),
             }
         }
         missing.unwrap_or(Ok(None))
@@ -140,19 +139,35 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    fn key(&mut self, key: &[u8]) -> Result<Option<KeyValue>> {
+    /// The inner error is the refusal of a key that no readable layer has. A path may pass over such a key.
+    fn key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
         let shared = &self.store.shared;
-        let mut found = Vec::new();
+        let (mut found, mut denied) = (Vec::new(), None);
         for layer in shared.layers() {
-            found.extend(self.key_in(layer, key)?);
-            if !found.is_empty() && !shared.merges() {
-                break;
+            let read = if found.is_empty() || shared.merges() {
+                self.key_in(layer, key).map(|kv| found.extend(kv))
+            } else {
+                self.check_readable(layer, key)
+            };
+            match read {
+                Err(error) if error.kind == ErrorKind::Denied => drop(denied.get_or_insert(error)),
+                read => read?,
             }
         }
-        Ok(match &shared.layered {
-            Some(layered) => layered.combine(found, self.is_plain),
-            None => found.pop(),
-        })
+        match (denied, &shared.layered) {
+            (Some(denied), _) if found.is_empty() => Ok(Err(denied)),
+            (Some(denied), _) => Err(denied),
+            (None, Some(layered)) => Ok(Ok(layered.combine(found, self.is_plain))),
+            (None, None) => Ok(Ok(found.pop())),
+        }
+    }
+
+    /// For a key that an earlier layer hides. Its value does not matter, even if it cannot be opened.
+    fn check_readable(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<()> {
+        match self.guard.stored(layer, key) {
+            Mapped::Found(_) | Mapped::Missing if self.uses_mirror() => Ok(()),
+            _ => self.ask_server(layer, key, |key| Range::key(key)).map(drop),
+        }
     }
 
     fn key_in(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {

@@ -53,7 +53,10 @@ impl Store {
     /// Without the other cases, the caller keeps nearly everything in registers.
     #[inline(always)]
     pub fn usual_value<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<&'a [u8]> {
-        let snapshot = guard.0.snapshot.as_deref().filter(|_| !self.shared.merges())?;
+        let is_enough = |snapshot: &&Snapshot| {
+            (self.shared.layered.as_ref()).is_none_or(|layered| layered.first_decides(snapshot))
+        };
+        let snapshot = guard.0.snapshot.as_deref().filter(is_enough)?;
         let entry = snapshot.try_get_below(&self.shared.first_layer, key)??;
         (is_mirrored(entry.key) && !self.needs_keyring(guard, &entry)).then_some(entry.value)
     }
@@ -82,18 +85,25 @@ impl Store {
         Some(None)
     }
 
+    /// Returns [`Mapped::Uncovered`] only if no covered layer has the key.
     #[inline(never)]
     fn in_layers<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
-        let mut first = None;
+        let mut all = Mapped::Missing;
         for prefix in self.shared.layers() {
-            match self.plain(guard, prefix, key) {
-                Mapped::Missing => {}
-                Mapped::Found(_) if first.is_some() => return Mapped::Unknown,
-                Mapped::Found(entry) if self.shared.merges() => first = Some(entry),
-                decided => return decided,
-            }
+            all = match all {
+                Mapped::Found(entry) => match guard.stored(prefix, key) {
+                    Mapped::Missing => Mapped::Found(entry),
+                    Mapped::Found(_) if !self.shared.merges() => Mapped::Found(entry),
+                    _ => return Mapped::Unknown,
+                },
+                earlier => match (earlier, self.plain(guard, prefix, key)) {
+                    (_, Mapped::Unknown) | (Mapped::Uncovered, Mapped::Found(_)) => return Mapped::Unknown,
+                    (earlier, Mapped::Missing) => earlier,
+                    (_, this) => this,
+                },
+            };
         }
-        first.map_or(Mapped::Missing, Mapped::Found)
+        all
     }
 
     /// Returns whether a read would now find all keys that begin with `prefix` in the mirror, and so need not

@@ -238,18 +238,22 @@ fn a_cursor_does_not_pass_over_a_required_revision() {
 
 #[test]
 fn a_layer_that_may_not_be_read_is_never_a_miss() {
-    for (layers, merge, is_answered) in [
-        (["/app/", "/hidden/"], false, true),
-        (["/app/", "/hidden/"], true, false),
-        (["/hidden/", "/app/"], false, false),
+    for (layers, merge) in [
+        (["/app/", "/hidden/"], false),
+        (["/app/", "/hidden/"], true),
+        (["/hidden/", "/app/"], false),
     ] {
         let (mut reads, layers) = (ReadOptions::default(), layers.map(Vec::from).to_vec());
         reads.set_layers(Some(layers), merge, &mut Vec::new()).unwrap();
         let (_dir, mut publisher, store) = open(reads);
         (publisher.withdraw(&KeyRanges::from_pairs([("/app/", "/app0")]))).unwrap();
         let guard = store.read().unwrap();
-        assert_eq!(store.try_find(&guard, b"k").is_some(), is_answered);
-        assert_eq!(store.find(&guard, b"k").is_ok(), is_answered);
+        assert!(store.try_entry(&guard, b"k").is_some() == (store.client().options().prefix == b"/app/"));
+        assert_eq!(
+            (store.try_find(&guard, b"k"), store.usual_value(&guard, b"k")),
+            (None, None)
+        );
+        assert!(store.find(&guard, b"k").is_err());
         assert_eq!(store.try_find(&guard, b"missing.path"), None);
         assert!(store.find(&guard, b"missing.path").is_err() && store.range(&guard, b"", 0).is_err());
     }
@@ -260,4 +264,16 @@ fn a_shorter_key_that_may_not_be_read_does_not_fail_a_dotted_name() {
     let (_dir, mut publisher, store) = open(ReadOptions::default());
     (publisher.withdraw(&KeyRanges::from_pairs([("/app/k.", "/app/k/")]))).unwrap();
     assert_eq!(store.try_find(&store.read().unwrap(), b"k.missing"), Some(None));
+}
+
+#[test]
+fn a_path_does_not_pass_over_a_document_that_one_layer_has_and_another_refuses() {
+    for layers in [["/app/", "/other/"], ["/other/", "/app/"]] {
+        let (mut reads, layers) = (ReadOptions::default(), layers.map(Vec::from).to_vec());
+        reads.set_layers(Some(layers), true, &mut Vec::new()).unwrap();
+        let (_dir, mut publisher, store) = open(reads);
+        let readable = [("/app/", "/app0"), ("/other/k.", "/other/k/")];
+        publisher.withdraw(&KeyRanges::from_pairs(readable)).unwrap();
+        assert_eq!(store.try_find(&store.read().unwrap(), b"k.path"), None);
+    }
 }
