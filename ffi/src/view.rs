@@ -23,15 +23,21 @@ use crate::store::{cfgstore_t, key_argument, not_found, prefix_argument};
 /// Once a permission of this process is withdrawn, its reads fail with CFGSTORE_DENIED.
 pub struct cfgstore_view_t {
     guard: ReadGuard,
-    /// The values that were found at a path or had to be copied, by name. None is ever removed.
-    found: Mutex<HashMap<Box<[u8]>, Found>>,
+    /// The values that were found at a path, by name. They point into the snapshot. Nobody waits for this mutex,
+    /// because a forked child may inherit it locked.
+    paths: Mutex<HashMap<Box<[u8]>, *const [u8]>>,
+    /// The values that had to be copied, by name. None is ever removed.
+    copies: Mutex<HashMap<Box<[u8]>, Bytes>>,
     store: Store,
 }
 
-struct Found {
-    /// Points into the view's snapshot, or into `_copy`.
-    value: *const [u8],
-    _copy: Option<Bytes>,
+impl Drop for cfgstore_view_t {
+    fn drop(&mut self) {
+        if self.paths.try_lock().is_err() {
+            // The fork may have interrupted a change of the map.
+            std::mem::forget(std::mem::take(&mut self.paths));
+        }
+    }
 }
 
 /// Creates a view of the revision that reads of `store` see now. This is cheap enough to do for each request
@@ -47,7 +53,8 @@ pub unsafe extern "C" fn cfgstore_view_open(
         let store = handle(store, "store")?.store.clone();
         view.give(cfgstore_view_t {
             guard: store.view()?,
-            found: Mutex::default(),
+            paths: Mutex::default(),
+            copies: Mutex::default(),
             store,
         });
         Ok(())
@@ -114,32 +121,27 @@ impl cfgstore_view_t {
         if let Some(Some(entry)) = self.store.try_get(&self.guard, name) {
             return Ok(Some(entry.value));
         }
-        // Values in the mirror can be found again, so their readers never wait for the mutex.
-        let remembered = |found: &HashMap<_, Found>| found.get(name).map(|found| found.value);
-        if let Some(value) = self.found.try_lock().ok().and_then(|found| remembered(&found)) {
+        if let Some(value) = self
+            .paths
+            .try_lock()
+            .ok()
+            .and_then(|paths| paths.get(name).copied())
+        {
             return Ok(Some(value));
         }
         if let Some(entry) = self.store.try_find(&self.guard, name) {
             let value = entry.map(|entry| ptr::from_ref(entry.value));
-            if let (Some(value), Ok(mut found)) = (value, self.found.try_lock()) {
-                found.entry(name.into()).or_insert(Found { value, _copy: None });
+            if let (Some(value), Ok(mut paths)) = (value, self.paths.try_lock()) {
+                paths.insert(name.into(), value);
             }
             return Ok(value);
         }
-        if let Some(value) = remembered(&self.found.lock().ignore_poison()) {
-            return Ok(Some(value));
+        if let Some(copy) = self.copies.lock().ignore_poison().get(name) {
+            return Ok(Some(&copy[..]));
         }
-        Ok(self.store.find(&self.guard, name)?.map(|copied| {
-            let copy = Found {
-                value: ptr::from_ref(&copied.kv.value[..]),
-                _copy: Some(copied.kv.value),
-            };
-            self.found
-                .lock()
-                .ignore_poison()
-                .entry(name.into())
-                .or_insert(copy)
-                .value
+        Ok(self.store.find(&self.guard, name)?.map(|found| {
+            let mut copies = self.copies.lock().ignore_poison();
+            ptr::from_ref(&copies.entry(name.into()).or_insert(found.kv.value)[..])
         }))
     }
 }

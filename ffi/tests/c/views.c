@@ -1,4 +1,9 @@
 /* Paths, layers, views and units of work. tests/conformance has the rules that all languages share. */
+#define _POSIX_C_SOURCE 200809L
+#include <pthread.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include "check.h"
 
 static void put(cfgstore_t *store, const char *key, const char *value) {
@@ -86,6 +91,48 @@ static void a_view_of_layers(cfgstore_t *writer, const char *address) {
     cfgstore_view_close(NULL);
 }
 
+static void *read_a_path_until_canceled(void *view) {
+    for (;;) {
+        const char *value;
+        size_t length;
+        CHECK(cfgstore_view_get(view, CFGSTORE_TEXT("plain.x"), &value, &length, NULL) == CFGSTORE_OK);
+        pthread_testcancel();
+    }
+    return NULL;
+}
+
+static void a_child_reads_a_copy_although_a_path_was_read_during_the_fork(const char *address) {
+    cfgstore_options_t options = layered_options(address);
+    cfgstore_t *store, *base = open_store(address, "/v/base/");
+    cfgstore_view_t *view;
+    pthread_t reader;
+    put(base, "merged", "{\"x\":1}");
+    cfgstore_close(base);
+    OK(cfgstore_open(&options, &store, &error));
+    put(store, "plain", "{\"x\":1}");
+    put(store, "merged", "{\"y\":2}");
+    OK(cfgstore_view_open(store, &view, &error));
+    CHECK(pthread_create(&reader, NULL, read_a_path_until_canceled, view) == 0);
+    for (int round = 0; round < 50; round++) {
+        int status;
+        pid_t pid = fork();
+        CHECK(pid >= 0);
+        if (pid == 0) {
+            const char *value;
+            size_t length;
+            alarm(30);
+            OK(cfgstore_view_get(view, CFGSTORE_TEXT("merged"), &value, &length, &error));
+            CHECK(equals(value, length, "{\"x\":1,\"y\":2}"));
+            cfgstore_view_close(view);
+            _exit(0);
+        }
+        CHECK(waitpid(pid, &status, 0) == pid && status == 0);
+    }
+    CHECK(pthread_cancel(reader) == 0 && pthread_join(reader, NULL) == 0);
+    cfgstore_view_close(view);
+    cfgstore_close(store);
+}
+
 static void wrong_layers(const char *address) {
     for (int fault = 0; fault < 4; fault++) {
         cfgstore_options_t options = layered_options(address);
@@ -118,6 +165,8 @@ int main(int argc, char **argv) {
     cfgstore_t *store = open_store(argv[1], "/v/");
     only_the_new_functions_take_paths(store);
     a_view_of_layers(store, argv[1]);
+    /* Only reads from the mirror may run during a fork. */
+    if (strncmp(argv[1], "http", 4) != 0) a_child_reads_a_copy_although_a_path_was_read_during_the_fork(argv[1]);
     wrong_layers(argv[1]);
     a_lock_outlives_its_unit_as_a_handle(store);
     cfgstore_close(store);
