@@ -86,6 +86,9 @@ pub unsafe extern "C" fn cfgstore_lock_token(lock: *const cfgstore_lock_t) -> i6
 /// Returns CFGSTORE_OK if the lock is still held. Before its lease can have expired, it returns
 /// CFGSTORE_LOCK_LOST with the reason, and the caller must stop the protected work. Does not wait, except
 /// for at most a second after this process was paused for about the lock's time to live.
+///
+/// While another thread upgrades or downgrades the lock, this makes one request. If that fails, its status is
+/// returned, and it is unknown whether the lock is held.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_is_held(
     lock: *const cfgstore_lock_t,
@@ -99,7 +102,8 @@ pub unsafe extern "C" fn cfgstore_lock_is_held(
 ///
 /// Fails with CFGSTORE_TIMEOUT and cfgstore_error_is_busy() if other readers remain after `wait_ms`, or if one
 /// of them waits for this holder. The read lock is then still held. Fails with CFGSTORE_INVALID_ARGUMENT if this
-/// is no reader-writer lock, or if another thread is changing it.
+/// is no reader-writer lock, or if another thread is changing it. The end of the lock's unit of work cancels
+/// the wait with CFGSTORE_LOCK_LOST.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_upgrade(
     lock: *const cfgstore_lock_t,

@@ -11,9 +11,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use cfgstore_client::blocking::{interruptible, spawn_thread};
+use cfgstore_client::blocking::spawn_thread;
 use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_common::IgnorePoison;
+use cfgstore_local::interruptible;
 use pyo3::intern;
 use pyo3::prelude::*;
 

@@ -57,9 +57,15 @@ impl Lock {
         waiting(py, move || call(&held.ok_or_else(released)?))?.into_python(py)
     }
 
-    fn checked(&self) -> cfgstore_client::Result<()> {
-        let held = self.held.lock().ignore_poison();
-        held.as_ref().ok_or_else(released)?.check()
+    fn checked(&self, py: Python<'_>) -> PyResult<cfgstore_client::Result<()>> {
+        let held = match self.held.lock().ignore_poison().as_deref() {
+            None => return Ok(Err(released())),
+            Some(held) => match held.try_check() {
+                Some(known) => return Ok(known),
+                None => held.clone(),
+            },
+        };
+        waiting(py, move || held.check())
     }
 
     /// Releases the lock without waiting for a response.
@@ -83,15 +89,19 @@ impl Lock {
     }
 
     /// Returns whether the lock is still held. It returns False before the lease can have expired. It does not
-    /// wait, except for at most a second after this process was paused for about the lock's ttl, and
-    /// for one request while another thread upgrades the lock.
-    fn is_held(&self) -> bool {
-        self.checked().is_ok()
+    /// wait, except for at most a second after this process was paused for about the lock's ttl.
+    ///
+    /// While another call upgrades or downgrades the lock, it makes one request, and raises its error if that fails.
+    fn is_held(&self, py: Python<'_>) -> PyResult<bool> {
+        match self.checked(py)? {
+            Err(error) if error.kind == ErrorKind::LockLost => Ok(false),
+            checked => checked.map(|()| true).into_python(py),
+        }
     }
 
     /// Raises LockLost, with the reason, unless it is still held.
     pub fn check(&self, py: Python<'_>) -> PyResult<()> {
-        self.checked().into_python(py)
+        self.checked(py)?.into_python(py)
     }
 
     /// Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
@@ -110,7 +120,7 @@ impl Lock {
     }
 
     /// Releases the lock and waits until it is free. Releasing it again does nothing. Raises LockLost if the
-    /// lock was already lost, so that another client may have held it.
+    /// lock was already lost, so that another client may have held it. An upgrade() that is waiting raises LockLost.
     pub fn release(&self, py: Python<'_>) -> PyResult<()> {
         let taken = self.held.lock().ignore_poison().take();
         match taken {

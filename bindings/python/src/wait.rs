@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use cfgstore_client::blocking::interruptible;
 use cfgstore_client::trace::within;
+use cfgstore_local::interruptible;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyString};

@@ -1,10 +1,12 @@
 """Views and units of work. tests/conformance has the rules that all languages share."""
 
 import os
+import signal
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import cfgstore
-from support import TIMEOUT, StoreTest, in_child
+from support import TIMEOUT, ServerProcess, StoreTest, in_child
 
 
 def resident_bytes():
@@ -65,18 +67,78 @@ class Units(StoreTest):
 
 
 class Upgrades(StoreTest):
+    def start_upgrade(self, config, lock):
+        """Returns the future of an upgrade, once it keeps new readers out."""
+        pool = ThreadPoolExecutor(1)
+        self.addCleanup(pool.shutdown, wait=False)
+        upgrade = pool.submit(lock.upgrade, 6 * TIMEOUT)
+        with self.assertRaises(cfgstore.LockBusyError) as raised:
+            while not upgrade.done():
+                config.read_lock("r").release()
+        self.assertIsInstance(raised.exception, TimeoutError)
+        return upgrade
+
     def test_other_threads_may_use_a_lock_during_its_upgrade(self):
         other, lock = (self.config.read_lock("r", ttl=60) for _ in range(2))
-        upgrade = threading.Thread(target=lock.upgrade, args=(TIMEOUT,))
-        upgrade.start()
-        with self.assertRaises(cfgstore.LockBusyError) as raised:
-            while upgrade.is_alive():
-                self.config.read_lock("r").release()
-        self.assertIsInstance(raised.exception, TimeoutError)
+        upgrade = self.start_upgrade(self.config, lock)
         self.assertTrue(lock.is_held())
+        self.assertEqual(in_child(lambda: self.assertFalse(lock.is_held())), "")
+        self.assertEqual(in_child(lambda: self.assertRaises(cfgstore.LockLost, lock.release)), "")
         self.assertRaises(cfgstore.InvalidArgument, lock.downgrade)
         other.release()
-        upgrade.join()
+        upgrade.result()
         lock.downgrade()
         lock.release()
         self.assertRaises(cfgstore.LockLost, lock.upgrade)
+
+    def test_a_release_cancels_an_upgrade(self):
+        for release in [cfgstore.Lock.release, lambda _lock: self.config.end_request()]:
+            other = self.config.read_lock("r", ttl=600)
+            self.config.begin_request()
+            lock = self.config.read_lock("r", ttl=600)
+            upgrade = self.start_upgrade(self.config, lock)
+            release(lock)
+            # This fails if any other reader is left.
+            other.upgrade()
+            self.assertRaises(cfgstore.LockLost, upgrade.result, TIMEOUT)
+            other.release()
+            self.config.end_request()
+
+    def test_a_signal_handler_may_release_the_lock_whose_upgrade_it_interrupts(self):
+        other, lock = (self.config.read_lock("r", ttl=600) for _ in range(2))
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, lambda *_: lock.release()))
+        signal.setitimer(signal.ITIMER_REAL, 0.05)
+        self.assertRaises(cfgstore.LockLost, lock.upgrade, 3600)
+        other.release()
+        self.config.write_lock("r", wait=TIMEOUT).release()
+
+    def test_a_check_during_an_upgrade_waits_like_other_requests(self):
+        server = ServerProcess(self)
+        config = self.open(server.url, call_timeout=TIMEOUT)
+        other, lock = (config.read_lock("r", ttl=600) for _ in range(2))
+        upgrade = self.start_upgrade(config, lock)
+        server.pause()
+        # The timer needs the GIL.
+        threading.Timer(0.2, server.resume).start()
+        self.assertTrue(lock.is_held())
+        other.release()
+        upgrade.result()
+        lock.release()
+
+    def test_a_failed_check_during_an_upgrade_is_no_loss(self):
+        server = ServerProcess(self)
+        config = self.open(server.url, call_timeout=3)
+        other, lock = (config.read_lock("r", ttl=600) for _ in range(2))
+
+        def check_inside_the_upgrade(*_):
+            server.pause()
+            try:
+                self.assertRaises((cfgstore.Unavailable, cfgstore.Timeout), lock.is_held)
+            finally:
+                server.resume()
+            raise KeyboardInterrupt
+
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, check_inside_the_upgrade))
+        signal.setitimer(signal.ITIMER_REAL, 0.5)
+        self.assertRaises(KeyboardInterrupt, lock.upgrade, 3600)
+        self.assertEqual([lock.is_held(), other.is_held()], [True, True])

@@ -17,4 +17,4 @@ pub use cfgstore_mirror::Entry;
 pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Heartbeat, SILENT_MS, Settings, Source, View, path_setting};
-pub use store::{Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, Store, Watch};
+pub use store::{Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, Store, Watch, interruptible};

@@ -29,7 +29,7 @@ use cfgstore_client::paths::Layers;
 use cfgstore_client::{Error, ErrorKind, Result};
 
 pub use cursor::Cursor;
-pub use lock::HeldLock;
+pub use lock::{HeldLock, interruptible};
 pub use lookup::Found;
 use state::{Shared, State};
 pub use status::MirrorStatus;

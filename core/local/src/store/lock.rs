@@ -1,34 +1,64 @@
 //! Locks that threads share, and the unit of work that releases the forgotten ones.
 
-use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::cell::{Cell, RefCell};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::thread::{self, ThreadId};
+use std::time::{Duration, Instant};
 
-use cfgstore_client::blocking::Lock;
+use cfgstore_client::blocking::{self, Lock};
 use cfgstore_client::{Error, ErrorKind, Result, Txn};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
+
+/// Maximum time that a release waits for the call that it has canceled. A signal handler can delay that call.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
+const CHECK_INTERRUPT_EVERY: Duration = Duration::from_millis(100);
+
+thread_local! {
+    /// The callback of the innermost [`interruptible`].
+    static SHOULD_CONTINUE: Cell<fn() -> bool> = const { Cell::new(|| true) };
+    /// The lock that the innermost call of this thread upgrades or downgrades.
+    static CHANGING: RefCell<Weak<Shared>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Like [`blocking::interruptible`]. Use this one around the calls of a [`HeldLock`], which add a condition of their
+/// own to `should_continue`.
+pub fn interruptible<T>(should_continue: fn() -> bool, body: impl FnOnce() -> T) -> T {
+    let outer = SHOULD_CONTINUE.replace(should_continue);
+    let outcome = blocking::interruptible(should_continue, body);
+    SHOULD_CONTINUE.set(outer);
+    outcome
+}
 
 /// A lock that keeps its [`Store`] alive. It is released with its last clone.
 #[derive(Clone)]
 pub struct HeldLock {
     token: i64,
     key: Vec<u8>,
-    slot: Arc<Mutex<Slot>>,
+    shared: Arc<Shared>,
     /// Declared last, so that an in-process member outlives the lock.
     store: Store,
+}
+
+struct Shared {
+    /// The process that acquired the lock.
+    process: u32,
+    slot: Mutex<Slot>,
 }
 
 /// A call that waits takes the lock out, so that no thread or signal handler has to wait for the mutex.
 enum Slot {
     Held(Box<Lock>),
-    Changing,
-    Released,
+    Changing(ThreadId),
+    /// The call that was changing the lock hands it to the thread that waits to release it.
+    Released(Option<mpsc::Sender<Box<Lock>>>),
 }
 
 /// The locks of the current unit of work, if there is one.
 #[derive(Default)]
-pub(super) struct Unit(Mutex<Option<Vec<Weak<Mutex<Slot>>>>>);
+pub(super) struct Unit(Mutex<Option<Vec<Weak<Shared>>>>);
 
 impl Store {
     /// Wraps a lock of this store's client, and adds it to the unit of work.
@@ -36,14 +66,17 @@ impl Store {
         let held = HeldLock {
             token: lock.token(),
             key: lock.key().to_vec(),
-            slot: Arc::new(Mutex::new(Slot::Held(Box::new(lock)))),
+            shared: Arc::new(Shared {
+                process: std::process::id(),
+                slot: Mutex::new(Slot::Held(Box::new(lock))),
+            }),
             store: self.clone(),
         };
         if let Some(locks) = &mut *self.pin.unit.0.lock().ignore_poison() {
             if locks.len() == locks.capacity() {
                 locks.retain(|lock| lock.strong_count() > 0);
             }
-            locks.push(Arc::downgrade(&held.slot));
+            locks.push(Arc::downgrade(&held.shared));
         }
         held
     }
@@ -61,9 +94,9 @@ impl Store {
             return;
         };
         self.unpin();
-        for slot in locks.iter().rev().filter_map(Weak::upgrade) {
+        for lock in locks.iter().rev().filter_map(Weak::upgrade) {
             // A lock that cannot be released is lost already, or is no longer renewed.
-            let _ = release(&slot);
+            let _ = lock.release();
         }
     }
 
@@ -90,19 +123,24 @@ impl HeldLock {
         txn.if_held(&self.key, self.token)
     }
 
-    /// See [`Lock::check`]. While another call changes the lock, this asks the server.
-    pub fn check(&self) -> Result<()> {
-        match &mut *self.slot.lock().ignore_poison() {
-            Slot::Held(lock) => return lock.check(),
-            Slot::Released => return Err(released()),
-            Slot::Changing => {}
+    /// See [`Lock::check`]. Returns `None` while another call changes the lock, when only the server knows.
+    pub fn try_check(&self) -> Option<Result<()>> {
+        match self.shared.slot().as_deref_mut() {
+            Ok(Slot::Held(lock)) => Some(lock.check()),
+            Ok(Slot::Changing(_)) => None,
+            Ok(Slot::Released(_)) => Some(Err(released())),
+            Err(inherited) => Some(Err(inherited.clone())),
         }
-        self.store.client().txn(self.guard(Txn::new())).map(drop)
     }
 
-    /// See [`Lock::release`]. If another call is changing the lock, that call releases it when it ends.
+    /// Like [`HeldLock::try_check`], but asks the server if necessary. Only [`ErrorKind::LockLost`] means a loss.
+    pub fn check(&self) -> Result<()> {
+        (self.try_check()).unwrap_or_else(|| self.store.client().txn(self.guard(Txn::new())).map(drop))
+    }
+
+    /// See [`Lock::release`]. A call that is changing the lock is canceled, and fails with [`ErrorKind::LockLost`].
     pub fn release(&self) -> Result<()> {
-        release(&self.slot)
+        self.shared.release()
     }
 
     /// See [`Lock::upgrade`]. Later reads include everything that the other readers wrote.
@@ -116,22 +154,31 @@ impl HeldLock {
     }
 
     fn change(&self, call: impl FnOnce(&mut Lock) -> Result<()>) -> Result<()> {
-        let mut slot = self.slot.lock().ignore_poison();
-        let mut lock = match std::mem::replace(&mut *slot, Slot::Changing) {
+        let mut slot = self.shared.slot()?;
+        let mut lock = match std::mem::replace(&mut *slot, Slot::Changing(thread::current().id())) {
             Slot::Held(lock) => lock,
-            Slot::Changing => {
+            other => {
+                *slot = other;
                 let message = "another call is upgrading or downgrading this lock; wait until it returns";
-                return Err(Error::new(ErrorKind::InvalidArgument, message));
-            }
-            Slot::Released => {
-                *slot = Slot::Released;
-                return Err(released());
+                return Err(match *slot {
+                    Slot::Released(_) => released(),
+                    _ => Error::new(ErrorKind::InvalidArgument, message),
+                });
             }
         };
         drop(slot);
-        let outcome = call(&mut lock);
-        let mut slot = self.slot.lock().ignore_poison();
-        if matches!(*slot, Slot::Released) {
+        let outer = CHANGING.replace(Arc::downgrade(&self.shared));
+        let outcome = blocking::interruptible(
+            || SHOULD_CONTINUE.get()() && is_change_wanted(),
+            || call(&mut lock),
+        );
+        CHANGING.set(outer);
+        let mut slot = self.shared.slot()?;
+        if let Slot::Released(releaser) = &mut *slot {
+            let releaser = releaser.take();
+            drop(slot);
+            // If nobody waits for it, dropping the lock releases it.
+            drop(releaser.map(|releaser| releaser.send(lock)));
             return Err(released());
         }
         *slot = Slot::Held(lock);
@@ -139,11 +186,57 @@ impl HeldLock {
     }
 }
 
-fn release(slot: &Mutex<Slot>) -> Result<()> {
-    let taken = std::mem::replace(&mut *slot.lock().ignore_poison(), Slot::Released);
-    match taken {
-        Slot::Held(mut lock) => lock.release(),
-        Slot::Changing | Slot::Released => Ok(()),
+fn is_change_wanted() -> bool {
+    let changing = CHANGING.with_borrow(Weak::upgrade);
+    changing.is_some_and(|lock| matches!(lock.slot().as_deref(), Ok(Slot::Changing(_))))
+}
+
+impl Shared {
+    /// Fails in a forked child if a thread of the parent was using the lock. Otherwise [`Lock`] notices the fork.
+    fn slot(&self) -> Result<MutexGuard<'_, Slot>> {
+        if self.process == std::process::id() {
+            return Ok(self.slot.lock().ignore_poison());
+        }
+        let message = "the lock belongs to the process that took it, not to its forked child";
+        (self.slot.try_lock().ok())
+            .filter(|slot| !matches!(**slot, Slot::Changing(_)))
+            .ok_or_else(|| Error::new(ErrorKind::LockLost, message))
+    }
+
+    fn release(&self) -> Result<()> {
+        let mut slot = self.slot()?;
+        if matches!(*slot, Slot::Released(_)) {
+            return Ok(());
+        }
+        let mut lock = match std::mem::replace(&mut *slot, Slot::Released(None)) {
+            Slot::Held(lock) => {
+                drop(slot);
+                lock
+            }
+            Slot::Changing(changer) if changer != thread::current().id() => {
+                let (sender, receiver) = mpsc::channel();
+                *slot = Slot::Released(Some(sender));
+                drop(slot);
+                handed_over(&receiver)?
+            }
+            // A signal handler cannot wait for the call that it has interrupted.
+            _ => return Ok(()),
+        };
+        lock.release()
+    }
+}
+
+fn handed_over(receiver: &mpsc::Receiver<Box<Lock>>) -> Result<Box<Lock>> {
+    let deadline = Instant::now() + HAND_OVER_TIMEOUT;
+    loop {
+        match receiver.recv_timeout(CHECK_INTERRUPT_EVERY) {
+            Ok(lock) => return Ok(lock),
+            Err(RecvTimeoutError::Timeout) if Instant::now() < deadline => blocking::check_interrupt()?,
+            Err(_) => {
+                let message = "another call is still changing this lock, and releases it when it ends";
+                return Err(Error::new(ErrorKind::Timeout, message));
+            }
+        }
     }
 }
 
