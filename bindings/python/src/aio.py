@@ -1,7 +1,7 @@
 """Coroutines for the objects of cfgstore. aio.rs loads this file.
 
 Each call runs on a thread of its own. A pool would not do: once all its threads wait for a lock, the holder cannot
-release it.
+release it. So only the calls that do not wait for other clients are limited.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import contextvars
 import functools
 import os
 import threading
+import weakref
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -29,6 +30,19 @@ UNDO: dict[str, Callable[[Any], None]] = {
     "double_barrier": lambda barrier: barrier.lock.release(),
 }
 
+# The most calls that one event loop runs at a time, apart from those of UNLIMITED.
+MAX_CALLS = 32
+# The methods that can wait for other clients, and those that a cancellation must not keep from starting.
+UNLIMITED = {
+    *("lock", "read_lock", "write_lock", "semaphore", "upgrade", "await_leadership", "double_barrier", "leave"),
+    *("take_job", "release", "close", "end_request", "__exit__"),
+}
+# The methods during which a lock refuses another such call.
+EXCLUSIVE = {"upgrade", "downgrade"}
+
+# A semaphore lives only while calls use it, because it refers to its loop.
+turns_by_loop: weakref.WeakValueDictionary[object, asyncio.Semaphore] = weakref.WeakValueDictionary()
+
 
 class Coroutines:
     """The methods of an object of cfgstore, as coroutines."""
@@ -45,7 +59,7 @@ class Coroutines:
 
         @functools.wraps(method)
         async def call(*arguments: object, **keywords: object) -> object:
-            return await on_thread(functools.partial(method, *arguments, **keywords), UNDO.get(name))
+            return await on_thread(name, functools.partial(method, *arguments, **keywords))
 
         return call
 
@@ -55,10 +69,12 @@ def start(work: Callable[[], object]) -> None:
     threading.Thread(target=contextvars.copy_context().run, args=(work,), name="cfgstore-call", daemon=True).start()
 
 
-async def on_thread(call: Callable[[], object], undo: Callable[[Any], None] | None = None) -> object:
+async def on_thread(name: str, call: Callable[[], object]) -> object:
     """Returns the result of a call. If the caller stops waiting, it cancels the call and undoes a late result."""
     loop = asyncio.get_running_loop()
-    done = loop.create_future()
+    undo = UNDO.get(name)
+    turns = None if name in UNLIMITED else turns_by_loop.setdefault(loop, asyncio.Semaphore(MAX_CALLS))
+    ended = asyncio.Event()
     cancellation = Cancellation()
     results: list[object] = []
     errors: list[BaseException] = []
@@ -70,6 +86,11 @@ async def on_thread(call: Callable[[], object], undo: Callable[[Any], None] | No
             if undo:
                 undo(results.pop())
 
+    def end() -> None:
+        ended.set()
+        if turns:
+            turns.release()
+
     def work() -> None:
         try:
             with cancellation:
@@ -77,21 +98,30 @@ async def on_thread(call: Callable[[], object], undo: Callable[[Any], None] | No
         except BaseException as error:
             errors.append(error)
         try:
-            loop.call_soon_threadsafe(wake, done)
+            loop.call_soon_threadsafe(end)
         except RuntimeError:
             # The loop is closed.
             abandoned.set()
         if abandoned.is_set():
             give_up()
 
+    if turns:
+        await turns.acquire()
     try:
-        start(work)
-        await done
-    except BaseException:
+        try:
+            start(work)
+        except RuntimeError:
+            # The process may not have another thread.
+            end()
+            raise
+        await ended.wait()
+    except BaseException as error:
         abandoned.set()
         cancellation.cancel()
         if undo and results:
             start(give_up)
+        if name in EXCLUSIVE and isinstance(error, asyncio.CancelledError):
+            await ended.wait()
         raise
     if errors:
         raise errors.pop()
@@ -136,4 +166,4 @@ async def enter(target: object) -> object:
 
 
 async def leave(target: Any, failure: tuple[object, ...]) -> None:
-    await on_thread(functools.partial(target.__exit__, *failure))
+    await on_thread("__exit__", functools.partial(target.__exit__, *failure))

@@ -6,7 +6,7 @@ import threading
 import time
 
 import cfgstore
-from support import TIMEOUT, StoreTest, run_program
+from support import TIMEOUT, ServerProcess, StoreTest, run_program
 
 
 def run(coroutine):
@@ -59,6 +59,24 @@ class Asyncio(StoreTest):
         run(main())
         self.assertEqual(self.config["count"], 40)
 
+    def test_calls_that_wait_for_no_other_client_are_limited(self):
+        server = ServerProcess(self)
+        config = self.open(server.socket, call_timeout=3 * TIMEOUT)
+
+        async def main():
+            join_calls()
+            server.pause()
+            puts = [asyncio.ensure_future(config.aio.put(f"k{number}", number)) for number in range(100)]
+            await asyncio.sleep(0)
+            self.assertEqual(sum(thread.name == "cfgstore-call" for thread in threading.enumerate()), 32)
+            async with await self.config.aio.lock("x", ttl=60):
+                puts.pop().cancel()
+            server.resume()
+            await asyncio.gather(*puts)
+
+        run(main())
+        self.assertEqual(len(config.all()), 99)
+
     def test_a_cancelled_waiter_leaves_the_queue(self):
         async def main():
             with self.config.lock("x", ttl=60):
@@ -98,8 +116,10 @@ class Asyncio(StoreTest):
         async def main():
             with self.config.read_lock("r", ttl=60):
                 async with await self.config.aio.read_lock("r", ttl=600) as lock:
-                    with self.assertRaises(asyncio.TimeoutError):
-                        await asyncio.wait_for(lock.aio.upgrade(3600), 0.3)
+                    # The second upgrade is refused unless the first has ended.
+                    for _ in range(2):
+                        with self.assertRaises(asyncio.TimeoutError):
+                            await asyncio.wait_for(lock.aio.upgrade(3600), 0.25)
                     self.assertTrue(lock.is_held())
             (await self.config.aio.write_lock("r", wait=TIMEOUT)).release()
 
