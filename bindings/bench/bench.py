@@ -72,7 +72,9 @@ def measure_python(**names):
         "config.get('scalar')": (look_up, 2.5),
         "config.get_int('document.setting_0')": (look_up, 2.5),
         "config.get('absent', None)": (look_up, 2.5),
-        "config.has('scalar')": (look_up, 2.5),
+        # Nothing else reads these two names.
+        "config.has('other/0/0')": (look_up, 2.5),
+        "config.has('document.setting_99')": (look_up, 2.5),
         "layered.get('scalar')": ("config.get('scalar')", 1.2),
         "config.get_bytes('scalar')": (look_up, 7),
         "config.get('document', frozen=True)": (look_up, 5),

@@ -17,7 +17,7 @@ use pyo3::{ffi, intern};
 use crate::argument::Fallback;
 use crate::client::Client;
 use crate::exit::protect_thread;
-use crate::memo::Remembered;
+use crate::memo::{Read, Remembered};
 use crate::reader::{Reader, View};
 use crate::typed::Kind;
 
@@ -146,7 +146,12 @@ fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -
     {
         return None;
     }
-    match (method, reader.0.remembered(&given.at(0), false)?) {
+    let read = if method == HAS {
+        Read::Presence
+    } else {
+        Read::Plain
+    };
+    match (method, reader.0.remembered(&given.at(0), read)?) {
         (HAS, found) => Some(
             PyBool::new(given.py, matches!(found, Remembered::Value(_)))
                 .to_owned()

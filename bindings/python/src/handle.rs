@@ -14,7 +14,7 @@ use crate::cache::{Cache, Decoded};
 use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid};
 use crate::gil_cell::GilCell;
-use crate::memo::{Memo, Remembered};
+use crate::memo::{Memo, Read, Remembered};
 use crate::wait::{waiting, waiting_untraced, without_gil};
 
 pub(crate) struct Handle {
@@ -149,7 +149,7 @@ impl Handle {
 
     /// Returns what the memo has for a name, if the memo is still valid.
     #[inline(always)]
-    pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, frozen: bool) -> Option<Remembered<'py>> {
+    pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
         let mut open = self.open.borrow_mut(name.py());
         let Open { memo, source } = open.as_mut()?;
         let memo = memo.as_ref()?;
@@ -157,7 +157,7 @@ impl Handle {
             Revision::Following(cursor) => cursor.serial() == Some(memo.serial),
             Revision::Fixed(guard) => !guard.is_withdrawn(),
         };
-        if is_valid { memo.get(name, frozen) } else { None }
+        if is_valid { memo.get(name, read) } else { None }
     }
 
     /// Returns the memo of a serial, and uses it for the next reads.
@@ -178,7 +178,8 @@ impl Handle {
 
     /// Returns the decoded value of a key or path.
     pub fn value<'py>(&self, key: &Bound<'py, PyAny>, frozen: bool) -> PyResult<Option<Bound<'py, PyAny>>> {
-        match self.remembered(key, frozen) {
+        let read = if frozen { Read::Frozen } else { Read::Plain };
+        match self.remembered(key, read) {
             Some(Remembered::Value(value)) => return Ok(Some(value)),
             Some(Remembered::Absent) => return Ok(None),
             None => {}
@@ -199,19 +200,23 @@ impl Handle {
         };
         if let (Some(serial), Some(shared_bytes)) = (serial, shared_bytes) {
             self.memo(py, serial)
-                .insert(key, frozen, value.as_ref(), name.len() + shared_bytes)?;
+                .insert(key, read, value.as_ref(), name.len() + shared_bytes)?;
         }
         Ok(value)
     }
 
     pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
-        if let Some(remembered) = self.remembered(key, false) {
+        if let Some(remembered) = self.remembered(key, Read::Presence) {
             return Ok(matches!(remembered, Remembered::Value(_)));
         }
         let (py, name) = (key.py(), borrow_key(key)?);
-        Ok(self
-            .find(py, self.begin(py)?, &name, &mut None, |_, _| Ok(()))?
-            .is_some())
+        let guard = self.begin(py)?;
+        let mut serial = guard.serial();
+        let found = self.find(py, guard, &name, &mut serial, |_, _| Ok(py.None().into_bound(py)))?;
+        if let Some(serial) = serial {
+            (self.memo(py, serial)).insert(key, Read::Presence, found.as_ref(), name.len())?;
+        }
+        Ok(found.is_some())
     }
 
     /// Passes the JSON of a key or path to `convert`. It clears `serial` if the result must not be cached, which is

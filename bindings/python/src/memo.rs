@@ -16,11 +16,19 @@ const ENTRY_BYTES: usize = 256;
 /// dicts, because a str caches its hash for those, and is usually found by its address.
 pub(crate) struct Memo {
     pub serial: u64,
-    /// For reads without and with `frozen`. Their keys are exactly str, so no look-up runs Python code.
-    values: [Py<PyDict>; 2],
+    /// One for each [`Read`]. Their keys are exactly str, so no look-up runs Python code.
+    values: [Py<PyDict>; 3],
     /// Stands for a name that does not exist. No value decodes to it.
     absent: Py<PyAny>,
     size_bytes: AtomicUsize,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Read {
+    Plain,
+    Frozen,
+    /// Whether the name exists. The value is arbitrary.
+    Presence,
 }
 
 pub(crate) enum Remembered<'py> {
@@ -34,18 +42,18 @@ impl Memo {
         protect_thread();
         Memo {
             serial,
-            values: [PyDict::new(py).unbind(), PyDict::new(py).unbind()],
+            values: std::array::from_fn(|_| PyDict::new(py).unbind()),
             absent: py.Ellipsis(),
             size_bytes: AtomicUsize::new(0),
         }
     }
 
     #[inline(always)]
-    pub fn get<'py>(&self, name: &Bound<'py, PyAny>, frozen: bool) -> Option<Remembered<'py>> {
+    pub fn get<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
         if !name.is_exact_instance_of::<PyString>() {
             return None;
         }
-        let values = self.values[usize::from(frozen)].as_ptr();
+        let values = self.values[read as usize].as_ptr();
         // SAFETY: `values` is a dict, and the call returns null or a reference that it keeps. Hashing and comparing
         // str objects cannot fail, so null sets no exception.
         let found = unsafe {
@@ -62,7 +70,7 @@ impl Memo {
     pub fn insert(
         &self,
         name: &Bound<'_, PyAny>,
-        frozen: bool,
+        read: Read,
         value: Option<&Bound<'_, PyAny>>,
         size_bytes: usize,
     ) -> PyResult<()> {
@@ -72,7 +80,7 @@ impl Memo {
         }
         self.size_bytes.store(total_bytes, Ordering::Relaxed);
         let py = name.py();
-        self.values[usize::from(frozen)]
+        self.values[read as usize]
             .bind(py)
             .set_item(name, value.unwrap_or(self.absent.bind(py)))
     }

@@ -10,7 +10,7 @@ use crate::argument::{Fallback, Key, borrow_key};
 use crate::entry::Entry;
 use crate::errors::raised;
 use crate::handle::Handle;
-use crate::memo::Remembered;
+use crate::memo::{Read, Remembered};
 use crate::typed::Kind;
 use crate::{aio, value};
 
@@ -158,7 +158,7 @@ impl Reader {
     }
 
     fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        match self.0.remembered(key, false) {
+        match self.0.remembered(key, Read::Plain) {
             Some(Remembered::Value(value)) => Ok(value),
             _ => self.get(key, Fallback::Raise, false),
         }

@@ -1,9 +1,13 @@
 """Paths, typed reads, layers and the history. tests/conformance has the rules that all languages share."""
 
+import base64
+import json
+import sys
 import time
+import urllib.request
 
 import cfgstore
-from support import TIMEOUT, StoreTest
+from support import TIMEOUT, ServerProcess, StoreTest
 
 
 class Paths(StoreTest):
@@ -27,8 +31,20 @@ class Paths(StoreTest):
                 self.assertEqual([self.config.get("db.port", None), self.config.has("db.port")], [None, False])
                 writer.set("db.port", port)
                 self.assertEqual([self.config["db.port"], self.config.get_int("db.port")], [port, port])
+                self.assertEqual([self.config.has("db.port"), "db.port" in self.config], [True, True])
                 self.assertEqual(self.config.get("db", frozen=True), {"port": port})
                 writer.remove("db.port")
+
+    def test_has_remembers_a_name_without_a_value_for_get(self):
+        self.config.put("d", {"1": [1]})
+        with self.open(self.address).view() as view:
+            for number, value in enumerate([None, [1]]):
+                name = f"d.{number}"
+                references = sys.getrefcount(name)
+                self.assertEqual([view.has(name), view.has(name), name in view], 3 * [value is not None])
+                # The memo keeps the program's own str.
+                self.assertEqual(sys.getrefcount(name), references + 1)
+                self.assertEqual(view.get(name, None), value)
 
     def test_more_names_than_are_remembered_are_still_read(self):
         self.config.put("d", {"last": 1})
@@ -86,6 +102,31 @@ class Layers(StoreTest):
                 self.assertEqual([view["d"], view["d.b"]], [{"a": number, "b": -number}, -number])
                 self.assertEqual(config.all(), {"d": {"a": number, "b": "later"}})
                 self.assertEqual([config["d.b"], config.entry("d").value], ["later", {"a": number}])
+
+    def test_a_layer_that_may_not_be_read_is_never_a_miss(self):
+        server = ServerProcess(self)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+        def administer(path, **request):
+            opener.open(f"{server.url}/v3/auth/{path}", json.dumps(request).encode(), TIMEOUT).close()
+
+        writes = self.open(server.url, call_timeout=TIMEOUT).transaction()
+        writes.put("/p/page.html", "prod").put("/b/page", {"html": "base", "css": "base"}).put("/p/db", 1).commit()
+        for name in ["root", "app"]:
+            administer("role/add", name=name)
+            administer("user/add", name=name, password="example")
+            administer("user/grant", user=name, role=name)
+        for key, end in [(b"/p/", b"/p0"), (b"/b/page", b"")]:
+            keys = {"key": base64.b64encode(key).decode(), "range_end": base64.b64encode(end).decode()}
+            administer("role/grant", name="app", perm={"permType": "READ", **keys})
+        administer("enable")
+        for layers, merge in [(["/p/", "/b/"], True), (["/p/", "/b/"], False), (["/b/", "/p/"], False)]:
+            login = {"user": "app", "password": "example", "call_timeout": TIMEOUT}
+            config = self.open(server.url, layers=layers, merge=merge, **login)
+            for name in ["page.html", "db", "db.port", "missing"]:
+                self.assertRaises(cfgstore.Denied, config.get, name, None)
+            # No readable layer has the key page.css, so it is passed over.
+            self.assertEqual([config["page.css"], config.has("page.js")], ["base", False])
 
     def test_a_change_names_its_layer(self):
         with self.open(self.address, layers=["prod/", "base/"]).watch() as watch:
