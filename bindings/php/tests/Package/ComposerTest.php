@@ -35,7 +35,7 @@ final class ComposerTest extends TestCase
         $build = getenv('CFGSTORE_BUILD_DIR');
         $version = explode(' ', trim((new Process(["$build/cfgctl", '--version']))->succeed()))[1];
         (new Process([self::ROOT . '/scripts/composer-package.py', "$app/packages"]))->succeed();
-        file_put_contents("$app/composer.json", '{"repositories": {"packagist.org": false}}');
+        file_put_contents("$app/composer.json", '{"repositories": {"packagist": false}}');
         $readme = file_get_contents(self::ROOT . '/bindings/php/README.md');
         $this->assertSame(2, preg_match_all('/^    composer (.+)$/m', $readme, $commands));
 
